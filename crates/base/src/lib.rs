@@ -1,6 +1,6 @@
 //! Basic types shared by all crates: time, ids, seeded randomness and wire encoding.
 //!
-//! Each file is independent of the others. Does not know what a target, a node or a packet is for.
+//! Each file is independent of the others. This crate has no logic about targets, nodes or packets.
 
 mod hash;
 mod id;

@@ -7,8 +7,8 @@ pub use std::time::Duration;
 
 /// Microseconds since this process started; never the wall clock.
 ///
-/// Own type rather than `std::time::Instant`: it can be made, printed, stored and compared
-/// across simulated nodes. 64 bits last 584,000 years.
+/// Unlike `std::time::Instant`, a `Time` can be built from a number, printed, stored and compared across
+/// simulated nodes. 64 bits last 584,000 years.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Time(pub u64);
 

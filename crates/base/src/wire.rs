@@ -1,12 +1,11 @@
 //! Binary encoding: varints, tagged fields, and lengths that are checked before allocating.
 //!
-//! A record is a list of fields, each `tag, length, bytes`; a reader skips the tags that it does
-//! not know, so that a newer writer never breaks an older reader. Numbers are LEB128.
-//! Does not know what any field means.
+//! A record is a list of fields, each encoded as `tag, length, bytes`. A reader skips unknown tags, so a
+//! newer writer never breaks an older reader. Numbers are LEB128. The callers define what each field means.
 
 use thiserror::Error;
 
-/// Malformed input. State is unchanged.
+/// An error for malformed input.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
     /// The bytes ended early.
@@ -57,7 +56,7 @@ impl Writer {
         self.0.push(u8::try_from(n).expect("below 128"));
     }
 
-    /// A signed number in zigzag encoding, which keeps small magnitudes short.
+    /// Appends a signed number in zigzag encoding, which keeps numbers near zero short.
     pub fn signed(&mut self, n: i64) {
         self.number((n.cast_unsigned() << 1) ^ (n >> 63).cast_unsigned());
     }
@@ -173,13 +172,13 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    /// The number of remaining bytes, which bounds any valid element count.
+    /// The number of bytes left to read. A decoded element count that exceeds it cannot be valid.
     #[must_use]
     pub const fn left(&self) -> usize {
         self.0.len()
     }
 
-    /// Length-prefixed bytes. They are borrowed, so an untrusted length allocates nothing.
+    /// Reads length-prefixed bytes. The result is borrowed, so a forged length cannot cause an allocation.
     pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let need = usize::try_from(self.number()?).map_err(|_| DecodeError::TooLong)?;
         self.raw(need)

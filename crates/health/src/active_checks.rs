@@ -1,8 +1,8 @@
 //! Counters and timers of the targets that this node checks.
 //!
-//! A node shows all targets but checks only some, so an unchecked target costs one index entry.
-//! Reading such a slot yields the default and writes to it are discarded: call
-//! [`ActiveChecks::activate`] first. The scheduler decides which targets are checked.
+//! A node shows all targets but checks only those that the scheduler selects. To save memory, any other
+//! target has only an index entry here. Reading such a target's slot returns the default, and writes to it
+//! are discarded, so call [`ActiveChecks::activate`] first.
 
 use std::ops::{Index, IndexMut};
 
@@ -31,36 +31,36 @@ pub(crate) struct ActiveCheck {
     pub(crate) waits: bool,
     /// The target is in the queue of checks that are due but could not start yet.
     pub(crate) is_overdue: bool,
-    /// The last check started late, so a skipped next check counts as a sign of overload.
+    /// The last check started late. If the next check is skipped, that counts as a sign of overload.
     pub(crate) was_late: bool,
     /// Another check of the target became due while a check was in flight.
     pub(crate) owed: bool,
     pub(crate) dirty: bool,
-    /// After a handover, this node still has to send the streak from its last check to the new owner.
+    /// This node has handed the target over, and has yet to send its final streak to the new owner.
     pub(crate) owes_streak: bool,
     /// The last check was conclusive and left no verdict pending.
     pub(crate) has_result: bool,
-    /// A check has failed here since the target last passed while it was up.
+    /// A check has failed on this node. Reset when a check passes while the target is already up.
     pub(crate) has_failed: bool,
-    /// Any check has passed since this node began to check the target.
+    /// At least one check has passed since this node began to check the target.
     pub(crate) has_passed: bool,
     pub(crate) responses: Responses,
     /// The last check went to a private address outside the node's subnet.
     pub(crate) is_routed: bool,
     /// Why this node checks the target.
     pub(crate) role: Role,
-    /// The last round in which the target was checked with no verdict left pending. An owner counts such
-    /// rounds of checks to compute its watermarks.
+    /// The last round in which the target was checked and left with no verdict pending. A round is one pass
+    /// over all owned targets of an interval; `cluster/rounds.rs` derives watermarks from rounds.
     pub(crate) stamp: Stamp,
-    /// The start time of the last check that had a result (`checked`), and of the last check that passed or
-    /// left no verdict pending (`passed`).
+    /// The start time of the last check that had a result.
     pub(crate) checked: Carried,
+    /// The start time of the last check that passed or left no verdict pending.
     pub(crate) passed: Carried,
 }
 
 impl ActiveCheck {
-    /// Whether the last check had a result and began at most two intervals ago. An older one preceded a
-    /// stall.
+    /// Whether the last check had a result and began at most two intervals ago. An older result dates from
+    /// before a stall of this process.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {
         self.has_result && now.since(self.last_start) <= self.interval * 2
     }
@@ -76,7 +76,7 @@ pub(crate) enum Role {
     Owner,
     /// This node owned the target until recently, and the new owner may not know of the change yet.
     HandingOver,
-    /// This node is next in line after a suspected owner, or is retrying a target that it yielded.
+    /// This node is the standby of an owner that is suspected to be dead, or it retries a target it yielded.
     ActiveStandby,
 }
 
@@ -91,8 +91,8 @@ pub(crate) struct ActiveChecks {
     /// For unchecked slots, reads return `empty` and writes go to `discarded`.
     empty: ActiveCheck,
     discarded: ActiveCheck,
-    /// The initial `Ticket` (check number) of a new entry. It is higher than that of any removed entry, so
-    /// that a late result for a removed target cannot match a reused slot.
+    /// The first `Ticket` (check number) for a new entry. It is higher than the tickets of all removed
+    /// entries, so a late result for a removed target is not mistaken for that of a new target in its slot.
     last: u32,
     /// The most entries that one call of `part` has covered. Tests use it to verify that work is sliced.
     #[cfg(test)]

@@ -1,11 +1,12 @@
 //! The alerts state machine: decides what to send to each sink, when, and from which node.
 //!
-//! Every sink is notified at least once of each outage that lasts until it can be sent, and of the end of
-//! each outage that the sink may have received. Messages are not stored. For each sink the store records what
-//! may have been delivered (written before the request) and what was delivered (written after the response).
-//! A message is the difference between those records and the current state (`due.rs`). One node sends to a
-//! sink, and the next takes over if that node fails (`sender.rs`). An alert passes through `due.rs`,
-//! `batching.rs`, `dispatch.rs`, `outcome.rs` and `retry.rs`.
+//! Each sink is notified at least once of an outage, unless the outage ends before the alert can be sent. A
+//! sink that may have received the alert is also notified of the recovery. Messages are not stored. Instead,
+//! the store holds *delivery records* for each sink: what may have been delivered (written before the
+//! request) and what was delivered (written after the response). An *evaluation* compares these records with
+//! the current state to find the alerts that are due (`due.rs`). One node sends to a sink, and the next takes
+//! over if that node fails (`sender.rs`). An alert passes through `due.rs`, `batching.rs`, `dispatch.rs`,
+//! `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
 //! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
@@ -57,14 +58,15 @@ const CATCH_UP: Duration = Duration::from_secs(4);
 const MERGE: Duration = Duration::from_secs(2);
 /// The time that a newly started node needs to learn which alerts its peers have not delivered yet.
 const FIRST_SYNC: Duration = Duration::from_secs(5);
-/// How long to wait when a peer's delivery record arrives before the incident that it is about. Over a lossy
-/// link, the incident, or the record's deletion after a failed attempt, may come this much later. Meanwhile,
-/// the record causes no recovery message.
+/// A peer's delivery record may arrive before the incident that it describes, which looks like a recovery. No
+/// recovery is sent for up to this long. Over a lossy link, it can take that long for the incident to arrive,
+/// or for the record's deletion if the peer's attempt failed.
 const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
-/// The least time between two evaluations of which alerts are due. It grows with the number of subjects.
+/// The minimum time between two searches for due alerts, and the time per tracked target or node. The longer
+/// of the two applies.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
-/// The pause between two slices of finding due alerts or of matching silences. It leaves time for checks.
+/// Finding due alerts and matching silences are done in slices. This pause between them lets checks run.
 pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
 /// The stored [`Warning`]s, by target name.
@@ -84,11 +86,11 @@ pub(crate) enum Input {
     Complete,
     /// The current values of a store key. There are several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
-    /// The [`Output::Write`] with this number is on two disks, or on a standalone node's disk.
+    /// The [`Output::Write`] with this number is on two nodes' disks, or on this node's if it has no peers.
     Safe(u64),
     /// The result of an attempt to deliver a message.
     Answered(u64, Answer),
-    /// The sink servers that fail this node's uplink tests, and that it therefore must not send to.
+    /// The sinks' servers that this node cannot reach in its uplink tests. It must not send to them.
     Avoid(Avoided),
     /// This process was stalled.
     StoodStill,
@@ -154,10 +156,10 @@ pub(crate) struct Alerts {
     members: Option<Vec<(Member, Able)>>,
     quiet: Arc<Quiet>,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
-    /// When each flapping subject counts as stable; monotonic, so a wrong wall clock has no effect.
+    /// When each flapping target will count as stable again. Monotonic, so a wrong wall clock has no effect.
     stable_at: BTreeMap<Arc<str>, Time>,
-    /// Until this time, alerts may still be undelivered, so no dead man's switch (an external monitor that
-    /// raises an alarm when our calls stop) is called.
+    /// Some alerts may be undelivered until this time, so this node does not call any dead man's switch yet.
+    /// (That is an external monitor that raises an alarm when the calls stop.)
     backlog_until: Time,
     silences: Silences,
     /// When this process received each silence.
@@ -165,12 +167,12 @@ pub(crate) struct Alerts {
     deliveries: BTreeMap<Arc<str>, Delivery>,
     avoided: Avoided,
     is_complete: bool,
-    /// A config revision is not applied yet, so an unknown subject may be a target that is about to appear.
+    /// A config revision is waiting to be applied, and may define targets that are unknown so far.
     awaits_targets: bool,
     is_stopping: bool,
-    /// A peer keeps coming and going, so its updates of delivery records may take minutes to arrive.
+    /// Contact with a peer is intermittent, so its changes to delivery records may take minutes to arrive.
     pub(crate) has_lossy_peer: bool,
-    /// Some target is restricted to zones (`from`), so releases without zones must not send alerts.
+    /// Some target is restricted to zones with `from`. Nodes whose release lacks zones must not send alerts.
     pub(crate) needs_zones: bool,
     hold_until: Time,
     /// An input has arrived since the last evaluation.
@@ -180,7 +182,7 @@ pub(crate) struct Alerts {
     /// The most subjects that one turn evaluates per sink. The rest are evaluated at `next_slice`.
     slice: usize,
     next_slice: Option<Time>,
-    /// When to send queued messages or check their timeouts, which needs no new evaluation.
+    /// When to next send queued messages or time them out. This does not search for due alerts again.
     next_dispatch: Option<Time>,
     /// When one of the node's targets was last seen to be failing without a verdict.
     failing: Option<Time>,
@@ -238,7 +240,7 @@ impl Alerts {
             .any(|delivery| delivery.sink.is_some())
     }
 
-    /// Whether the response to a message is outstanding.
+    /// Whether any message is in flight.
     pub(crate) fn is_sending(&self) -> bool {
         self.deliveries.values().any(|it| !it.attempts.is_empty())
     }
@@ -290,7 +292,7 @@ impl Alerts {
         sinks.map(move |it| it.records(id).iter().any(is_outage))
     }
 
-    /// When the latest outage of `id` began, among those that a sink may have been notified of.
+    /// The start time of the latest outage of `id` that any sink may have been notified of.
     pub(crate) fn outage_began(&self, id: &str) -> Option<Wall> {
         let records = self.deliveries.values().flat_map(|it| it.records(id));
         let outages = records.filter(|record| record.kind == Kind::Outage);
@@ -346,13 +348,14 @@ impl Alerts {
                 self.hold_until = now + CATCH_UP;
                 self.withdraw(wall);
             }
-            // Do not extend a current or recent pause in sending, or a flapping node could stop all alerts.
+            // A reconnection pauses sending. Ignore it during or just after such a pause, or a node that
+            // keeps reconnecting could block all alerts.
             Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
             Input::Reconnected => self.hold_until = now + MERGE,
         }
     }
 
-    /// Ends flapping for subjects that have been stable long enough; no input would signal that.
+    /// Ends the flapping incidents of targets that have been stable long enough. No input reports this.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
@@ -463,7 +466,7 @@ impl Alerts {
 
     fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
-            // Keep the entry of a removed sink: its delivery records mirror the store, whatever the config.
+            // Reset each entry instead of removing it: its records mirror the store, even for a removed sink.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
             delivery.queue.clear();
             delivery.evaluation = None;
@@ -516,7 +519,7 @@ impl Alerts {
         self.deliveries = deliveries;
     }
 
-    /// The nodes that satisfy `is_able`, in the order given by rendezvous hashing on the key `of`.
+    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing with `of` as the key.
     fn order(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
@@ -650,7 +653,7 @@ impl Alerts {
                     self.silences_received.remove(&id);
                     all.remove(&id);
                 }
-                // The queues may hold alerts that are silenced now.
+                // Discard the queued alerts, because the changed silence may cover some of them.
                 for delivery in self.deliveries.values_mut() {
                     delivery.queue.clear();
                     if let Some(due) = &mut delivery.evaluation {
@@ -716,7 +719,7 @@ impl Alerts {
         self.awaits_targets = awaits;
     }
 
-    /// Visits the sinks that this node can send to. `self.deliveries` is empty meanwhile.
+    /// Calls `visit` for each sink that this node can send to. `self.deliveries` is empty during the calls.
     fn each_sink(&mut self, mut visit: impl FnMut(&mut Self, &Sink, &mut Delivery)) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for delivery in deliveries.values_mut() {

@@ -1,8 +1,8 @@
 //! The index of all target definitions by name, from the config file and the API.
 //!
 //! A name has at most one definition from each source. If both define it, the file's definition wins, and the
-//! API's is kept and shown as shadowed. The winning definition is stored only in the target's row, in encoded
-//! form, because most targets are checked by other nodes.
+//! API's is kept and shown as *shadowed*. The winning definition is stored only in the target's row. It stays
+//! encoded there, because most targets are checked by other nodes.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -14,10 +14,10 @@ use crate::definition::{Definition, Source, is_zone_check};
 use crate::row::Row;
 use crate::rows::{Rows, grow_to};
 
-/// Maps names to slots and sources. It stores a definition only if the file shadows it.
+/// Maps names to slots and sources. The only definitions stored here are API ones that the file overrides.
 #[derive(Debug, Default)]
 pub(crate) struct Catalogue {
-    /// Slots by the hashes of their names: open addressing, at most three quarters full.
+    /// A hash table from name to slot number plus one, with linear probing. At most three quarters full.
     index: Vec<Option<NonZeroU32>>,
     count: usize,
     in_file: usize,
@@ -129,7 +129,7 @@ impl Catalogue {
         self.index[bucket] = NonZeroU32::new(slot.0 + 1);
     }
 
-    /// Removes a name, and shifts back the entries that probed past its bucket.
+    /// Removes a name from the hash table, and moves later entries back so that linear probing finds them.
     fn remove_from_index(&mut self, name: &str, rows: &Rows) {
         let mut gap = self.find(name, rows).expect("the name is in the index");
         let mask = self.index.len() - 1;
@@ -138,7 +138,7 @@ impl Catalogue {
         let mut bucket = (gap + 1) & mask;
         while let Some(slot) = self.slot_at(bucket) {
             let wanted = self.hashes[slot.index()] as usize & mask;
-            // The entry may move into the gap unless its ideal bucket comes after the gap.
+            // Move the entry into the empty bucket `gap` if probing from `wanted` passes `gap` on the way.
             if (bucket.wrapping_sub(wanted) & mask) >= (bucket.wrapping_sub(gap) & mask) {
                 self.index[gap] = self.index[bucket].take();
                 gap = bucket;

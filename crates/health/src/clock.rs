@@ -6,13 +6,13 @@
 
 use base::{Duration, Time, Wall};
 
-/// Microseconds since the Unix epoch on the node clock, in which due times are computed.
+/// A time on the node clock, in microseconds since the Unix epoch. Checks are scheduled on this clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeTime(pub(crate) u64);
 
-/// Differences below this many microseconds are ignored: the wall clock is read in whole milliseconds.
+/// An offset from the wall clock below this many microseconds is ignored, as readings are whole milliseconds.
 const DEAD_BAND: i64 = 5_000;
-/// Differences above this many microseconds step the clock instead of slewing it.
+/// An offset from the wall clock above this many microseconds is corrected at once instead of gradually.
 const JUMP: i64 = 1_000_000;
 
 /// The offset from monotonic time to the node clock, and the last wall clock reading.

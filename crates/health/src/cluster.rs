@@ -1,8 +1,8 @@
 //! Connects the membership, store and ownership crates, which are independent of each other.
 //!
-//! A member that dies stops owning targets, the store syncs with the live members, and their
-//! messages share packets. Anything about targets goes to the node as an [`Effect`]. To drive it,
-//! feed inputs, call [`Cluster::poll`] until `None`, and wait until [`Cluster::deadline`]. The
+//! For example, it tells `ownership` when a member dies, tells `store` which members to sync with, and packs
+//! their messages into shared packets. Anything about targets goes to the node as an [`Effect`]. To drive the
+//! cluster, feed it inputs, call [`Cluster::poll`] until `None`, and wait until [`Cluster::deadline`]. The
 //! rules are in docs/internals/ownership.md and docs/internals/freshness.md.
 
 mod assignments;
@@ -101,8 +101,8 @@ pub(crate) struct Cluster {
     pub(crate) rounds: Rounds,
     pub(crate) slice: Slice,
     pub(crate) assignments: Assignments,
-    /// For each member, the last status writes that it made under its earlier origins. This node must have
-    /// them before it accepts the member's watermarks. See [`NodeOrigins`].
+    /// For each member, the last status write of each of its earlier processes. This node accepts the
+    /// member's watermarks only once it has received these writes. See [`NodeOrigins`].
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
@@ -116,11 +116,11 @@ pub(crate) struct Cluster {
     now: Time,
     began: Option<Time>,
     is_ready: bool,
-    /// In a new cluster, the time until which ready members wait for the others.
+    /// A new cluster treats all its members as draining until all are ready, but at most until this time.
     start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
-    /// What is known about each peer until a new data directory has first synced with the cluster.
+    /// The sync progress with each peer. Used only while a node with a new data directory first syncs.
     sources: Sources,
     is_draining: bool,
     expects_peers: bool,
@@ -135,16 +135,16 @@ pub(crate) struct Cluster {
     pub(crate) own_addresses: Vec<SocketAddr>,
     roster: Roster,
     live_addresses: BTreeMap<SocketAddr, NodeId>,
-    /// While a member's datagram is handled: its source address, and the member's advertised address. NAT may
-    /// have rewritten the source address, which then accepts a datagram in response but no TCP stream.
+    /// Set while a member's datagram is handled: (source address, advertised address). NAT may have rewritten
+    /// the source address. A datagram can be sent back to it, but a TCP stream needs the advertised address.
     rewritten: Option<(SocketAddr, SocketAddr)>,
     /// Addresses at which a different cluster has responded, so that each is logged only once.
     foreign_addresses: BTreeSet<SocketAddr>,
     greeted_at: Time,
     housekeeping_at: Time,
-    /// The time of the last tick or packet. `last_stall` describes the last stall of this process: until when
-    /// incoming packets may have been delayed by it, and how long it lasted.
+    /// The time of the last tick or packet.
     last_active: Time,
+    /// The last stall of this process: (until when incoming packets count as delayed by it, its length).
     last_stall: (Time, Duration),
     /// The end of the last long stall. A peer's silence counts only from then on.
     stall_ended_at: Time,
@@ -158,8 +158,8 @@ pub(crate) struct Cluster {
     needs_recount: bool,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
-    /// Pending [`Effect::Suspect`]s. They are emitted after the ownership changes, so that a standby that
-    /// already checks a suspected owner's target becomes its owner without stopping in between.
+    /// Pending [`Effect::Suspect`]s. They are emitted after the ownership changes. Otherwise, when a
+    /// suspected owner dies, its standby would stop checking the targets just before it becomes their owner.
     suspicions: VecDeque<Effect>,
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
@@ -169,7 +169,7 @@ pub(crate) struct Cluster {
     pub(crate) accusations: VecDeque<Accusation>,
     /// A bug that a test has injected, to prove that the tests catch it.
     pub(crate) defect: Option<Defect>,
-    /// Each member's first address; filled only under [`Defect::FormerAddress`].
+    /// The first address seen for each member. Used only when a test injects [`Defect::FormerAddress`].
     former: BTreeMap<Arc<str>, SocketAddr>,
 }
 
@@ -264,7 +264,8 @@ impl Cluster {
             defect: None,
             former: BTreeMap::new(),
         };
-        // Count the zones now, because targets with `each: all` are restored before any member is seen.
+        // Count the zones of the members remembered on disk. Targets that are checked from every zone
+        // (`each: all`) need the zones when they are restored, which is before any member is seen.
         let remembered = cluster.peers.unseen(&cluster.membership);
         cluster.count_zones(remembered.into_iter().chain([me]));
         Ok(cluster)
@@ -359,8 +360,8 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // The sender probably remembers an earlier process at this node's address, which ran a newer release.
-        // Join through the sender, so that it learns which wire versions this process supports.
+        // The packet's wire version is too new. The sender probably remembers a newer release that ran at
+        // this address. If this node is alone, join through the sender, which then learns our versions.
         if self.expects_peers && self.membership.living() == 1 {
             self.add_join_address(from);
         }
@@ -391,7 +392,7 @@ impl Cluster {
             }
             Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
             Section::Ping => self.send_section(sender, &Section::Pong),
-            // `received` has handled these already: any packet counts for the quorum.
+            // Nothing to do: `received` has checked the greeting, and counted the packet towards the quorum.
             Section::Pong | Section::Greeting(_) => {}
             Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
             Section::StatsRequest(stats_request) => {
@@ -403,7 +404,7 @@ impl Cluster {
                 .push_back(Effect::StatsResponse(sender, stats_response)),
             Section::History(bytes) => self.effects.push_back(Effect::History(sender, bytes)),
             Section::Watermarks(watermarks) => {
-                // Time spent in the socket during a stall is part of a watermark's age.
+                // The packet may have waited in the socket during a stall. Add the wait to each age.
                 let (until, span) = self.last_stall;
                 let waited = if now < until { span } else { Duration::ZERO };
                 for mut watermark in watermarks
@@ -562,8 +563,8 @@ impl Cluster {
         self.peers.living(name)
     }
 
-    /// Whether a member is likely to vote. It must not be suspected, and if it did not vote in the round
-    /// `last`, it must have sent some packet since that round opened.
+    /// Whether a member is likely to answer a vote request. It must be alive and not suspected. If it failed
+    /// to answer in the previous round (`last`), it must also have sent a packet since that round began.
     pub(crate) fn may_answer(&self, id: NodeId, last: Option<&VoteRound>) -> bool {
         let member = self.membership.member(id);
         let is_alive = member.is_some_and(|member| member.state == State::Alive);
@@ -722,7 +723,7 @@ impl Cluster {
         member_views
     }
 
-    /// Retires an unused origin (a writer id in the store). Its entries move to a live origin.
+    /// Retires an origin (a writer id in the store) that no longer writes. Its entries move to a live origin.
     pub(crate) fn retire(&mut self, now: Time, origin: base::Origin) {
         self.now = now;
         self.store.handle(now, store::Input::Retire(origin));
@@ -737,7 +738,7 @@ impl Cluster {
             } else if !self.joining.is_empty() {
                 self.flush_joining();
             } else if std::mem::take(&mut self.needs_recount) {
-                // Counted once per batch: one packet may add a thousand members.
+                // Recount only after all membership outputs, because one packet may add a thousand members.
                 self.count_members();
             } else if let Some(output) = self.store.poll() {
                 self.handle_store_output(output);
@@ -788,14 +789,14 @@ impl Cluster {
     }
 }
 
-/// A turn may process only a limited number of targets. One step in which `ownership` recomputes the targets'
-/// owners counts as this many.
+/// Each turn has a budget of targets that it may process. One step of recomputing owners in `ownership` costs
+/// as much of that budget as this many targets.
 const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.
 const EFFECTS_CAPACITY: usize = 64;
 
-/// Up to this many peers, an owner sends its watermarks to each directly.
+/// With up to this many peers, an owner sends its watermarks to each peer. With more, peers relay them.
 const DIRECT_MAX: usize = 12;
 /// The minimum time between two transmissions of watermarks. It is short because every node that forwards a
 /// watermark may delay it by this much.

@@ -35,8 +35,8 @@ pub struct MemberView {
     pub wire: u8,
     /// The release that the member runs; empty if unknown, as for releases before 0.2.0.
     pub release: Arc<str>,
-    /// Whether the cluster uses this member's version of all shared sections of the config file; `None` if
-    /// its file has no such sections or is unknown.
+    /// Whether all cluster-wide sections of this member's config file are in effect. `None` if the file is
+    /// unknown or has no such sections.
     pub file: Option<bool>,
 }
 
@@ -109,7 +109,7 @@ impl Carried {
 pub(crate) enum Basis {
     /// The checks left no verdict pending. The ages in API responses come from such watermarks.
     Settled,
-    /// The checks had a result, but a verdict may be pending, as long as it is not overdue. Such a watermark
+    /// The checks produced results, but verdicts may be pending if they are not overdue. Such a watermark
     /// only keeps targets from being shown as stale.
     Progress,
 }
@@ -122,21 +122,22 @@ pub(crate) struct AcceptedWatermark {
     pub(crate) except: Vec<u64>,
 }
 
-/// A target's owner and two standbys, as indexes into `ClusterView::names`, and the data that determines
-/// which watermarks cover the target.
+/// A target's ownership, and the data that determines which watermarks cover the target. `three` holds the
+/// owner and two standbys, as indexes into `ClusterView::names`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
     /// No eligible node can probe the target. Its owner keeps trying, but its watermarks exclude the target.
     pub(crate) is_fallback: bool,
-    /// The value of this node's counter of assignment changes when the target last changed its owner or
-    /// interval, or got a status from another node. Watermarks with a lower `epoch` do not cover it.
+    /// This node numbers its changes of target ownership. This is the number at which the target last changed
+    /// its owner or interval, or got a status written by another node. Watermarks with a lower `epoch` do not
+    /// cover it.
     pub(crate) epoch: u32,
-    /// When this node last received a status that the owner wrote before restarting, in tenths of a second,
-    /// rounded up.
+    /// When this node last received a status that an earlier process of the owner wrote. In tenths of a
+    /// second on this node's clock, rounded up.
     pub(crate) since: u32,
-    /// When the target was last known to be checked before its owner or definition changed. This keeps the
-    /// target from becoming stale until a watermark covers it again.
+    /// The target's last known check time, carried over from before a change of its owner or definition. This
+    /// keeps the target from becoming stale until a watermark covers it again.
     pub(crate) carried: Carried,
 }
 
@@ -190,7 +191,7 @@ pub struct ClusterView {
     /// The time between two watermarks of one owner; zero in small clusters.
     pub(crate) spacing: Duration,
     pub(crate) seen: Arc<store::Vector>,
-    /// The version that this node's API responses carry.
+    /// The version of this node's last store write, which its API responses report.
     pub(crate) version: Version,
     /// This node's event counter. Standalone nodes of older releases used it for write versions.
     pub(crate) own: Version,
@@ -215,8 +216,8 @@ pub struct Votes {
 }
 
 impl Votes {
-    /// The only node that saw the failure, if one of two voters marked the target as down without a vote from
-    /// the other. In every other case, `down` needs a majority.
+    /// The owner's name, if the owner marked the target as down alone because the only other voter cast no
+    /// vote. In every other case, `down` needs a majority.
     #[must_use]
     pub fn sole_voter(&self, state: State) -> Option<&Arc<str>> {
         let [mine, other] = &self.votes[..] else {
@@ -296,9 +297,8 @@ impl ClusterView {
         holds.then_some(watermark.at)
     }
 
-    /// The time since which the displayed status is known to be confirmed by a check. Unlike
-    /// [`Self::covered`], returns `None` if the watermark may refer to another status, because the owner has
-    /// restarted.
+    /// A time at or after which a check confirmed the displayed status. Unlike [`Self::covered`], returns
+    /// `None` if the owner has restarted and its watermark may therefore refer to a different status.
     pub(crate) fn checked(&self, owned: Owned, name: &str, interval: Duration) -> Option<Time> {
         let at = self
             .covered(owned, name, interval, Basis::Settled)?
@@ -313,8 +313,8 @@ impl ClusterView {
     }
 }
 
-/// The time that an owner may need to get back from its peers a status that it wrote before a restart. A
-/// watermark from before then may refer to a different status.
+/// A restarted owner may have lost a status that it wrote, and needs up to this long to get it back from its
+/// peers. Until then, its watermarks may refer to a different status.
 const RELEARN_TIME: Duration = Duration::from_secs(2);
 /// Whether a target last checked `age` ago (`None`: never) is stale. The API, web UI, metrics and
 /// log all use this rule. `spacing` is the time between an owner's watermarks.

@@ -21,14 +21,14 @@ pub(crate) enum Reply {
     WhenDurable(Version, Answer),
 }
 
-/// Tracks what waits for a disk: groups of writes from the replicated store ([`FlushId`]), and API responses.
+/// Tracks the API responses and the store *flushes* (groups of writes, see [`FlushId`]) that wait for a disk.
 #[derive(Debug, Default)]
 pub(crate) struct Commits {
     /// The batches that the disk has not confirmed yet, each with the last store flush in it.
     at_disk: VecDeque<(Batch, FlushId)>,
     /// The last store flush in the disk batch that is still being collected.
     open: Option<FlushId>,
-    /// Requests that wait for a second disk, with their deadlines.
+    /// Responses that wait for a peer to confirm their write, with their deadlines.
     waiting: BTreeMap<Version, (Time, Request, Answer)>,
     /// The member list as last written to disk. `are_members_old` is set if it may have changed since.
     members: Vec<u8>,
@@ -65,8 +65,8 @@ impl Commits {
         self.open.is_some()
     }
 
-    /// Like [`Self::sealed`], when there is nothing to write. The store's flush then completes together with
-    /// the earlier batches, or is returned as complete if no batch is outstanding.
+    /// Replaces [`Self::sealed`] for an empty batch. If earlier batches are still being written, the open
+    /// flush completes with the last of them. Otherwise the flush is already complete, and is returned.
     pub(crate) fn seal_empty(&mut self) -> Option<FlushId> {
         let flush = self.open.take()?;
         let Some((_, last)) = self.at_disk.back_mut() else {

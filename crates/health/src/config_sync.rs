@@ -1,10 +1,11 @@
 //! The component that keeps the targets and sections in line with the config files and the API.
 //!
-//! A loaded file (`file.rs`) becomes the next revision at an operator's request, or when the nodes choose it
-//! (`publish.rs`). A revision is a manifest (`manifests.rs`) with either the targets (`revisions.rs`) or a
-//! section (`sections.rs`). A *sole* node, one that has never been in a cluster, needs no revisions of its
-//! targets. The diff of a load (`loads.rs`) and its changes (`update.rs`) are computed in slices. Start
-//! reading at [`ConfigSync::load`], and apply [`ConfigSync::take_effects`] after every call.
+//! A loaded file (`file.rs`) becomes the next revision when an operator reloads it, or when the nodes choose
+//! it (`publish.rs`). Each revision has a header, its *manifest* (`manifests.rs`), and holds either the
+//! targets (`revisions.rs`) or one other section (`sections.rs`). A *sole* node, one that has never been in a
+//! cluster, needs no revisions of its targets. A loaded file is compared with the current targets
+//! (`loads.rs`) and applied (`update.rs`) in slices. Start reading at [`ConfigSync::load`], and apply
+//! [`ConfigSync::take_effects`] after every call.
 
 mod api;
 mod file;
@@ -33,7 +34,7 @@ use revisions::Revisions;
 use sections::Sections;
 use update::Update;
 
-/// If several nodes would make the same write, each waits this long for every node before it in name order.
+/// Staggers a write that several nodes would make: a node waits this long per node whose name sorts earlier.
 const RANK: Duration = Duration::from_millis(300);
 
 /// What the rest of the node must do.
@@ -49,7 +50,7 @@ pub(crate) enum Effect {
     Unreadable(Arc<str>),
     /// Respond to a request.
     Reply(Request, Reply),
-    /// The set of members whose file is in effect may have changed.
+    /// Which members' config files match the revision in effect may have changed.
     FilesChanged,
     /// An operator has reloaded the file of a cluster member.
     Reloaded,
@@ -70,9 +71,9 @@ pub(crate) struct ConfigSync {
     revisions: Revisions,
     loads: VecDeque<Load>,
     update: Option<Update>,
-    /// Many targets are written in batches. This holds the last write of each batch that may not be on disk.
+    /// For each batch of target writes that may not be on disk yet, the version of its last write.
     in_flight: Vec<Version>,
-    /// A manifest that records a new cluster id or member count and is yet to be written, and since when.
+    /// A manifest with a new cluster id or member count that waits to be written, and when the wait began.
     identity: Option<(Manifest, Time)>,
     effects: Vec<Effect>,
 }
@@ -123,7 +124,7 @@ fn is_durable(cx: &Context<'_>, write: Version) -> bool {
     !cx.cluster.store.is_behind() || cx.cluster.store.claims(write)
 }
 
-/// The row with this index, if the file defines it and it is not a per-zone check.
+/// The row in slot `index`, if its target comes from the config file and is not one zone's copy of a target.
 fn file_row<'a>(cx: &Context<'a>, index: usize) -> Option<&'a Row> {
     let row = cx.targets.rows().get(Slot(u32::try_from(index).ok()?))?;
     (row.source == Source::File && row.zone().is_none()).then_some(row)

@@ -76,7 +76,7 @@ pub(crate) struct Context<'a> {
     pub(crate) staging: &'a Staging,
     /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
-    /// The config file, which may shadow API definitions, has not been loaded yet.
+    /// The config file has not been loaded yet. It may override targets that were defined through the API.
     pub(crate) is_booting: bool,
     pub(crate) defect: Option<Defect>,
 }
@@ -132,7 +132,7 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Pops the front of a queue. If the queue is empty, releases the capacity that a burst has left behind.
+/// Pops the front of a queue. If the queue is empty, frees the excess capacity from an earlier burst.
 pub(crate) fn pop<T>(queue: &mut std::collections::VecDeque<T>) -> Option<T> {
     const KEPT: usize = 128;
     let first = queue.pop_front();

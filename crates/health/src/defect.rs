@@ -10,7 +10,7 @@ pub enum Defect {
     VotesIgnored,
     /// A missing vote counts as a confirmation.
     SilenceAgrees,
-    /// A new owner treats an inherited streak as a verdict.
+    /// A new owner marks a target as down from the previous owner's unfinished streak of failures.
     StreakInventsDown,
     /// Checks that were missed during a stall all run in a burst afterwards.
     BurstAfterPause,
@@ -32,7 +32,7 @@ pub enum Defect {
     NoCatchUp,
     /// A new owner resets the status.
     TakeoverResetsState,
-    /// A watermark covers all targets that the receiver assigns to its owner, whatever the checksum.
+    /// A watermark is accepted even if the receiver and the owner disagree on which targets the owner has.
     WatermarkOfOthers,
     /// A watermark is accepted once its owner's last write has arrived, even if earlier writes are missing.
     WatermarkSkipsGaps,
@@ -68,15 +68,15 @@ pub enum Defect {
     LateResponsesIgnored,
     /// A message that keeps failing is never split.
     FailedBatchesStayWhole,
-    /// A message to a sink that tracks incidents by key combines alerts that have different keys.
+    /// Alerts with different incident keys are sent in one message, although the sink needs one per key.
     GroupsShareAMessage,
     /// A sink's failure records are never deleted.
     FailureNeverClears,
-    /// Any dependency that is down suppresses alerts, whether or not the sink is notified of it.
+    /// A dependency that is down suppresses its dependents' alerts, even at sinks that get no alert about it.
     UnnotifiedCauseSuppresses,
     /// The members of a dependency cycle suppress each other.
     CyclesSuppress,
-    /// One node's wall clock is enough to delete an old silence.
+    /// A silence is deleted as soon as a single node's wall clock says that it is old.
     WallClockDeletesSilences,
     /// A target that is restricted to some zones may be owned by a node of any zone.
     OtherZonesCheck,
@@ -102,9 +102,9 @@ pub enum Defect {
     GapsAreSilent,
     /// An incident begins and ends without a result that confirms it.
     IncidentsNeedNoEvidence,
-    /// The record of an alert stays although the sink has certainly not received it.
+    /// An alert stays recorded as sent, although the sink has certainly not received it.
     UnsentAlertsRecover,
-    /// Nodes of other zones store `unknown` for a target whose zones have no live node, not just show it.
+    /// When a target's zones have no live node, other nodes store `unknown` instead of only displaying it.
     MaskIsStored,
     /// A target that every node has yielded has no owner until a yield expires.
     EveryNodeYields,

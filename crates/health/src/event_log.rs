@@ -21,8 +21,8 @@ use crate::verdict::Counters;
 
 /// How many events are kept.
 const KEPT: u64 = 8_192;
-/// A new node emits events for state changes up to this many milliseconds before its boot. This covers nodes
-/// that start together, without reporting an established cluster's history as new events.
+/// A new node emits events only for state changes at most this many milliseconds before its boot. Nodes that
+/// start together then miss no events, but a node that joins later does not report old changes as new.
 const BEFORE_BOOT_MS: i64 = 60_000;
 
 /// The disk key of an event, which wraps around after [`KEPT`] events.
@@ -101,7 +101,7 @@ impl EventLog {
         self.effects.push_back(Effect::Publish(event));
     }
 
-    /// Forgets a target without a definition, once its status has been deleted.
+    /// Drops a target's entry in `emitted`. Called once both its definition and its status are deleted.
     pub(crate) fn remove(&mut self, name: &str) {
         self.emitted.remove(name);
     }
@@ -123,7 +123,7 @@ impl EventLog {
         if is_first_boot {
             return self.start_ring(cx, events, &saved.statuses);
         }
-        // Early releases with clustering stored a counter that does not match their events. Drop those.
+        // Early releases with clustering stored a counter that does not match their events. Drop the events.
         let removals = events
             .iter()
             .map(|it| Write::Remove(place(it.transition.seq)));
@@ -132,8 +132,8 @@ impl EventLog {
         Vec::new()
     }
 
-    /// Initialises the ring buffer and returns its events. This includes the events that a standalone node of
-    /// an older release kept only in its statuses.
+    /// Initialises the ring buffer and returns its events. Older standalone releases kept events only inside
+    /// the targets' statuses, so those events are imported too.
     fn start_ring(
         &mut self,
         cx: &Context<'_>,
@@ -148,7 +148,7 @@ impl EventLog {
         let mut past: BTreeMap<u64, Event> = stored.into_iter().map(of).collect();
         let mut complete_after = self.version.seq.saturating_sub(KEPT);
         for (name, (status, ..)) in statuses {
-            // A status keeps only its last transitions, so the log is incomplete before those.
+            // A status keeps only its latest transitions. If it dropped any, the log has holes before them.
             let lost = usize::try_from(status.transition).is_ok_and(|n| n > status.recent.len());
             if let Some(oldest) = status.recent.first().filter(|_| lost) {
                 complete_after = complete_after.max(oldest.seq.saturating_sub(1));
@@ -195,8 +195,8 @@ impl EventLog {
         self.emit_transitions(name, &row.entry(), |it| Some(it.at) > after);
     }
 
-    /// Records that the transitions of an undefined target have been emitted, so that they are not emitted
-    /// again if the target is defined before its status is deleted.
+    /// For a target that has a status but no definition, records that its transitions have been emitted. If
+    /// the target is defined again while the status still exists, they are not emitted twice.
     pub(crate) fn mark_emitted(&mut self, name: Arc<str>, status: &Status) {
         if let Some(last) = status.recent.iter().map(|it| it.at).max() {
             self.emitted.insert(name, last);
@@ -241,8 +241,8 @@ impl EventLog {
         }
     }
 
-    /// Finds the events that a crash has lost between the write of a status and the write of its event:
-    /// transitions that follow their target's last stored event, and do not predate the oldest stored event.
+    /// Finds the events lost in a crash after a status was written but before its event was. These are the
+    /// transitions that follow their target's last stored event and do not predate the oldest stored event.
     fn lost_events(&self, cx: &Context<'_>, stored: &[Event]) -> Vec<Event> {
         let is_whole = cx.cluster.is_sole && self.version.seq == stored.len() as u64;
         let Some(since) = (match stored.first() {

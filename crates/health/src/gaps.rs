@@ -1,9 +1,9 @@
-//! Tracks gaps: times in which no node can check a target. A gap that lasts as long as a verdict
-//! would take becomes an incident.
+//! Tracks gaps: times in which no node can check a target. A gap becomes an incident, which can be alerted
+//! on, once it has lasted as long as marking a failing target as down would take.
 //!
-//! Every node derives the gaps from its own state and writes no status, because a disconnected node
-//! must not overwrite the status of a target that others can check. It stores one start time per
-//! cause, so that a restart does not postpone the incidents.
+//! Every node derives the gaps from its own state. Gaps do not change a target's status, because a
+//! disconnected node must not overwrite the status of a target that others can check. Each node stores one
+//! start time per cause of gaps, so that a restart does not postpone the incidents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,19 +23,18 @@ const GRACE: Duration = Duration::from_secs(25);
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
 /// The shortest wait before a gap becomes an incident, in case a restarted node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
-/// After a restart, a stored gap is discarded if it should have become an incident this long ago, but did
-/// not.
+/// After a restart, a stored gap that is not an incident yet is discarded if it is overdue by this much.
 const OVERDUE_MAX: Duration = Duration::from_mins(1);
 /// The longest time that a restarted node needs to notice again that its peers are absent.
 const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
-/// The key under which a node stores, along with its gaps, that the servers which it uses to test its uplink
-/// have responded. The value is a hash of those servers instead of a time.
+/// A key in a node's stored gaps. It records that the servers used for uplink tests have responded. Its value
+/// is a hash of those servers instead of a time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
-/// The key under which a node stores, along with its gaps, since when a zone has had no live node.
+/// A key in a node's stored gaps. Its value is the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
 }
@@ -103,7 +102,7 @@ struct Gap {
     reason: Arc<str>,
     /// When the gap becomes an incident; `None` once it has.
     due: Option<Time>,
-    /// If the gap began because the target's zones had no live node: since when they have one again.
+    /// When a live node returned to the target's zones. Set only if the gap began because they had none.
     returned: Option<Time>,
 }
 
@@ -124,8 +123,8 @@ pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
     groups: BTreeMap<Arc<str>, Group>,
-    /// The groups of gaps that were stored before the restart. Until the given time, a new gap with the same
-    /// reason keeps the group's start time.
+    /// The groups stored before the restart, by reason, each with an expiry time. Until the expiry, a new gap
+    /// with the same reason takes over the group's start time.
     inherited: BTreeMap<Arc<str>, (Group, Time)>,
     stored: Vec<u8>,
 }
@@ -163,8 +162,8 @@ impl Gaps {
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match definition.probe.is_push() {
                 true => now + GRACE_OF_JOBS / 2,
-                // All targets become reachable at once when an uplink returns, so these gaps can be notified
-                // together sooner than those of a lost zone.
+                // All targets become reachable at once when an uplink returns. Gaps from a lost uplink can
+                // therefore share a notification after a shorter wait than gaps from a lost zone.
                 false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
                 false => now + GRACE,
             };
@@ -187,7 +186,7 @@ impl Gaps {
         gap.due.is_none().then_some(gap.since)
     }
 
-    /// If the target's gap began because its zones had no live node: since when they have one again.
+    /// When a live node returned to the target's zones, if the gap began because they had none.
     pub(crate) fn returned(&self, slot: Slot) -> Option<Time> {
         self.open.get(&slot)?.returned
     }
@@ -215,8 +214,9 @@ impl Gaps {
         self.inherited.get(key).map(|(group, _)| group.since)
     }
 
-    /// The value to store, if it has changed. It holds the groups of gaps and `facts`, which are other times
-    /// that must survive a restart, such as the start of a node's absence. Without either, it is empty.
+    /// Returns the encoded groups of gaps and `facts`, if they changed since the last call. `facts` are other
+    /// times that must survive a restart, such as the start of a node's absence. With neither, the value is
+    /// empty.
     pub(crate) fn take_change(
         &mut self,
         now: Time,

@@ -1,10 +1,11 @@
 //! Uptime history: how long each target was up and down, and how fast it responded, for a year.
 //!
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
-//! [`History::deadline`]. A target's owner records one [`Cell`] per period (`record.rs`) into a file
-//! (`cell_store.rs`), its standbys keep copies (`replication.rs`), and a read merges the copies of these
-//! *replicas* (`query.rs`). `gaps.rs` marks the time without results. See `docs/internals/history.md`. The
-//! caller provides the file and the network.
+//! [`History::deadline`]. A [`Cell`] holds one target's observations in one period. The target's owner
+//! records the cells (`record.rs`) in a file (`cell_store.rs`), and its standbys keep copies
+//! (`replication.rs`). These nodes are the target's *replicas*, and a query merges their copies (`query.rs`).
+//! `gaps.rs` marks the time without results. The caller provides the file and the network. See
+//! `docs/internals/history.md`.
 
 mod accumulator;
 mod block;
@@ -71,8 +72,8 @@ pub enum Input {
     Request(Question),
     /// The current members and replicas.
     Layout(Layout),
-    /// Sent every second to record that the node is running. The flag is set if all its targets that are up
-    /// have a recent result.
+    /// Sent every second to record that the node is running. The flag is true if each of the node's targets
+    /// that is up has a recent result.
     Running(bool),
     /// Check the next part of the file for damage.
     Verify,
@@ -146,9 +147,9 @@ impl Defect {
     }
 }
 
-/// How often the period in progress is saved and replicated. Each time rewrites one disk page per 83 targets.
+/// How often the period in progress is saved and replicated. Each save rewrites one disk page per 83 targets.
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
-/// A periodic save leaves out this many of the latest milliseconds, as a [`Note`] may be up to a second late.
+/// A periodic save omits the last this many milliseconds, because a [`Note`] may arrive up to a second late.
 const NOTES_LAG: i64 = 2_000;
 /// How often failed disk writes are retried.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
@@ -177,7 +178,7 @@ pub struct History {
     checkpoint_at: Time,
     flush_at: Time,
     cleanup_at: Option<Time>,
-    /// The number of damaged blocks plus changes lost to a full disk, when the file was last repaired.
+    /// The total of damaged blocks and of changes lost to a full disk, as of the file's last repair.
     losses: u64,
     pending_queries: BTreeMap<u64, PendingQuery>,
     last_number: u64,
@@ -254,7 +255,7 @@ impl History {
         }
         self.cell_store.pager.now = self.wall;
         self.note_absence(silence);
-        // A `Note` has its own, earlier timestamp, so its period must not be closed before it is recorded.
+        // Notes carry earlier timestamps and may belong to a period that has ended. Record them first.
         if !matches!(input, Input::Notes(_)) {
             self.close_ended_periods(self.wall);
         }
@@ -263,8 +264,8 @@ impl History {
             Input::Received(peer, bytes) => self.receive(&peer, &bytes),
             Input::Request(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
-            // Keep the previous process's stop time until the gaps from the downtime are stored, so that they
-            // are found again after a crash.
+            // The gaps from this node's downtime are not stored yet. Do not overwrite the previous process's
+            // stop time, which is needed to find those gaps again after a crash.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
@@ -275,8 +276,8 @@ impl History {
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.store_gaps(true);
-                // Also store the hourly and longer sums, as a second copy of the last hour. Limit them to 64
-                // blocks, to keep a shutdown short.
+                // Also update the hourly, daily and weekly cells, which serve as a second copy of the last
+                // hour. Write at most 64 blocks, to keep a shutdown short.
                 self.cell_store.roll_up_all(64);
                 self.flush_at = now;
             }

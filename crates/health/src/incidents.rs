@@ -1,8 +1,9 @@
 //! The component that derives incidents from targets, members and stored warnings, and triggers alerts.
 //!
-//! It feeds the alerts state machine (`alerts.rs`), and keeps the state machine's records in the store.
-//! Targets are watched only if a sink is configured. Start reading at [`Incidents::turn`], and drain
-//! [`Incidents::poll`] after every call. The agent sends the messages.
+//! It feeds the alerts state machine (`alerts.rs`) with *subjects*: the targets, nodes and zones that can
+//! have incidents. It also keeps the state machine's records in the store. Targets are watched only if a sink
+//! is configured. Start reading at [`Incidents::turn`], and drain [`Incidents::poll`] after every call. The
+//! agent sends the messages.
 
 mod faults;
 mod nodes;
@@ -32,9 +33,11 @@ use warnings::Thresholds;
 
 /// A pause this long between two inputs means that the process was stalled.
 const STALL: Duration = Duration::from_millis(2_500);
-/// After a start with peers missing, how long after the first checks no dead man's switch is called.
+/// A node that starts without some peers delays calls to a dead man's switch until this long after its first
+/// checks have finished.
 const FIRST_RESULTS: Duration = Duration::from_secs(10);
-/// The longest wait for verdicts after a start or reconnection. In a large fleet, some check always fails.
+/// The longest wait for verdicts after a start or reconnection. Without a limit, the wait might never end:
+/// among many targets, some check is always failing.
 const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
 
 /// What the rest of the node must do.
@@ -48,7 +51,8 @@ pub(crate) enum Effect {
     Warnings(Arc<str>),
     /// Check this target ahead of its schedule, because an alert is waiting for the result.
     CheckSoon(Slot),
-    /// Before the restart, the servers that test the uplink had responded. The value is a hash of their list.
+    /// The stored state shows that the uplink's witness servers responded before this node restarted. The
+    /// value is a hash of the server list.
     ServersResponded(u64),
 }
 
@@ -61,7 +65,7 @@ pub(crate) struct Incidents {
     /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
-    /// The most changed targets that one turn examines. `backlog_at` is when the rest are examined.
+    /// The most changed targets that one turn examines. The rest are examined at `backlog_at`.
     slice: usize,
     backlog_at: Option<Time>,
     gaps: Gaps,
@@ -71,28 +75,28 @@ pub(crate) struct Incidents {
     pending: BTreeMap<Slot, Option<Time>>,
     /// The targets in `pending` that are down, but have passed a check on this node.
     recovering: BTreeSet<Slot>,
-    /// Targets that are down and need a new check because a peer has returned, with the time it did.
+    /// Down targets to check again because a peer has returned, each with the time of that return.
     rechecks: BTreeMap<Slot, Time>,
-    /// Targets with `each` that are down in a zone, with the time by which their owner should report that.
+    /// Targets that are checked from each zone and are down in one, with the owner's deadline to report that.
     reports_due: BTreeMap<Slot, Time>,
-    /// Targets whose results have resumed over a lossy link, with the time at which their gap incident ends.
+    /// Targets that have results again after a gap, each with the time at which its incident may end. The
+    /// delay applies only over a lossy link.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
     pending_writes: PendingWrites<Vec<u8>>,
-    /// The state machine's writes that are not on a second disk yet: their numbers, by store version.
+    /// Writes that have not reached a second disk yet: store version to the state machine's write number.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
-    /// For each zone that has or recently had no live node: since when, and until when to keep that stored.
+    /// For each zone that has or recently had no live node: when it was lost, and when to drop this entry.
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
-    /// When this node's zone lost its last live node, if that was before this node started. Only a peer can
-    /// report this.
+    /// If this node's zone had no live node before this node started: since when. Learned from a peer.
     zone_lost_at: Option<Wall>,
     /// When this process last resumed after a stall, which leaves its knowledge of the members outdated.
     woke_at: Option<Time>,
-    /// When this node was last busy with its first checks; `None` once it no longer waits for them.
+    /// The last time that this node's first checks were still running; `None` once it has stopped waiting.
     checking_at: Option<Time>,
-    /// Dead members that membership no longer remembers.
+    /// Dead members that `membership` has forgotten, but whose incidents are still open.
     dropped: BTreeSet<Arc<str>>,
     /// Members that have recently been suspected or dead.
     unsteady: BTreeMap<Arc<str>, nodes::Unsteady>,
@@ -117,7 +121,7 @@ impl Incidents {
         slice: usize,
         defect: Option<Defect>,
     ) -> Self {
-        // Examine more targets per turn than a config revision changes, so that it causes no backlog.
+        // A config revision changes `slice` targets per turn. Examine more than that to avoid a backlog.
         let slice = slice.max(1).saturating_mul(4);
         Self {
             core: Alerts::new(me, patterns, slice, defect),
@@ -162,7 +166,7 @@ impl Incidents {
         }
     }
 
-    /// Records that a target's zones (`from`) have changed, so the new zones decide whether its outage lasts.
+    /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
     pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
         if self.core.is_out(name) {
             self.relocated.insert(slot);
@@ -190,7 +194,7 @@ impl Incidents {
         self.is_watching
     }
 
-    /// Whether the response to a notification is outstanding.
+    /// Whether a notification has been sent and the sink has not responded yet.
     pub(crate) fn is_sending(&self) -> bool {
         self.core.is_sending()
     }
@@ -221,7 +225,7 @@ impl Incidents {
     }
 }
 
-/// Adds `node` to the set if its store key has any value in `live`, and removes it otherwise.
+/// Keeps `nodes` in step with the store: `node` is in the set exactly if its key has values (`live`).
 fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
     if live.is_empty() {
         nodes.remove(node);
@@ -237,8 +241,8 @@ impl Incidents {
         let was_watching = self.is_watching;
         self.is_watching = self.core.has_sinks();
         if self.is_watching && !was_watching {
-            // Rows were not tracked while there was no sink, so catch up on those that matter.
-            // A target that is up may be flapping if it changed recently.
+            // The first sink was added. Changes were not tracked until now, so examine every target that may
+            // need an alert. That includes an up target that changed recently, as it may be flapping.
             let wall = cx.wall();
             let affected = cx.targets.rows().iter().filter(|(slot, row)| {
                 row.state() != State::Up
@@ -271,8 +275,8 @@ impl Incidents {
         }
     }
 
-    /// Pauses sending if the process was stalled, or while the store is being resynchronized from a peer and
-    /// only some delivery records are up to date. `idle` is the time since the previous input.
+    /// Pauses notifications while the delivery records may be outdated: after the process stalled, or while
+    /// the store is being resynchronized from a peer. `idle` is the time since the previous input.
     pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, idle: Duration) {
         if (idle > STALL || cx.cluster.store.is_resetting()) && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
@@ -285,9 +289,9 @@ impl Incidents {
 
     /// Delays calls to a dead man's switch while outages may be undetected. Called once a second.
     ///
-    /// A node that starts without some of its peers does not know which outages they have seen, so it waits
-    /// while `is_checking` returns true. After the uplink has returned, it waits until each failing target
-    /// has a verdict.
+    /// This applies in two cases. A node that starts without some peers does not know which outages they saw,
+    /// so it waits while `is_checking` returns true. A node whose uplink has just returned waits until each
+    /// failing target has a verdict.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,
@@ -324,7 +328,7 @@ impl Incidents {
         fails: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        // Evaluate alerts only after all changed targets: a missing subject would look like a recovery.
+        // Wait until all changed targets are passed on. Otherwise a missing one would look like a recovery.
         self.backlog_at = (!self.touched.is_empty()).then(|| cx.now + alerts::SLICE_EVERY);
         if self.backlog_at.is_some() {
             return;
@@ -353,7 +357,7 @@ impl Incidents {
         std::mem::take(&mut self.are_members_old)
     }
 
-    /// Passes the live members to the alerts state machine, which then chooses each sink's sender.
+    /// Passes the live members to the alerts state machine, which chooses the node that notifies each sink.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let cluster = &*cx.cluster;
         let is_here =
@@ -381,8 +385,8 @@ impl Incidents {
         value: Option<Vec<u8>>,
     ) {
         let (is_delivery, key) = (matches!(key, Key::Delivery(..)), key.to_bytes());
-        // This write supersedes records from peers that have arrived but are not on disk yet. Merge them in:
-        // the state machine has not seen them, so their recoveries would otherwise never be sent.
+        // Peers' delivery records reach the state machine only once they are on disk. This write would
+        // overwrite those still on their way, and their recovery messages would never be sent. Merge them in.
         let store = &cx.cluster.store;
         let is_unseen = |held: &&store::Held<'_>| {
             Some(held.version.origin) != store.origin()
@@ -462,7 +466,8 @@ impl Incidents {
                 let key = zone_loss(&cx.cluster.membership.me().meta.zone);
                 self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
             }
-            // This node may be the next sender and then needs the target's current state.
+            // Some node has notified a sink about this target. This node may have to send the next
+            // notification, so pass the target's current state to the state machine.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {
                 self.touch_named(cx, subject);
             }

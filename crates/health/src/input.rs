@@ -1,8 +1,7 @@
 //! The inputs and outputs of a node: two closed enums of plain, comparable data.
 //!
-//! A recorded list of `(Time, Input)` is enough to replay a node. Outputs that must follow a disk write are
-//! emitted only once [`Input::Persisted`] has confirmed the write: views, events and responses never run
-//! ahead of the disk.
+//! A recorded list of `(Time, Input)` is enough to replay a node. Views, events and responses that depend on
+//! a disk write are emitted only after [`Input::Persisted`] has confirmed that write.
 
 mod disk;
 
@@ -33,8 +32,8 @@ use crate::view::View;
 /// An event that a node handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
-    /// The records on the disk at boot; sent once, before anything else. Empty on a new disk.
-    /// The wall clock and the load of the config file follow at once, even if there is no file.
+    /// The records on the disk at boot; empty on a new disk. Sent once, before any other input. `WallClock`
+    /// and `Load` must follow at once, even if there is no config file.
     Restored(Vec<Record>),
     /// The machine's wall clock. Sent at boot and then every second.
     WallClock(Wall),
@@ -55,10 +54,10 @@ pub enum Input {
     /// A decrypted packet from another node. For a stream, the address is the peer's cluster
     /// address, not the connection's source port.
     Received(SocketAddr, Way, Vec<u8>),
-    /// All addresses that the join list resolves to now.
+    /// The current addresses of the join list (the configured peers), after name resolution.
     Join(Vec<SocketAddr>),
-    /// The addresses of the join list after all its entries were resolved again, if they include this node;
-    /// otherwise `None`.
+    /// The result of resolving the whole join list again. `None` if the addresses do not include this node's
+    /// own.
     Listed(Option<Vec<SocketAddr>>),
     /// This node's advertised address has changed.
     Moved(SocketAddr),
@@ -70,7 +69,7 @@ pub enum Input {
     Forget(Request, Arc<str>),
     /// Request a target's statistics from its owner. [`Output::StatsResponse`] follows within half a second.
     StatsRequest(Request, Arc<str>),
-    /// The recent outcomes requested by [`Output::RecentResultsWanted`]; sent at once.
+    /// The response to [`Output::RecentResultsWanted`]. The driver must send it at once.
     RecentResults(StatsQuery, Box<RecentResults>),
     /// Send a message of the uptime history protocol to the node with this name.
     Post(Arc<str>, Vec<u8>),
@@ -88,7 +87,7 @@ pub enum Input {
     Silence(Request, Box<Silence>),
     /// A `push` target sent a heartbeat.
     Heartbeat(Request, Arc<str>, Box<Heartbeat>),
-    /// The API has refused connections, which may have carried heartbeats.
+    /// The API has refused connections, so heartbeats of `push` targets may have been lost.
     RequestsRefused,
     /// The current state of a fault of this node: a description without secrets, or `None` if the fault is
     /// known to be absent.
@@ -126,8 +125,8 @@ impl Input {
 pub enum Output {
     /// Start this probe now.
     Probe(Check),
-    /// The stored events, oldest first. No event after this version is missing. Emitted once, in response to
-    /// [`Input::Restored`].
+    /// The stored events, oldest first, and the version after which the list is complete. Emitted once, in
+    /// response to [`Input::Restored`].
     RestoredEvents(Version, Vec<Event>),
     /// How the slot's latest probe outcome was counted: as passed, failed or inconclusive.
     Judged(Slot, CheckResult),
@@ -161,7 +160,7 @@ pub enum Output {
     /// A target that is checked from each zone changed its state in one zone. This belongs in the uptime
     /// history, but not in the event log.
     ZoneEvent(Event),
-    /// The overall result of a target that is checked from each zone. It takes the place of a check result.
+    /// The combined result of a target that is checked from each zone. Treat it like a check result.
     Overall(Slot, CheckResult),
     /// Publish this view to readers.
     View(Arc<View>),
@@ -222,7 +221,7 @@ pub enum Answer {
     Deleted(Version),
     /// There is no target of this name.
     NotFound,
-    /// The target comes from the config file, which wins: the API can neither change nor delete it.
+    /// The target is defined in the config file, so the API can neither change nor delete it.
     FromFile,
     /// The maximum number of targets or of incident notices has been reached.
     Full,

@@ -14,7 +14,7 @@ const EVENTS_MAX: u32 = 20;
 /// The maximum number of targets that a log message about ownership changes lists by name.
 const NAMED_MAX: usize = 5;
 
-/// Groups ownership changes: whether this node gained the targets, the other node's name, and the reason.
+/// The key that groups ownership changes: (this node gained the targets, the other node's name, the reason).
 type Move = (bool, Arc<str>, &'static str);
 
 /// The log events and ownership changes of the current second.

@@ -1,9 +1,9 @@
 //! One whole node, which routes inputs and effects between its components.
 //!
-//! Start reading at [`Node::handle`], where each input is one match arm. `turn.rs` has the step that
-//! follows every input, and `effects.rs` routes what the components return. A standalone node is a
-//! cluster of one. Targets live in arrays indexed by slot, so the work per check does not grow with
-//! their number. Does not know sockets, disks, YAML or HTTP.
+//! Start reading at [`Node::handle`], where each input is one match arm. `turn.rs` has the step that follows
+//! every input, and `effects.rs` routes what the components return. A standalone node is a cluster of one.
+//! Targets live in arrays indexed by slot, so the work per check does not grow with their number. This module
+//! knows nothing of sockets, disks, YAML or HTTP.
 
 mod boot;
 mod config;
@@ -115,19 +115,20 @@ impl Node {
         })
     }
 
-    /// Handles an input; never fails and never blocks. An earlier `now` than before is ignored.
+    /// Handles an input; never fails and never blocks. If `now` goes backwards, the latest time seen is used.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
         let size = match input {
-            // No limit during the boot: no check runs yet, and the boot cannot end without all targets.
+            // `size` limits the targets that this input processes. The boot has no limit: no check runs yet,
+            // and the boot needs all targets to finish.
             _ if self.shared.is_booting => usize::MAX,
-            // Only ticks continue sliced work, or a batch of check results would run one slice per result.
+            // Only ticks continue unfinished bulk work. Otherwise every check result would run a whole slice.
             Input::Tick => self.config.slice.max(1),
             _ if self.has_bulk_work() => 0,
             _ => self.config.slice.max(1),
         };
         self.shared.cluster.slice.renew(size);
-        // Requests get no response during a shutdown, because their writes would not reach the disk.
+        // Ignore API requests during a shutdown, because their writes would not reach the disk.
         if !(self.scheduler.is_stopping() && input.is_request()) {
             self.route(input);
         }
@@ -394,8 +395,8 @@ impl Node {
         self.shared.cluster.responder()
     }
 
-    /// Whether a notification is being sent, so that its [`Input::Alerted`] has not arrived yet. Exiting now
-    /// can repeat the notification, or cause a recovery message for an alert that was never sent.
+    /// Whether a notification is still waiting for its [`Input::Alerted`]. If the process exits now, the
+    /// notification may be repeated, or a recovery may later be sent for an alert that was never delivered.
     #[must_use]
     pub fn is_notifying(&self) -> bool {
         self.incidents.is_sending()
@@ -408,8 +409,8 @@ impl Node {
     }
 
     /// The targets whose status has concurrent versions in the store, which their owner has not merged yet. A
-    /// deletion counts as a version only on the owner, because nodes garbage-collect tombstones at different
-    /// times, and the owner cannot overwrite a tombstone that it has already collected.
+    /// tombstone counts as a version only if this node is the owner. Other nodes may keep a tombstone that
+    /// the owner has already garbage-collected, and so can no longer overwrite.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let split = self.shared.targets.rows().iter().filter(|(slot, row)| {
@@ -442,15 +443,15 @@ impl Node {
         self.shared.active[slot.index()].role == Role::Owner
     }
 
-    /// The hash of the text from which the cluster's targets were read; see [`crate::Targets::written`].
+    /// The hash of the config text that defined the cluster's targets; see [`crate::Targets::written`].
     #[must_use]
     pub fn targets_written(&self) -> Option<u64> {
         let manifest = self.shared.cluster.revisions.manifest();
         (!self.shared.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
     }
 
-    /// How many targets are not checked, because a standalone node has started with a file that has
-    /// no `targets` key. Their history is kept until a file has that key.
+    /// How many previously known targets go unchecked because this standalone node started with a config file
+    /// without a `targets` key. Their history is kept until a file with that key is loaded.
     #[must_use]
     pub const fn targets_missing(&self) -> usize {
         self.orphans.missing()

@@ -52,7 +52,7 @@ impl Progress {
 pub struct Update {
     /// [`Self::FIRST`], or a random number.
     pub id: u64,
-    /// The sort key, later than that of every update that the posting node had received. Set by the node.
+    /// The sort key. The posting node sets it later than the key of every update that it has received.
     pub order: Wall,
     /// The time of posting, on the posting node's wall clock. Set by the node.
     pub at: Wall,
@@ -169,8 +169,8 @@ impl Notice {
         self.updates[0].at
     }
 
-    /// The time of the notice's last change. It increases with every update, even with an update that arrives
-    /// late and is sorted before the latest.
+    /// The time of the notice's last change. One millisecond is added per update after the first, so that the
+    /// time also increases when a delayed update is sorted before the latest one.
     #[must_use]
     pub fn updated(&self) -> Wall {
         let later = i64::try_from(self.updates.len() - 1).unwrap_or(0);

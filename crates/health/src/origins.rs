@@ -2,10 +2,11 @@
 //!
 //! The store identifies a writer only by its *origin*, which is new for each process. So each node publishes:
 //!
-//! - The origins of its data directory. When the node is forgotten, this list becomes a request to all nodes
-//!   to *retire* them: to move their entries to another origin (`docs/internals/store.md`).
-//! - Its last status write under each earlier origin. A watermark names only the current origin, so
-//!   receivers also wait for these writes.
+//! - The origins that have written from its data directory. When the node is forgotten (removed for good),
+//!   all nodes are asked to *retire* these origins: to move their entries to another origin
+//!   (`docs/internals/store.md`).
+//! - Its last status write under each earlier origin. A peer accepts a watermark only once it has the owner's
+//!   writes. The watermark names only the current origin, so the peer looks up the earlier ones here.
 //!
 //! The store *closes* a retired origin once it is empty. `cluster/watermarks.rs` handles watermarks.
 
@@ -26,9 +27,9 @@ pub(crate) struct Origins {
     /// This node's encoded list of origins, as this process last wrote it to the store.
     written: Option<Vec<u8>>,
     origin: Option<Origin>,
-    /// For each earlier origin: the number of this node's last status write, and whether it is published.
+    /// For each earlier origin: the sequence number of its last status write, and whether that is published.
     found: BTreeMap<Origin, (u64, bool)>,
-    /// The stored entry differs from `written` and must be rewritten.
+    /// This node's list in the store differs from `written`, and must be rewritten.
     is_lost: bool,
     /// Forgotten nodes that still have an origin with a writer or with entries in the store.
     gone: BTreeSet<NodeId>,
@@ -45,8 +46,8 @@ impl Origins {
         }
     }
 
-    /// The unpublished writes in `found` for which all earlier writes of the same origin have arrived here. A
-    /// missing write may never arrive, and receivers of watermarks would then wait for it forever.
+    /// The writes in `found` that are ready to be published: this node has all earlier writes of their
+    /// origin. A missing write may never arrive, and receivers of watermarks would then wait for it forever.
     fn due(&self, store: &store::Store) -> Vec<Version> {
         let unpublished = self
             .found
@@ -71,9 +72,9 @@ impl Origins {
             .collect()
     }
 
-    /// Writes this node's list of origins to the store, after its first other write. Once the node has caught
-    /// up, the entry also has its last status write under each earlier origin. Call this before publishing
-    /// watermarks, so that their receivers wait for the entry.
+    /// Writes this node's list of origins to the store, once this process has written anything else. After
+    /// the node has caught up with its peers, the list also has the last status write of each earlier origin.
+    /// Call this before publishing watermarks, so that their receivers wait for the list.
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
         let now = cx.now;
         let store = &cx.cluster.store;
@@ -101,7 +102,7 @@ impl Origins {
         }
     }
 
-    /// Applies [`EARLIER_MAX`] on a node that never had peers, and so never publishes its origins.
+    /// Retires origins beyond [`EARLIER_MAX`] on a node that never had peers, where `publish` does not do so.
     pub(crate) fn retire_earlier(&mut self, cx: &mut Context<'_>) {
         let origin = cx.cluster.store.origin();
         if cx.cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
@@ -167,7 +168,7 @@ fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     let store = &cx.cluster.store;
     let mut earlier = store.own_origins();
     earlier.retain(|(other, _)| Some(*other) != store.origin());
-    // Keep the origins with the most entries, because the entries of all others must be rewritten.
+    // Retiring an origin rewrites all its entries, so keep the origins that have the most.
     earlier.sort_by_key(|(other, entries)| (std::cmp::Reverse(*entries), *other));
     for (surplus, _) in earlier.iter().skip(EARLIER_MAX) {
         cx.cluster.retire(cx.now, *surplus);
@@ -175,8 +176,8 @@ fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     earlier.into_iter().map(|(other, _)| other).collect()
 }
 
-/// Deletes the store entries of the node IDs that this node had earlier. The live node whose name sorts first
-/// also forgets all members that have been replaced under a new ID.
+/// Deletes the store entries of this node's former IDs. On the live node whose name sorts first, also forgets
+/// the old ID of each member that has been replaced under a new ID.
 pub(crate) fn delete_former_identities(cx: &mut Context<'_>) {
     let now = cx.now;
     if !cx.cluster.is_ready() {

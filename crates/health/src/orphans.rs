@@ -17,7 +17,7 @@ use crate::incidents::Incidents;
 use crate::push_targets::PushTargets;
 use crate::status::Status;
 
-/// How long a target's entries are kept without its definition, which may be replicated later than they are.
+/// How long a target's entries are kept without a definition. The definition may just be replicated later.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 
 /// Tracks the store entries that belong to no target, until they are deleted.
@@ -76,8 +76,9 @@ impl Orphans {
         }
     }
 
-    /// On a node that never had peers, deletes and returns the statuses of targets that its first non-empty
-    /// config does not define. Such a node need not wait for a definition to arrive from elsewhere.
+    /// Handles a config file on a node that never had peers. At the first config that has targets, deletes
+    /// and returns the statuses of undefined targets. There is no delay, as no peer can still send a
+    /// definition.
     pub(crate) fn file_applied(
         &mut self,
         cx: &mut Context<'_>,
@@ -86,7 +87,7 @@ impl Orphans {
         let mut deleted = Vec::new();
         if cx.is_booting || self.missing > 0 {
             let names = self.undefined(cx);
-            // A file without targets may have been truncated, so it must not delete any status.
+            // A file without targets may have been truncated by accident, so keep all statuses in that case.
             self.missing = if has_targets { 0 } else { names.len() };
             for name in names.into_iter().filter(|_| has_targets) {
                 let stored = cx.cluster.held_status(&name).0.map(|entry| entry.status);
@@ -174,7 +175,7 @@ pub(crate) fn has_stored_definition(cx: &Context<'_>, name: &str) -> bool {
     is_stored(Source::File) || is_stored(Source::Api)
 }
 
-/// Deletes the status of a removed target. The owner may have written it concurrently with the removal.
+/// Deletes a removed target's status, which the owner may have written concurrently with the removal.
 pub(crate) fn delete_status(cx: &mut Context<'_>, name: &str) {
     if !has_stored_definition(cx, name) && cx.cluster.store.get(&status_key(name)).is_some() {
         cx.cluster.write(cx.now, status_key(name), None);

@@ -59,13 +59,13 @@ fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     apply(down_if, counted.count() - down, down)
 }
 
-/// The overall state, unless it depends on data that is still awaited. Data arrives zone by zone
-/// after a restart or a partition, and the first zone must not decide for all.
+/// The overall state; `None` if it depends on a zone whose data is still awaited. After a restart or a
+/// partition, data arrives zone by zone, and the first zone to report must not decide alone.
 pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
 }
 
-/// Whether the target is still down if zones that saw the outage, but now have no data, count as down.
+/// Whether a zone that last saw the target down has no data now, and the target is down if that zone counts.
 pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
     let down = zones.iter().filter(|zone| zone.state == State::Down);
@@ -92,8 +92,8 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
         State::Up => "up",
         State::Unknown | State::Paused => "no data",
     };
-    // Include a zone that was down before its data went missing. Otherwise, losing it would look like a
-    // recovery.
+    // A zone that was down counts as failed here even if its data is now missing. Otherwise the loss of that
+    // zone would look like a recovery.
     if !zones
         .iter()
         .any(|it| it.state == State::Down || it.is_unconfirmed())

@@ -26,7 +26,7 @@ const AHEAD_MAX: Duration = Duration::from_hours(24);
 /// A target's progress towards its next verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// The state that the counters refer to. Views show this state only once it is on disk.
+    /// The state to which the counters below apply. Views show this state only once it is on disk.
     pub state: State,
     /// Failures in a row, up to `fall`.
     pub failures: u16,
@@ -79,8 +79,8 @@ pub struct OwnerStats {
     pub explanation: Explanation,
     /// The owner's recent results.
     pub results: RecentResults,
-    /// Nodes that are temporarily skipped as owners, because they cannot probe the target or were
-    /// outvoted on it. At most 64.
+    /// Nodes that are temporarily skipped as owners, because they cannot probe the target or other nodes have
+    /// voted against their result. At most 64.
     pub unable: Vec<Arc<str>>,
 }
 

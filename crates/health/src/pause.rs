@@ -15,7 +15,7 @@ use crate::row::Row;
 /// The targets that a pause applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Selector {
-    /// Every present and future target that has all these labels. The key `group` also matches its group.
+    /// All present and future targets with all these labels. The key `group` also matches a target's group.
     Labels(BTreeMap<Arc<str>, Arc<str>>),
     /// The target with this name.
     Name(Arc<str>),
@@ -34,7 +34,7 @@ impl Selector {
         }
     }
 
-    /// Whether the selector is not an empty set of labels, and is short enough for a store key.
+    /// Whether the selector is usable: it is not an empty label set, and it fits in a store key.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let is_empty = matches!(self, Self::Labels(labels) if labels.is_empty());
@@ -84,7 +84,7 @@ pub struct Pause {
     pub by: Arc<str>,
     /// The author's reason.
     pub comment: Arc<str>,
-    /// Selected targets that were resumed by name.
+    /// Targets that the selector matches, but that are exempt because they were resumed by name.
     pub except: BTreeSet<Arc<str>>,
 }
 
@@ -136,7 +136,7 @@ impl Pause {
         (self.since, self.until, &self.node) == (other.since, other.until, &other.node)
     }
 
-    /// Resolves concurrent writes: the latest pause wins, with all its exceptions.
+    /// Resolves concurrent writes. The latest pause wins, with the exceptions from all copies of it.
     pub(crate) fn merge<'a>(siblings: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
         let mut all: Vec<Self> = siblings.filter_map(|it| Self::decode(it).ok()).collect();
         all.sort_by_cached_key(|pause| (pause.since, pause.encode()));

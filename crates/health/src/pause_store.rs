@@ -24,7 +24,7 @@ pub(crate) struct PauseStore {
     /// When this node first saw each pause that has an expiry.
     received: BTreeMap<Selector, Time>,
     pending: PendingWrites<Selector>,
-    /// Selectors whose targets must be compared with the pauses again.
+    /// The selectors of changed pauses. The rows that they select may have an outdated `suspended` flag.
     changed: BTreeSet<Selector>,
 }
 
@@ -138,7 +138,7 @@ impl PauseStore {
         }
     }
 
-    /// Stores or deletes a pause, and applies that at once, so that a pause expires even on a full disk.
+    /// Stores or deletes a pause. Does not wait for the disk, so that pauses expire even if the disk is full.
     fn write_pause(
         &mut self,
         cx: &mut Context<'_>,
@@ -189,7 +189,8 @@ impl PauseStore {
             .cloned()
             .collect();
         for selector in expired {
-            // Reload the pause first, or the deletion could override an extension that is not on disk yet.
+            // Another node may have extended the pause, in a write that is not on this node's disk yet.
+            // Reload the pause first, so that the deletion does not override the extension.
             self.pause_stored(cx, selector.clone());
             if self.has_expired(cx, &selector) {
                 self.write_pause(cx, selector, None);
@@ -197,9 +198,9 @@ impl PauseStore {
         }
     }
 
-    /// Whether a pause has expired. Expiry affects all nodes, so this node trusts its wall clock only if it
-    /// set the pause, or if the node that did is gone. It always trusts its monotonic clock, which restarts
-    /// at boot.
+    /// Whether a pause has expired. The monotonic clock is always trusted, but counts the pause's duration
+    /// anew after each boot. A wrong wall clock would end the pause on all nodes, so the wall clock is used
+    /// only if this node set the pause, or if the node that set it is gone.
     fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
         let Some(received) = self.received.get(selector) else {
             return false;

@@ -26,7 +26,7 @@ impl<K: Ord> PendingWrites<K> {
         self.0.contains_key(key)
     }
 
-    /// Whether `stored` includes this node's pending write of `key`, if any, and so may be applied.
+    /// Whether the values in `stored` may be applied: no write of `key` is pending, or `stored` includes it.
     pub(crate) fn settle(&mut self, key: &K, stored: &[store::Held<'_>]) -> bool {
         let is_stored = |version: &Version| stored.iter().any(|it| it.version == *version);
         let is_settled = self.0.get(key).is_none_or(is_stored);

@@ -1,8 +1,8 @@
 //! The component that stores the heartbeats of `push` targets and evaluates their checks.
 //!
-//! Any node may receive a heartbeat (`records.rs`). Owners and voters evaluate the same replicated
-//! record (`check.rs`), so a deadline does not depend on which process checks it, or since when. A
-//! deadline is extended if the heartbeat may have been lost (`contact.rs`). Start reading at
+//! Any node may receive a heartbeat, and writes it to the job's replicated record (`records.rs`). Owners and
+//! voters all evaluate that record (`check.rs`), so the job's deadline is the same on every node and across
+//! restarts. A deadline is extended if the heartbeat may have been lost (`contact.rs`). Start reading at
 //! [`PushTargets::check`], and drain [`PushTargets::poll`] after every call.
 
 mod check;
@@ -21,7 +21,7 @@ use crate::pending::PendingWrites;
 use crate::status::Status;
 use contact::Missing;
 
-/// How long after its return a peer that was unreachable may still replicate old heartbeats.
+/// For this long after an unreachable peer returns, the heartbeats that it replicates may be old.
 const REJOIN: Duration = Duration::from_secs(10);
 
 /// What the rest of the node must do.
@@ -50,11 +50,11 @@ pub(crate) struct PushTargets {
     slots: BTreeSet<Slot>,
     /// Jobs whose timestamps have not been compared with this node's clock yet.
     unstamped: BTreeSet<Arc<str>>,
-    /// Jobs loaded at startup, whose deadlines may be extended for the downtime once the node is ready.
+    /// Jobs loaded at startup. Once the node is ready, it extends the deadlines that its downtime affected.
     restored: Vec<Arc<str>>,
     /// Since when each living member has been reachable, by the hash of its name.
     reachable: BTreeMap<u64, Time>,
-    /// Until this time, a heartbeat record from a peer may be old instead of just written.
+    /// Until this time, a heartbeat record that arrives from a peer may have been written long ago.
     catching_up_until: Time,
     /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
     draining_until: Time,

@@ -1,9 +1,9 @@
 //! Decides whether a view includes a given write, for reads with `min_version`.
 //!
-//! The agent and the simulator both use [`View::reach`]. A write is included once its sequence number is on
-//! this node's disk: directly, through a write that superseded it, or because its origin (the process that
-//! wrote it) was retired. The view's rows are then at least as new as the write
-//! (docs/internals/freshness.md).
+//! The agent and the simulator both use [`View::reach`]. A view includes a write once this node's disk
+//! records the write's sequence number as seen. That happens when the write arrives, when a write that
+//! superseded it arrives, or when its origin is retired (taken out of use). The view's rows are then at least
+//! as new as the write (docs/internals/freshness.md).
 
 use base::Version;
 
@@ -45,7 +45,8 @@ impl View {
                 false => Reach::Unknown,
             };
         };
-        // In older releases, a standalone node numbered its writes with its event counter.
+        // In older releases, a standalone node used its event counter (`own`) as the version of a write.
+        // Accept such versions too.
         if cluster_view.own.origin == write.origin && write.seq <= cluster_view.own.seq {
             return Reach::Shown;
         }

@@ -9,8 +9,8 @@ use crate::outcome::Reason;
 use crate::status::{Event, State, Status, Transition};
 use crate::verdict::Counters;
 
-/// Encodes the node's event counter, with a flag that all recent events are in the event log on disk.
-/// Standalone nodes of older releases kept some events only in their statuses.
+/// Encodes the node's event counter, and sets the flag `is_ring_whole`: the ring buffer of events on disk has
+/// all recent events. Standalone nodes of older releases kept some events only in their statuses.
 pub(crate) fn encode_version(version: Version) -> Vec<u8> {
     with_version(version, true)
 }

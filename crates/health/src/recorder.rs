@@ -21,8 +21,8 @@ pub struct Recorder {
     is_urgent: bool,
     /// The members in the last view, to detect membership changes, which also move targets.
     members: Arc<[MemberView]>,
-    /// In a cluster, for each slot: whether the history was told that this node owns the target, and how long
-    /// the state inherited from a previous owner is valid.
+    /// For each slot, in a cluster only: whether the notes so far say that this node owns the target, and for
+    /// how long after a takeover the previous owner's state counts as valid.
     owned: BTreeMap<Slot, (bool, Duration)>,
     /// Slots whose owner may have changed.
     moved: BTreeSet<Slot>,
@@ -85,7 +85,7 @@ impl Recorder {
         if !node.owns(slot) {
             return self.notes.push(Note::Left(slot));
         }
-        // The first result can arrive before the view shows the takeover.
+        // After a takeover, a result can arrive before the view shows the new owner. Note the takeover first.
         if self.moved.remove(&slot) || self.owned.get(&slot).is_some_and(|(was, _)| !was) {
             self.follow_owner(node, slot, at, &is_maintained);
         }
@@ -147,7 +147,8 @@ impl Recorder {
             });
         }
         if is_owner && row.transition() > 0 && row.state() != State::Paused && !row.is_paused() {
-            // If the previous owner yielded the target, assume that its last check had no result.
+            // If the previous owner yielded the target, assume that its last check had no result, and date
+            // the note one interval earlier.
             let missed = row.pace().0 * u32::from(node.is_yielded(row));
             self.notes.push(Note::Resumed {
                 slot,
@@ -155,8 +156,8 @@ impl Recorder {
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });
-            // Record the gap now. If nodes keep yielding a target, none owns it for long enough to notice a
-            // gap.
+            // If the target keeps being yielded, no node owns it for long enough to notice that it goes
+            // unchecked. So record the gap now.
             if node.is_passed_around(row) && !is_maintained(row) {
                 self.notes.push(Note::Unchecked(slot));
             }
@@ -175,9 +176,9 @@ impl Recorder {
         std::mem::take(&mut self.notes)
     }
 
-    /// Takes back notes that the history could not accept, and discards the check results in them.
+    /// Takes back notes that the history could not accept. Discards all but those that add or remove targets.
     pub fn put_back(&mut self, mut refused: Vec<Note>) {
-        // Keep the notes that add or remove targets, or those targets would not be recorded correctly.
+        // Without these notes, the history of the added or removed targets would be wrong.
         refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
         refused.push(Note::Dropped);
         self.notes = refused;

@@ -1,4 +1,5 @@
-//! One target's definition and status in a view, kept encoded because a node checks only some targets.
+//! A row: one target's definition and status. Both stay encoded, because a node has a row for every target
+//! but checks only some of them.
 //!
 //! The definition is decoded on demand, and shares its bytes with the store. The fields that every
 //! list needs (name, state) are read without decoding.
@@ -38,7 +39,7 @@ pub struct Row {
 const SHADOWED: u16 = 1 << 15;
 /// Flag: an operator has paused the target.
 const SUSPENDED: u16 = 1 << 14;
-/// The flag bits of `Row::at`. The offset does not need them, because a key has at most 801 bytes.
+/// The flag bits of `Row::at`. The offset never uses these bits, because a store key has at most 801 bytes.
 const FLAGS: u16 = SHADOWED | SUSPENDED;
 
 /// A decoded row.
@@ -62,7 +63,7 @@ impl std::ops::Deref for OpenRow {
 }
 
 impl OpenRow {
-    /// The target as the subject of alerts, without the warnings that its owner has found.
+    /// The target's data as alerts need it, without the warnings that its owner has found.
     #[must_use]
     pub fn subject(&self, now: Wall, probes: ProbeKinds) -> Subject {
         Subject::of((&self.definition, &self.status), &[], now, probes)
@@ -182,8 +183,9 @@ impl Row {
         &self.status[usize::from(self.at & !FLAGS)..]
     }
 
-    /// A hash of the status if a node other than `owner` observed it, or if it was chosen among concurrent
-    /// writes. Otherwise 0, as for a status that was never written. Watermark checksums include this value.
+    /// A hash of the status if `owner` may not know it: another node wrote it, or it was chosen among
+    /// concurrent writes. Returns 0 if `owner` wrote it or it was never written. The value is part of the
+    /// checksum that identifies the targets of a watermark.
     pub(crate) fn foreign_to(&self, owner: &str) -> u64 {
         let entry = self.status_bytes();
         match StatusEntry::observer_in(entry) {
@@ -228,7 +230,7 @@ impl Row {
         self.state
     }
 
-    /// The number of the target's last state change; 0 before the first.
+    /// The sequence number of the target's last state change; 0 before the first.
     #[must_use]
     pub fn transition(&self) -> u32 {
         record::transition_in(self.status_bytes())
@@ -264,7 +266,7 @@ impl Row {
         Arc::new(definition.expect("a row holds only valid encodings"))
     }
 
-    /// Whether the target is paused by its definition or an operator. Its state follows a moment later.
+    /// Whether the definition or an operator pauses the target. `state` becomes `Paused` a moment later.
     #[must_use]
     pub fn is_paused(&self) -> bool {
         self.is_suspended() || definition::is_paused_in(&self.definition)

@@ -14,7 +14,6 @@ pub(crate) const CHUNK: usize = 32;
 
 type Chunk = Arc<[Option<Row>; CHUNK]>;
 
-/// Rows by slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Rows {
     chunks: Vec<Chunk>,
@@ -25,8 +24,8 @@ pub(crate) const fn place(slot: Slot) -> (usize, usize) {
     (slot.index() / CHUNK, slot.index() % CHUNK)
 }
 
-/// Grows a vector's capacity to hold `slot`, plus an eighth. Doubling would waste too much memory in vectors
-/// that have one element per target.
+/// Grows a vector that is indexed by slot, so that its capacity covers `slot` plus an eighth. The usual
+/// doubling would waste too much memory with one element per target.
 pub(crate) fn grow_to<T>(entries: &mut Vec<T>, slot: Slot) {
     let needed = slot.index() + 1;
     if needed > entries.capacity() {
@@ -36,7 +35,6 @@ pub(crate) fn grow_to<T>(entries: &mut Vec<T>, slot: Slot) {
 }
 
 impl Rows {
-    /// The row in a slot.
     pub(crate) fn get(&self, slot: Slot) -> Option<&Row> {
         let (chunk, at) = place(slot);
         self.chunks.get(chunk)?[at].as_ref()

@@ -1,7 +1,7 @@
 //! Decodes the records that a node reads from its disk at boot, including the formats of older releases.
 //!
-//! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions,
-//! events and alerts in separate records, which the boot migrates to the store and the event ring.
+//! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions, events
+//! and alerts in separate records. The boot migrates these to the store and to the ring buffer of events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -81,7 +81,8 @@ impl Saved {
             .take()
             .unwrap_or_else(|| Known::nobody(config.fresh_id));
         if config.is_alone {
-            // Keep the stored address, because a new one would give the node a new ID when it rejoins.
+            // Keep the stored address. With a different address, the node would get a new ID when it rejoins
+            // its cluster.
             config.address = known
                 .home
                 .as_ref()

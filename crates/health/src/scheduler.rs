@@ -1,8 +1,8 @@
 //! The component that decides which targets this node checks, and when each check starts.
 //!
-//! Ownership gives the node a role for each target (`roles.rs`). A target with a role has due times
-//! (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up for a
-//! missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
+//! For each target, the node may have a role, such as owner (`roles.rs`). If it does, the target has due
+//! times (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
+//! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
 //! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a [`Context`].
 
 mod changes;
@@ -49,7 +49,7 @@ pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
 pub(crate) use watermarks::recount;
 
-/// A cheap scan, such as of the counters, handles this many times more targets per turn than other bulk work.
+/// A scan only reads a few fields of each target, so one turn may scan this many slices of targets.
 const SLICES_PER_SCAN: usize = 32;
 
 /// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
@@ -80,8 +80,8 @@ pub(crate) struct Scheduler {
     schedule: Schedule,
     pace: Pace,
     overload: Overload,
-    /// The targets to remove from and add to the schedule at the end of the current input. The numbers give
-    /// the order of the changes across both lists.
+    /// The targets to remove from and add to the schedule at the end of the current input. Each `usize` is a
+    /// sequence number that orders the changes across both lists.
     removals: Vec<(Timing, usize)>,
     additions: Vec<(Timing, usize)>,
     /// Due times that previous owners missed, for targets taken over during the current input.
@@ -97,7 +97,7 @@ pub(crate) struct Scheduler {
     reviews: VecDeque<Review>,
     hanging: Scan<Hanging>,
     progress: Progress,
-    /// The most targets that one turn processes (`slice`), or only scans (`scan_max`).
+    /// The most targets that one turn may process (`slice`), and the most that it may scan (`scan_max`).
     slice: usize,
     scan_max: usize,
     /// How many more entries may be discarded from the check queues as obsolete before the next tick.
@@ -142,8 +142,8 @@ impl Scheduler {
         crate::context::pop(&mut self.effects)
     }
 
-    /// Continues the work that did not fit into earlier turns. Call it only for ticks, or a batch of check
-    /// results would process one slice per result.
+    /// Continues the work that did not fit into earlier turns. Call it only for ticks. If it ran for every
+    /// input, a batch of check results would be delayed by one slice of work per result.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.drops.renew(self.scan_max);
         self.continue_flush(cx, verdicts);

@@ -16,10 +16,10 @@ use crate::staging::Staging;
 
 /// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
 const EVERY: Duration = Duration::from_millis(200);
-/// The minimum time between two views, per target. Publishing a view takes longer with more targets.
+/// Publishing a view takes longer with more targets, so views are at least this far apart for each target.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
-/// The timers for publishing views and rebuilding the [`ClusterView`], and the cached parts of the last one.
+/// The timers for publishing views and rebuilding the [`ClusterView`], and cached parts of the last rebuild.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     view_every: Duration,
@@ -32,7 +32,7 @@ pub(crate) struct Snapshot {
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
     /// The store's change counter when it was last polled.
     growths: u64,
-    /// The cached version vector, with the change counter that it was built at.
+    /// The cached result of `seen`, with the store's change counter at the time it was built.
     shown: (u64, Arc<store::Vector>),
 }
 
@@ -110,8 +110,9 @@ impl Snapshot {
                 epoch: held.epoch,
                 except: held.except,
             };
-            // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
-            // ID: its watermarks are already in order, although jitter can make one look older.
+            // If two node IDs share a name, keep the newer watermark. An update from the same ID is always
+            // accepted: one node's watermarks are already in order, even if jitter makes a later one look
+            // older.
             let known = self.watermarks.get(&(place, interval, basis));
             if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
                 self.watermarks
@@ -138,7 +139,8 @@ impl Snapshot {
         own: Version,
     ) -> Option<Arc<ClusterView>> {
         let now = cx.now;
-        // A write that is already overwritten changes no row, but a reader may be waiting for its version.
+        // Rebuild whenever the store has seen a new write. A write that was already superseded changes no
+        // row, but a reader may be waiting for a view that includes its version.
         let growths = cx.cluster.store.growths();
         self.is_old |= std::mem::replace(&mut self.growths, growths) != growths;
         if !self.is_old || now < self.due && !cx.staging.open.is_awaited() {

@@ -89,7 +89,7 @@ pub(crate) struct Staging {
     ready_version: Version,
     last_batch: Batch,
     view: Arc<View>,
-    /// For each slot whose owners the view does not show yet: the latest owners, and the number of changes.
+    /// For each slot whose owners the view does not show yet: (latest owners, number of pending changes).
     pending_owners: BTreeMap<Slot, (Owned, u32)>,
     /// The number of pending changes in each chunk of rows.
     pending_by_chunk: BTreeMap<usize, u32>,

@@ -197,8 +197,8 @@ impl StatsRequests {
     }
 }
 
-/// Responds to a request with the agent's recent results and the target's counters, which are `None`
-/// if the target is gone.
+/// Responds to a request with the agent's recent results and the target's counters. `explanation` holds the
+/// counters, and is `None` if the target is gone.
 pub(crate) fn complete(
     cx: &mut Context<'_>,
     verdicts: &Verdicts,

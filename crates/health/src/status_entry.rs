@@ -97,7 +97,7 @@ impl StatusEntry {
         Some(by)
     }
 
-    /// The order among concurrently written statuses. Every node shows the greatest.
+    /// The sort key for concurrently written statuses. Every node shows the status with the greatest key.
     pub(crate) fn rank(&self) -> (u32, base::Wall, u8, &str) {
         let status = &self.status;
         (

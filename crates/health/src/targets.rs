@@ -84,8 +84,8 @@ pub(crate) fn encode(cluster: &mut Cluster, winner: &Winner) -> Arc<[u8]> {
     let content = definition::encode(&winner.definition);
     let is_stored = cluster.store.get(&key) == Some(&content);
     let shared = is_stored.then(|| cluster.store.share(&key)).flatten();
-    // A row can share the store's buffer only if the value starts at offset 0. It usually does, because the
-    // store does not put the key in front of a value that contains it.
+    // The store's buffer may hold the key before the value, but a row needs the value at offset 0. That is
+    // the usual case: the store omits the key if the value contains it.
     let shared = shared.filter(|(_, from)| *from == 0);
     shared.map_or_else(|| content.into(), |(bytes, _)| bytes)
 }

@@ -1,9 +1,9 @@
 //! Decides whether a timeout is evidence against its target, or may be this node's own fault.
 //!
 //! A timeout counts only if a *witness* beyond the uplink responds to a test that started after the check
-//! did. `uplink/witnesses.rs` ranks and tests the witnesses. A target that has kept responding while they
-//! were silent does not depend on the uplink, and needs no witness. Start reading at [`Uplink::evaluate`];
-//! `docs/internals/evidence.md` has the reasons.
+//! did. `uplink/witnesses.rs` ranks and tests the witnesses. A target that keeps responding while the
+//! witnesses are silent does not depend on the uplink, and needs no witness. Start reading at
+//! [`Uplink::evaluate`]; `docs/internals/evidence.md` has the reasons.
 
 mod hosts;
 mod location;
@@ -26,21 +26,22 @@ use witnesses::{Rank, Tests, Witnesses};
 
 /// After the uplink returns, timeouts count only for checks that start at least this much later.
 const STEADY: Duration = Duration::from_secs(2);
-/// A requested uplink test starts within this time. If the first passing test started later, an earlier test
-/// must have failed.
+/// A requested uplink test starts within this time. So if the first test to pass started later than this
+/// after the request, an earlier test must have failed.
 const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
 /// A target that responds this many times in a row while the witnesses are silent needs no witness.
 const RESPONSES_MIN: i8 = 4;
-/// A responding target counts as independent of the uplink only after the witnesses have been silent this
-/// long, since the link may only be lossy. `AFTER_SLOW` applies if a server was slow or never responded.
+/// How long the witnesses must be silent before a responding target counts as independent of the uplink.
+/// Until then, the link may just be lossy. `AFTER_SLOW` applies instead if a witness server was slow or has
+/// never responded.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
 const AFTER_SLOW: Duration = Duration::from_mins(1);
 /// After a timeout, a target needs this many responses in addition to [`RESPONSES_MIN`], since a lossy link
 /// lets some through by chance.
 const RESPONSES_AGAIN: i8 = 8;
 
-/// If peers outvote the timeouts of this many targets and no target responds in between, this node's route to
-/// the targets counts as broken even if the witnesses respond.
+/// This node's route to the targets counts as broken once peers have reached this many targets that timed out
+/// here, with no target responding in between. That holds even if the witnesses respond.
 const OUTVOTED_MAX: u8 = 5;
 
 /// An input of [`Uplink::handle`].
@@ -52,14 +53,14 @@ pub(crate) enum Input {
     Sinks(Vec<Arc<str>>),
     /// Whether the cluster has other members, and whether it has some in other zones.
     Peers { any: bool, other_zones: bool },
-    /// The value of [`Uplink::responded_servers`] before the restart. If the servers responded then, their
-    /// silence now means a lost uplink rather than a firewall.
+    /// The value of [`Uplink::responded_servers`] before the restart. If the same servers responded then,
+    /// their silence now means that the uplink is lost, and not that a firewall blocks them.
     Inherited(u64),
     /// The uplink may be lost, so test it.
     Suspicion,
     /// Like `Suspicion`, but timeouts of the checks running now count only if the very next test passes.
     StrongSuspicion,
-    /// Test the uplink with minimal delay, because the verdict on a quick failure is waiting for the test.
+    /// Test the uplink with minimal delay. A verdict on a failure other than a timeout waits for the test.
     Urgent,
     /// Peers have reached a target that timed out here.
     Outvoted { is_routed: bool },
@@ -72,7 +73,8 @@ pub(crate) enum Input {
 /// An output of [`Uplink::poll`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Contact this witness. Peers that do not respond need no [`Input::Tested`].
+    /// Contact this witness, and report the result as [`Input::Tested`]. No report is needed for silent
+    /// peers.
     Test(Witness),
     /// A test has finished, so a pending timeout may be decided now.
     Progress,
@@ -90,11 +92,12 @@ pub(crate) struct Attempt {
     /// `None` if the check got no address.
     pub(crate) address: Option<IpAddr>,
     pub(crate) interval: Duration,
-    /// The target was up before, or is new and refused the connection. False for a plugin's exit status.
+    /// Whether the target was up before this failure, or is new and refused the connection. Always false if
+    /// the failure is a plugin's exit status.
     pub(crate) is_up: bool,
     /// The target's address refused the connection.
     pub(crate) is_refusal: bool,
-    /// The failure counts if an uplink test passes that started at or after this time.
+    /// The failure counts only once the uplink has passed a test that started at or after this time.
     pub(crate) since: Time,
     /// The start of the previous check if that failed too, and otherwise of this one.
     pub(crate) failing_since: Time,
@@ -127,7 +130,8 @@ struct Path {
     silent_since: Option<Time>,
     /// Until this time, a lost path may be dropping most packets instead of all.
     lossy_until: Time,
-    /// A number that identifies the path's current or next outage. 0 until a witness has responded.
+    /// The sequence number of the path's current outage, or else of its next. 0 until a witness has
+    /// responded.
     silence: u16,
     /// When the path was last found to work again after an outage.
     restored: Option<Time>,
@@ -141,12 +145,14 @@ struct Path {
     has_servers: bool,
     /// Whether the witnesses can reveal a router that resets all connections while its uplink is down.
     shows_resets: bool,
-    /// When such a router was last known to have no uplink. Refusals of earlier checks do not count.
+    /// When such a router was last known to have no uplink. Checks that started earlier and were refused do
+    /// not count as failures.
     resets_until: Time,
     /// The first [`Input::StrongSuspicion`] since the last passed test, and whether a test has failed since.
     doubted: Option<(Time, bool)>,
-    /// The end of the last outage that was found after an [`Input::StrongSuspicion`]. Witnesses time out at
-    /// different times, so a short outage may never set `is_lost`.
+    /// The end of the last outage that was found after an [`Input::StrongSuspicion`]. Timeouts of checks that
+    /// started earlier do not count. `is_lost` can miss a short outage, as witnesses time out at different
+    /// times.
     silent_until: Time,
     hosts: Hosts,
 }
@@ -158,7 +164,7 @@ enum Route {
     Untried,
     /// All checks of such addresses have timed out.
     Silent,
-    /// All checks have timed out, although peers reach the targets. They must be in another site's network.
+    /// All such checks have timed out, but peers reach the targets, which must be in another site's network.
     Missing,
     Works,
 }
@@ -321,7 +327,7 @@ impl Uplink {
             public.silence = public.silence.max(1);
         }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
-            // Timeouts trigger no tests on a lost uplink, so test now which sinks are unreachable.
+            // Timeouts trigger no tests while the uplink is lost. Test now, to find the unreachable sinks.
             self.witnesses.request();
         }
         self.report();
@@ -340,12 +346,13 @@ impl Uplink {
         }
     }
 
-    /// Whether the uplink is lost according to servers that used to respond. Silent peers may just be dead.
+    /// Whether the uplink is lost, and the witnesses are servers that used to respond. Silent peers would not
+    /// be enough, because they may just be dead.
     pub(crate) const fn is_disconnected(&self) -> bool {
         self.is_lost() && self.has_servers()
     }
 
-    /// Whether the uplink is lost, but may only be dropping packets because something responded recently.
+    /// Whether the uplink counts as lost, but a recent response suggests that it only drops some packets.
     pub(crate) fn loses_packets(&self, now: Time) -> bool {
         self.is_disconnected() && now < self.public().lossy_until
     }
@@ -361,7 +368,8 @@ impl Uplink {
         self.public().silence > 0 && self.public().has_servers
     }
 
-    /// Whether the witnesses for public targets are nodes. As members, they have responded before.
+    /// Whether the witnesses for public targets are nodes. A node has always responded before, when it
+    /// joined.
     pub(crate) const fn has_nodes(&self) -> bool {
         matches!(self.public().needed, Some(Rank::OtherZone | Rank::Quorum))
     }
@@ -420,7 +428,8 @@ impl Uplink {
         let host = host.filter(|_| location == Location::Public);
         let path = &mut self.paths[location as usize];
         path.hosts.responded(now, host);
-        // A response after a timeout suggests a lossy link, like a slow test.
+        // If the target responds after a timeout in this outage, the link is probably lossy. Extend
+        // `lossy_until`, as after a slow test.
         let has_timed_out = (so_far.silence, so_far.count) == (path.silence, -path.penalty());
         if let Some(since) = path
             .silent_since
@@ -431,7 +440,8 @@ impl Uplink {
         self.count_response(location, so_far);
     }
 
-    /// A target on another host to probe now, because a timeout stays [`Proof::Pending`] until one responds.
+    /// Picks a target on another host to probe as a witness. The timeout stays [`Proof::Pending`] until
+    /// another host responds.
     pub(crate) fn take_host_to_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
         let path = &mut self.paths[attempt.location as usize];
         (!path.has_servers).then(|| path.hosts.take_probe(now, attempt))?
@@ -451,7 +461,8 @@ impl Uplink {
         let count = match so_far.silence == path.silence {
             _ if !path.is_lost && path.silence > 0 => 0,
             true => so_far.count.saturating_add(1),
-            // Require extra responses, because the target may have timed out while another node checked it.
+            // This is the target's first response here in this outage. It may have timed out earlier on
+            // another node, so require as many extra responses as after a timeout.
             false => 1 - path.penalty(),
         };
         (so_far.silence, so_far.count) = (path.silence, count);
@@ -479,16 +490,19 @@ impl Uplink {
         }
         let path = &mut self.paths[attempt.location as usize];
         path.hosts.timed_out(attempt.address);
-        // Witnesses that have never responded are probably behind a firewall.
+        // If the witnesses have never responded, a firewall probably blocks them. One response from the
+        // target is then enough.
         let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
-        // A target that keeps responding does not depend on the uplink. On a lossy link, that may be chance.
+        // A target that keeps responding during an outage does not depend on the uplink. This is not assumed
+        // while the link may be lossy, because the responses may be chance.
         let is_independent = responses.silence == path.silence
             && responses.count >= enough
             && now >= path.lossy_until;
         if !is_independent && path.is_lost && path.silence > 0 {
             (responses.silence, responses.count) = (path.silence, -path.penalty());
         }
-        // Nodes are weak witnesses for public targets: even those of other zones may share this uplink.
+        // If the witnesses are absent or weak, also consult the hosts of other targets. Nodes are weak
+        // witnesses for public targets, because even nodes in other zones may share this node's uplink.
         let is_public = attempt.location == Location::Public;
         let is_weak = path.needed.is_none()
             || is_public && !path.has_servers

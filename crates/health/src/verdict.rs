@@ -77,8 +77,8 @@ impl Counters {
             || windowed && self.window.count_ones() >= u32::from(rule.fall);
         match (self.state, passed) {
             (State::Unknown, true) => Some(State::Up),
-            // The failures inherited from a previous owner may already reach `fall`, but a verdict also needs
-            // a failure on this node.
+            // Require that this check failed. Failures inherited from a previous owner may already reach
+            // `fall`, but a verdict needs at least one failure on this node.
             (_, false) if fell => Some(State::Down),
             _ => None,
         }

@@ -1,10 +1,10 @@
 //! The component that turns the results of checks into statuses.
 //!
-//! A result is tested as evidence (`evidence.rs`, `recovery.rs`) and counted (`results.rs`). A `down`
-//! needs votes (`votes.rs`, `voter.rs`) before it is written (`status.rs`). A target without a result
-//! goes to the next node (`yields.rs`), and has a gap if no node gets one (`coverage.rs`). Start
-//! reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. Does not know when
-//! checks start or who is notified.
+//! `evidence.rs` and `recovery.rs` decide whether a result can be trusted, and `results.rs` counts it. A
+//! `down` needs votes (`votes.rs`, `voter.rs`) before `status.rs` writes it. If this node gets no result, the
+//! target goes to the next node (`yields.rs`). If no node gets one, it has a gap (`coverage.rs`). Start
+//! reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. This module does not know
+//! when checks start or who is notified.
 
 mod amend;
 mod coverage;
@@ -55,9 +55,9 @@ pub(crate) enum Effect {
     ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
-    /// Check all targets that have begun to fail ahead of schedule, so that a peer can take them over sooner.
+    /// Check the failing targets ahead of schedule, so that this node yields them to a peer sooner.
     CheckFailing,
-    /// The target's counters must be stored.
+    /// The target's streak counters have changed and must be stored.
     CountersChanged(Slot),
     /// The target's counters were reset, so any stored counters are obsolete.
     CountersReset(Slot),
@@ -67,7 +67,7 @@ pub(crate) enum Effect {
     GapChanged(Slot),
     /// The gap of any target may have begun or ended.
     AllGapsChanged,
-    /// Store these warnings of a target with `each`.
+    /// Store these warnings for a target that is checked separately from each zone (`each`).
     Warnings(Slot, Vec<Warning>),
     /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
@@ -79,18 +79,18 @@ pub(crate) struct Verdicts {
     uplink: Uplink,
     /// Failed checks that would mark their target as down, and wait for an uplink test to pass.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
-    /// Running checks of targets that go down at their first failure (`fall: 1`), each with the time at which
-    /// to test the uplink if the check has not finished.
+    /// The running checks of targets that go down at their first failure (`fall: 1`). If a check is still
+    /// running at the given time, this node tests its uplink.
     decisive: VecDeque<(Time, Slot, Ticket)>,
     /// Peers still count as alive, but their packets do not reach this node.
     is_cut_off: bool,
-    /// The peers with long overdue watermarks, and when their targets were last reviewed for gaps.
+    /// The peers whose watermarks are long overdue, and when their targets were last reviewed for gaps.
     late: (Vec<Arc<str>>, Time),
     /// Since when each peer's watermarks have been overdue, however briefly.
     late_since: BTreeMap<Arc<str>, Time>,
-    /// Targets that another owner has reported as failing: when, and how long they had been failing by then.
+    /// Failing targets that a peer owns: (when the peer's report arrived, how long they had failed by then).
     failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
-    /// The owners and intervals whose watermark is late.
+    /// The late watermarks, as (owner, check interval).
     late_watermarks: BTreeSet<(NodeId, Duration)>,
     /// For each owner and interval, the last time at which no watermark was expected from that owner.
     excused_watermarks: BTreeMap<(NodeId, Duration), Time>,
@@ -99,11 +99,11 @@ pub(crate) struct Verdicts {
     older_cursor: usize,
     /// Statuses written by this node that are not on disk yet.
     ahead: BTreeMap<Slot, Status>,
-    /// Targets whose new status another node has already written, but which is not on this node's disk yet.
+    /// Targets for which another node has written a new status that is not on this node's disk yet.
     awaited: BTreeSet<Slot>,
     /// For each target, how many vote rounds in a row this node has lost because peers saw the target pass.
     outvoted: BTreeMap<Slot, u8>,
-    /// When peers last outvoted this node by reaching a target that had timed out here.
+    /// When this node last lost a vote round because a target timed out here but passed on its peers.
     outvoted_at: Option<Time>,
     /// When a missing quorum was last logged.
     quorum_logged_at: Option<Time>,
@@ -143,8 +143,8 @@ impl Verdicts {
         self.yields.retry_at(at, slot);
     }
 
-    /// Records that this node no longer owns a target. A verdict in progress continues during the handover,
-    /// because a peer that keeps joining and leaving would otherwise interrupt every verdict.
+    /// Records that this node no longer owns a target. Any verdict in progress is kept, to finish during the
+    /// handover. Otherwise a peer that keeps joining and leaving would interrupt every verdict.
     pub(crate) fn disown(&mut self, slot: Slot) {
         self.outvoted.remove(&slot);
         self.awaited.remove(&slot);

@@ -83,8 +83,8 @@ impl Counts {
 pub struct Placement(Arc<()>);
 
 impl Placement {
-    /// Whether both tokens stand for the same definitions, owners and members. Use this instead of `==`,
-    /// which is always true so that the token does not affect the equality of views.
+    /// Whether both tokens stand for the same definitions, owners and members. Do not use `==` for this: it
+    /// is always true, so that the token does not affect the equality of views.
     #[must_use]
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
@@ -99,7 +99,7 @@ const CHUNK: usize = 2 * rows::CHUNK;
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
-    /// The status page notices: open ones first, and within each kind the most recently updated first.
+    /// The status page notices. Open ones come before closed ones, each with the latest update first.
     pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
@@ -167,8 +167,8 @@ impl View {
     /// The per-zone checks of a target with `each`, by zone. Empty for other targets.
     pub fn zone_rows<'a>(&'a self, target: &'a Row) -> impl Iterator<Item = (&'a str, &'a Row)> {
         let (name, all) = (target.name(), &self.zone_checks);
-        // A check is named target, separator, zone. The separator sorts before any character of a target's
-        // name, so a target's checks are adjacent.
+        // A per-zone check's name is the target's name, a separator and the zone. The separator sorts before
+        // every character allowed in names, so one target's checks are adjacent.
         let from = match target.is_overall() {
             true => all.partition_point(|&slot| self.at(slot).name() < name),
             false => all.len(),
@@ -268,11 +268,11 @@ impl View {
 
     /// Whether a target that another node checks is stale.
     ///
-    /// A watermark can take two intervals to cover a new target. A status is written right after a
-    /// check, so a recent status is fresh too, and so is a target that has just been defined.
+    /// A watermark can take two intervals to cover a new target, so the age of the status counts too. A
+    /// recent status means that the target has just been checked or defined.
     #[must_use]
     pub fn is_stale_remotely(&self, row: &Row, now: Time, wall: impl FnOnce() -> Wall) -> bool {
-        // Use the absolute difference: the writer's clock may be ahead, but the far future is not recent.
+        // The writer's clock may be ahead. With `abs_diff`, a time far in the future is not recent.
         let status_age = || Duration::from_millis(wall().0.abs_diff(row.since().0));
         self.freshness(row, now)
             .is_none_or(|freshness| freshness.is_stale)
@@ -399,8 +399,8 @@ impl View {
         self.settled(version, changes, &Rows::default(), &BTreeSet::new())
     }
 
-    /// Like [`Self::with`], but the chunks with the indexes in `chunks` are shared with the node's `rows`
-    /// instead of copied. They must contain no change that readers may not see yet.
+    /// Like [`Self::with`], but shares the chunks listed in `chunks` with the node's `rows` instead of
+    /// copying them. Every change in those chunks must be ready for readers to see.
     pub(crate) fn settled(
         &self,
         version: Version,
@@ -453,8 +453,8 @@ impl View {
 
     /// The name index, updated for the `renamed` slots. O(n + r log r) for n targets and r renamed slots.
     fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
-        // Discovery changes a large index in many small batches, so find each edit's position by search, and
-        // copy the unchanged entries in between without reading their names.
+        // Discovery applies many small batches to a large index. To keep that cheap, search for each edit's
+        // position, and copy the entries between edits without reading their names.
         let removed = renamed
             .iter()
             .filter_map(|&slot| Some((before.row(slot)?.name(), None)));
@@ -473,7 +473,8 @@ impl View {
         }
         let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
-        // Reading a name is a cache miss, so start the exponential search at the mean distance between edits.
+        // Each name that the search reads costs a cache miss. To read few, make the first step of the
+        // exponential search the mean distance between edits.
         let distance = (rest.len() / edits.len()).max(1);
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;

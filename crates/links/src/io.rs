@@ -7,8 +7,8 @@ use base::{Duration, Way};
 /// A two-way TCP connection. The driver assigns the number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Connection {
-    /// The address that was dialed or, for an accepted connection, the cluster address that the
-    /// peer announced.
+    /// The address that was dialed. For an accepted connection, the peer's cluster address, which is the
+    /// address that it advertises to other nodes.
     pub peer: SocketAddr,
     /// Unique within this process.
     pub number: u64,

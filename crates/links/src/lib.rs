@@ -43,7 +43,7 @@ pub struct Router {
     tick_at: Time,
     /// Connections that are open or being dialed.
     connections: usize,
-    /// The number of connections opened so far. A change prompts a new search for relays.
+    /// Incremented whenever a connection opens, which speeds up the searches for relays.
     topology: u64,
     /// Until this time, UDP probes are not rate-limited, because UDP to some peer has recently failed.
     unbudgeted_until: Time,
@@ -56,7 +56,7 @@ pub struct Router {
 
 #[derive(Debug)]
 enum Held {
-    /// A stream message, which may take any route.
+    /// A message sent with `Way::Stream`. It may take any route.
     Stream(Vec<u8>),
     /// A frame to or from a relay, which needs a connection.
     Frame(Vec<u8>),
@@ -153,8 +153,8 @@ impl Router {
         Some(Link { route, ..link })
     }
 
-    /// Replaces the address at which a relay was dialed with its cluster address. If the relay
-    /// turns out to be `peer` itself, the route is a direct connection.
+    /// Returns `route` with the relay identified by its cluster address, which may differ from the dialed
+    /// one. If the relay turns out to be `peer` itself, returns `Route::Tcp`.
     fn resolve(&self, peer: SocketAddr, route: Route) -> Route {
         let Route::Relay(via) = route else {
             return route;
@@ -202,8 +202,8 @@ impl Router {
                     router.datagram_diverted(peer, len);
                 }
                 Way::Datagram => {
-                    // If another node listens at this address, prefer TCP or a relay. UDP is still
-                    // probed, to detect when the peer itself listens there.
+                    // If a different node answers at the peer's address (`listener`), prefer TCP or a relay.
+                    // Keep probing UDP either way, to detect when the peer itself answers there.
                     if peer.listener.is_none() || !router.divert(to, peer, way, &bytes) {
                         router.outputs.push_back(Output::Datagram(to, bytes));
                     }
@@ -212,8 +212,8 @@ impl Router {
                     }
                 }
                 Way::Stream => {
-                    // A long message gets its own stream, so that it does not delay pings on the
-                    // shared connection.
+                    // Send a long message on a separate one-way connection, so that it does not delay the
+                    // pings on the two-way connection.
                     let is_bulk =
                         len > udp::PING_MAX && peer.tcp.has_dialed() && !peer.udp.is_narrow;
                     if !is_routed || is_bulk || !router.divert(to, peer, way, &bytes) {
@@ -230,8 +230,8 @@ impl Router {
     /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
     fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
         let data = || Message::Data(way, bytes).encode();
-        // As a last resort, use a connection that has gone silent, which may only be slow, or one
-        // to another node that listens at the peer's address.
+        // Without a working connection to the peer or a relay, use any open connection. It may have gone
+        // silent only because it is slow. It may also lead to a different node at the peer's address.
         let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
         let last_resort = peer.tcp.any().filter(|_| is_usable);
         match (peer.tcp.verified(), peer.next_relay(self.now), last_resort) {
@@ -350,8 +350,8 @@ impl Router {
     }
 }
 
-/// Whether a node with the cluster address `own` is the node known as `address`. A node that has
-/// not chosen an IP address yet matches any.
+/// Whether a node that advertises `own` is the node expected at `address`. If that node has not chosen an IP
+/// address yet, only the ports are compared.
 fn is_same(own: SocketAddr, address: SocketAddr) -> bool {
     let ip = own.ip().to_canonical();
     own.port() == address.port() && (ip.is_unspecified() || ip == address.ip().to_canonical())

@@ -24,8 +24,8 @@ pub enum Message<'a> {
         /// Requests that the receiver open a connection to the sender.
         wants_connection: bool,
     },
-    /// The response to a probe. It names both ends, because the probe and the response may each
-    /// reach a node other than the one with that cluster address.
+    /// The response to a probe. It names both ends, because the probe or the response may reach the wrong
+    /// node, for example if two private networks use the same address.
     Ack {
         /// The responder's cluster address.
         from: SocketAddr,
@@ -36,7 +36,7 @@ pub enum Message<'a> {
         /// The random id of the responder's process.
         instance: u64,
     },
-    /// Keeps a connection alive and measures its round-trip time. The flag means that the sender needs it.
+    /// Keeps a connection alive and measures its round-trip time: (send time, sender needs the connection).
     Ping(Time, bool),
     /// The response to a ping.
     Pong(Time),

@@ -13,7 +13,7 @@ use crate::udp::Udp;
 const DEMAND: Duration = Duration::from_secs(5);
 /// How long a peer's connection and routing state are kept after the last message to it.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
-/// A switch from UDP to TCP or a relay is logged only after this long, so that peer restarts are not.
+/// A switch from UDP to TCP or a relay is logged once it has lasted this long. A peer's restart is shorter.
 const LOG_AFTER: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -23,10 +23,10 @@ pub(crate) struct Peer {
     pub(crate) used: Time,
     /// Whether the peer's last datagram came from an older release, without two-way connections or relays.
     pub(crate) is_legacy: bool,
-    /// The cluster address of the node that answers at this peer's address, if the two differ.
-    /// Either the peer's address is an alias of that node, such as a join address, or the peer is
-    /// in another private network that reuses the address. The answering node therefore gets the
-    /// peer's messages only while there is no route to the peer itself.
+    /// Set if the node that answers at this peer's address advertises a different address, which is stored
+    /// here. That node may be the peer under an alias, such as a join address. It may also be an unrelated
+    /// node, if the peer is in another private network that reuses the address. It therefore gets the peer's
+    /// messages only while there is no route to the peer itself.
     pub(crate) listener: Option<SocketAddr>,
     pub(crate) udp: Udp,
     pub(crate) tcp: Tcp,
@@ -35,7 +35,7 @@ pub(crate) struct Peer {
     fallback_since: Option<Time>,
     /// The last logged route was TCP or a relay, so a return to UDP must be logged too.
     is_logged: bool,
-    /// Until when a fallback to TCP, and to a relay, is not logged again.
+    /// Suppresses repeated log messages until these times: [fallback to TCP, fallback to a relay].
     quiet_until: [Time; 2],
 }
 
@@ -91,7 +91,7 @@ impl Peer {
         !self.udp.has_failed && !self.tcp.is_undialable && self.listener.is_none()
     }
 
-    /// Whether TCP or a relay has replaced UDP for longer than a restart or a stall of the peer explains.
+    /// Whether TCP or a relay has been in use too long for a restart or stall of the peer to be the cause.
     pub(crate) fn is_settled(&self, now: Time) -> bool {
         self.fallback_since
             .is_some_and(|since| now.since(since) >= LOG_AFTER)

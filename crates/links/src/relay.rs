@@ -12,7 +12,7 @@ use crate::message::Message;
 use crate::peer::{Peer, Rtt};
 use crate::{Output, Router};
 
-/// Each search for a relay asks up to this many peers with a connection, and as many without one.
+/// Each search for a relay asks up to this many connected peers, and up to this many unconnected ones.
 const CANDIDATES: usize = 4;
 /// The interval between searches, for the first [`QUICK_SEARCHES`] and afterwards.
 const SEARCH: [Duration; 2] = [Duration::from_millis(400), Duration::from_secs(10)];
@@ -37,7 +37,7 @@ pub(crate) struct Relay {
     searched: Time,
     /// The value of [`Router::topology`] at the last search.
     topology: u64,
-    /// The last connected and the last unconnected peer asked to relay; the next search starts after them.
+    /// The last peers that were asked to relay: [connected, unconnected]. The next search starts after them.
     cursors: [Option<SocketAddr>; 2],
 }
 
@@ -64,8 +64,8 @@ impl Router {
             peer.tcp.want_for_relay(router.now);
             match peer.tcp.any() {
                 Some(connection) => router.write(peer, connection, frame),
-                // Drop a datagram rather than queue it: some state their own age, which a delay
-                // would falsify.
+                // No connection is open yet. Drop datagrams instead of queueing them: some contain an age,
+                // which would be wrong after a delay.
                 None if carries_datagram(&frame) => {}
                 None => router.hold(to, crate::Held::Frame(frame)),
             }
@@ -81,9 +81,9 @@ impl Router {
         });
     }
 
-    /// Handles a request from `from` for a relay to `target`. Offers to relay if this node is
-    /// connected to `target`, or is `target` itself, dialed at another address. Otherwise tries to
-    /// connect, to be ready for the next request.
+    /// Handles `from`'s search for a relay to `target`. This node offers to relay if it is connected to
+    /// `target`, or if it is `target` and `from` reached it at another address. Otherwise it tries to connect
+    /// to `target`, to be ready for the next request.
     pub(crate) fn relay_requested(&mut self, from: SocketAddr, target: SocketAddr) {
         let peer = self.peers.get(&target);
         if target == self.address || peer.is_some_and(|peer| peer.tcp.verified().is_some()) {

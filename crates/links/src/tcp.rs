@@ -27,8 +27,8 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(
 const REDIAL: Duration = Duration::from_secs(60);
 /// The interval between datagrams that ask a peer to connect to this node, when dialing it fails.
 const REQUEST: Duration = Duration::from_secs(1);
-/// If a process still responds this long after a second one appeared at its address, both are
-/// running; the second is not a restart of the first.
+/// Distinguishes a duplicate address from a restart. If the old process still responds this long after a new
+/// one appeared at its address, both are running.
 const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -38,10 +38,11 @@ pub(crate) struct Tcp {
     pub(crate) rtt: Rtt,
     /// The last attempt to connect to the peer failed.
     pub(crate) is_undialable: bool,
-    /// A connection is wanted until then, because the peer or a relayed message needs it.
+    /// Until when a connection is wanted, because the peer has asked for one or a relayed message needs it.
     wanted_until: Time,
     relaying_until: Time,
-    /// The last connection that went silent did so soon after opening, as when a path drops large packets.
+    /// Whether the last stalled connection stalled soon after opening, a sign that the path drops large
+    /// packets.
     has_stalled_early: bool,
     is_dialing: bool,
     dial_at: Time,
@@ -66,8 +67,8 @@ pub(crate) struct Open {
 }
 
 impl Tcp {
-    /// The oldest working connection to the peer itself, rather than to a node with a different cluster
-    /// address. Choosing the oldest means that a second node with the peer's address receives nothing.
+    /// The oldest working connection to the peer itself, not to a node that advertises another address. If a
+    /// second node claims the peer's address, its connection is newer, so it receives nothing.
     pub(crate) fn verified(&self) -> Option<Connection> {
         let open = self.open.iter().find(|it| !it.is_stale && !it.is_alias);
         open.map(|open| open.connection)
@@ -167,7 +168,7 @@ impl Router {
         if connection.peer == self.address && !is_dialed {
             return self.reject(peer, connection);
         }
-        // Each end dials again only to replace its previous connection, so close that one.
+        // A node dials again only to replace a connection. Close any earlier one that the same dialer opened.
         self.close_if(peer, |open| {
             open.is_dialed == is_dialed && (is_dialed || open.instance == instance)
         });
@@ -219,9 +220,8 @@ impl Router {
         }
     }
 
-    /// Handles the response to a ping, and rejects one of two live processes that share the
-    /// address. No other frame proves that its sender is alive, because the kernel retransmits
-    /// after an exit.
+    /// Handles a pong. If it shows that two live processes share the peer's address, rejects one of them.
+    /// Only a pong proves that a process is alive: the kernel may retransmit other frames after an exit.
     pub(crate) fn on_pong(&mut self, peer: &mut Peer, connection: Connection, sent: Time) {
         peer.tcp.rtt.add(self.now.since(sent));
         let Some(open) = peer.tcp.find(connection).filter(|it| !it.is_alias) else {
@@ -263,8 +263,8 @@ impl Router {
             peer.tcp.want(now);
         }
         let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_likely_failing();
-        // Frames from a different node that answers at the peer's address are attributed to the
-        // peer, so close such a connection once there is a route to the peer itself.
+        // An alias connection leads to a different node, but its frames are attributed to the peer. Close it
+        // as soon as there is a route to the peer itself.
         let is_found = peer.fallback().is_some();
         self.close_if(peer, |open| {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
@@ -298,7 +298,8 @@ impl Router {
         let due = match tcp.healthy() {
             None if is_shadowed => tcp.dial_at + REDIAL,
             None => tcp.dial_at,
-            // Keep dialing occasionally: a success shows that one-way streams work again.
+            // A connection works, but the last dial failed. Retry occasionally: a successful dial shows that
+            // one-way streams work again.
             Some(_) if tcp.is_undialable && !peer.udp.has_failed => tcp.dial_at + REDIAL,
             Some(_) => return,
         };

@@ -1,8 +1,8 @@
 //! Detects whether datagrams reach a peer.
 //!
-//! UDP is assumed to work, and is probed only for a reason: an unanswered datagram, a large
-//! datagram, or an outdated round-trip time. While no peer needs a fallback, these probes have a
-//! fixed budget per node, so their cost does not grow with the cluster.
+//! UDP is assumed to work. It is probed only after an unanswered or a large datagram, or when the round-trip
+//! time is outdated. While UDP works for all peers, the probes share one rate limit per node, so their cost
+//! does not grow with the cluster.
 
 use std::net::SocketAddr;
 
@@ -46,11 +46,11 @@ pub(crate) struct Udp {
     /// When a probe last succeeded, and when a large one did.
     confirmed: Option<Time>,
     large_confirmed: Option<Time>,
-    /// The length of the longest datagram message to the peer so far. Probes after a failure are this long.
+    /// The size of the largest datagram to the peer so far. After a failure, probes are padded to this size.
     largest: u16,
     test: Test,
     retry_at: Time,
-    /// After a failure: the probes that succeeded in a row, and whether one is outstanding.
+    /// While UDP has failed: how many probes in a row have succeeded, and whether one awaits its response.
     successes: u8,
     is_awaited: bool,
 }
@@ -141,10 +141,10 @@ impl Router {
         }
     }
 
-    /// Records a sent stream message of `len` bytes, and tests UDP in two cases. A short message
-    /// after an unanswered datagram is probably a repeated membership ping, the earliest sign of a
-    /// failure. A message to a peer that has never sent a datagram may be a join, whose sender must
-    /// learn quickly whether responses can reach it.
+    /// Records a sent stream message of `len` bytes, and tests UDP in two cases. First, a short message
+    /// follows an unanswered datagram. It is probably a retried membership ping, the earliest sign of a UDP
+    /// failure. Second, the peer has never sent a datagram. This node may then be joining, and must learn
+    /// quickly whether responses can reach it.
     pub(crate) fn stream_sent(&mut self, to: SocketAddr, peer: &mut Peer, len: usize) {
         let (now, udp) = (self.now, &peer.udp);
         if udp.is_probing() || !is_older(udp.confirmed, now, RESPONSE_WINDOW) {
@@ -165,7 +165,7 @@ impl Router {
         }
     }
 
-    /// A peer that accepts a connection may have restarted, so UDP may work again.
+    /// Probes UDP again after a connection has opened. The peer may have restarted, so UDP may work now.
     pub(crate) fn retry_udp(&mut self, to: SocketAddr, peer: &mut Peer) {
         peer.udp.retry_at = self.now;
         self.verify_udp(to, peer);

@@ -1,7 +1,7 @@
 //! Lifeguard's local health multiplier (Dadgar, Phillips, Currey 2017).
 //!
-//! A node whose own probes fail waits longer before it suspects other members. Does not know what a
-//! probe is.
+//! A node whose probes keep failing may be at fault itself, so it waits longer before it suspects other
+//! members. This module only keeps the score.
 
 /// The worst score, at which probe intervals and timeouts are nine times as long.
 const WORST: u8 = 8;

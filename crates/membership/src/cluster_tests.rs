@@ -71,8 +71,8 @@ fn every_node_detects_a_crash_within_seven_seconds() {
     );
 }
 
-/// Fails if a node keeps the longer probe interval and timeouts that its failed probes caused
-/// during the partition.
+/// Failed probes during a partition lengthen a node's probe interval and timeouts. This test fails if they
+/// stay long after the partition has healed.
 #[test]
 fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
     let mut worst = Vec::new();
@@ -102,8 +102,8 @@ fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
 
 /// A sole survivor waits longest, because it may be the faulty node itself.
 ///
-/// Fails if members that ignore a request for an indirect probe are not probed at once themselves,
-/// or if a suspicion waits for confirmations from members that are suspects too.
+/// Covers two rules. A member that ignores a request for an indirect probe is itself probed at once. A
+/// suspicion does not wait for confirmations from other suspects.
 #[test]
 fn survivors_soon_detect_a_simultaneous_crash_of_most_nodes() {
     let alone = [(3, 1, 17), (4, 1, 17), (5, 1, 18)];
@@ -151,7 +151,7 @@ fn a_stalled_node_declares_no_peer_dead_and_recovers_within_two_seconds() {
     }
 }
 
-/// Splits `n` nodes in half for an hour. Ten seconds later they must agree, without further deaths.
+/// Partitions `n` nodes into halves for an hour. They must converge within 10 s after it, with no new deaths.
 pub(crate) fn assert_a_long_partition_heals(n: u64, seed: u64) {
     let mut cluster = TestCluster::of(n, seed);
     cluster.partition(1..=n / 2, seconds(3_600));
@@ -290,7 +290,7 @@ fn replace_dead_member(seed: u64, seeds: &[u64]) -> TestCluster {
     cluster
 }
 
-/// Fails if the new node does not join through a member that still pings the dead node at that address.
+/// The cluster still pings the dead member's address. The new node there must join through such a ping.
 #[test]
 fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
     for seed in 0..20 {
@@ -422,8 +422,8 @@ fn a_partition_never_heals_once_dead_members_have_expired() {
     let mut cluster = TestCluster::configured(20, 1, |config| config.remember_dead = seconds(30));
     cluster.partition(1..=10, seconds(200));
     cluster.run(seconds(200));
-    // Seed addresses are retried indefinitely, but node 1 has none, and the other addresses have
-    // expired.
+    // Only a seed address could reconnect the halves now, because the dead members have expired. Node 1 has
+    // no seeds, and the other nodes stopped retrying theirs when node 1 first responded.
     cluster.run(seconds(10));
     assert!(!cluster.is_converged());
 }

@@ -25,7 +25,7 @@ pub struct Counters {
     pub suspicions: u64,
     /// Suspicions that this node's own probes raised or confirmed.
     pub accusations: u64,
-    /// Reports that this node is suspect, dead or gone, which it has refuted.
+    /// Times that this node refuted a report that it was suspect, dead or gone.
     pub refutations: u64,
     /// Members declared dead by this node's own timer.
     pub deaths: u64,

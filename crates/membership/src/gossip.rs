@@ -11,11 +11,11 @@ use crate::{Membership, Output};
 
 /// The number of members that receive gossip in each round.
 const FAN_OUT: usize = 3;
-/// The maximum number of queued updates considered for one packet; more than fit into 1,200 bytes.
+/// The maximum number of queued updates considered for one packet. A 1,200-byte packet holds fewer.
 const MAX_CANDIDATES: usize = 48;
 
-/// How often an update is gossiped if it arrived in a large table sync; periodic table comparisons spread it
-/// further. Otherwise each of 1,000 nodes that start together would send 1,000 updates 16 times.
+/// How many times to gossip an update that arrived in a large table sync. Periodic table comparisons spread
+/// it further. Without this limit, 1,000 nodes that start together would each send 1,000 updates 16 times.
 const BULK_TRANSMISSIONS: u32 = 2;
 
 /// The gossip queue and its schedule.

@@ -39,8 +39,8 @@ impl GossipQueue {
         self.pending.is_empty()
     }
 
-    /// Calls `transmit` for up to `max` queued ids, the least transmitted first. It returns whether it sent
-    /// the update, or `None` to stop. An update leaves the queue after `limit` transmissions.
+    /// Calls `transmit` for up to `max` queued ids, the least transmitted first. The callback returns whether
+    /// it sent the update, or `None` to stop. An update leaves the queue after `limit` transmissions.
     pub(crate) fn transmit(
         &mut self,
         limit: u32,
@@ -67,8 +67,8 @@ impl GossipQueue {
     }
 }
 
-/// How often each node transmits an update in a cluster of `n`: 4 below 10, 8 below 100, 12 below
-/// 1,000. Gossip misses about n^-6 of the nodes, which catch up by comparing member tables.
+/// How many times each node transmits an update in a cluster of `n`: 4 below 10 nodes, 8 below 100, 12 below
+/// 1,000. Gossip then misses a fraction of about n^-6 of the nodes. They catch up by comparing member tables.
 pub(crate) fn limit(n: usize) -> u32 {
     // The number of decimal digits equals the ceiling of log10(n + 1).
     LAMBDA * n.checked_ilog10().map_or(1, |digits| digits + 1)

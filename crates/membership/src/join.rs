@@ -22,7 +22,7 @@ const MAX_BACKOFF_EXPONENT: u32 = 5;
 #[derive(Debug, Default)]
 pub(crate) struct Seeds {
     unanswered: Vec<SocketAddr>,
-    /// The index in `unanswered` at which the next join attempt starts; the first starts at random.
+    /// The index in `unanswered` at which the next join attempt starts. `None` means a random index.
     next: Option<usize>,
     attempts: u32,
     one_answered: bool,
@@ -68,9 +68,9 @@ impl Membership {
         }
     }
 
-    /// Requests a full sync from the next few unanswered addresses. Until one responds, the backoff
-    /// doubles from a quarter to eight probe intervals. After that, the rest are retried
-    /// indefinitely every thirty intervals, because a node may start there later and know no peers.
+    /// Requests a full sync from the next few seeds that have not responded. Until one responds, the delay
+    /// between attempts doubles from a quarter of a probe interval to eight. Afterwards, the remaining seeds
+    /// are retried every thirty intervals, forever: a node that knows no peers may start there later.
     fn try_to_join(&mut self, now: Time) {
         self.seeds.due = None;
         if !self.phase.is_running() {
@@ -90,7 +90,7 @@ impl Membership {
         let random_start =
             usize::try_from(self.rng.below(unanswered as u64)).expect("below a length");
         let first = self.seeds.next.unwrap_or(random_start);
-        // If the first few do not respond, a long list may be mostly dead: cover it in 16 attempts.
+        // After a failed attempt, most addresses may be dead. Try enough to cover the list in 16 attempts.
         let share = if self.seeds.attempts > 0 {
             unanswered / 16
         } else {
@@ -114,9 +114,9 @@ impl Membership {
         self.timers.set(due, Timer::Join);
     }
 
-    /// Handles a ping meant for a node that used to have this address. A node that has failed to
-    /// join uses the sender as a seed, since its own list may be outdated. A node with peers does
-    /// not: the sender may belong to another cluster.
+    /// Handles a ping meant for a node that used to have this address. If this node has failed to join, its
+    /// seeds may be outdated, so it joins through the sender. If it has peers, it ignores the ping, because
+    /// the sender may belong to another cluster.
     pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_unknown = self.table.get(sender).is_none();
         let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
@@ -125,7 +125,8 @@ impl Membership {
         }
     }
 
-    /// Compares a peer's hashes of the member table's buckets, and sends it the members in those that differ.
+    /// Compares a peer's bucket hashes with the local ones, and sends it the members of the buckets that
+    /// differ.
     pub(crate) fn on_compare(&mut self, now: Time, from: SocketAddr, theirs: &[u32; BUCKETS]) {
         let ours = self.table.buckets();
         let mut mask = 0;
@@ -162,7 +163,7 @@ impl Membership {
         );
         if !reply {
             if mask == u64::MAX {
-                // This full table answers a join, so it would have revealed any name conflict.
+                // A join was answered with the full table, which shows any other node with this name.
                 self.settle();
             }
             return;

@@ -65,7 +65,7 @@ pub struct Membership {
     awareness: Awareness,
     /// The round-trip estimate over all members; the default for a member without samples.
     rtt: Rtt,
-    /// The earliest time at which an answered [`probe::Purpose::Pull`] may improve `awareness` again.
+    /// Until this time, acks to [`probe::Purpose::Pull`] pings do not improve the local health score.
     next_health_gain_at: Time,
     /// The number of consecutive [`probe::Purpose::Pull`] pings that were acknowledged in time.
     pulls_answered: u8,

@@ -13,7 +13,7 @@ use crate::table::{Record, Tombstone};
 use crate::timers::Timer;
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
 
-/// A table sync with more updates than this is assumed to be old news to most members, and is gossiped less.
+/// If a table sync has more updates than this, most members probably know them, so they are gossiped less.
 const BULK: usize = 16;
 
 /// The kind of message in which a [`Claim`] arrived.
@@ -36,7 +36,7 @@ impl Membership {
     /// Merges membership updates received from `by`.
     pub(crate) fn merge(&mut self, now: Time, by: NodeId, mut claims: Vec<Claim>, source: Source) {
         self.gossip.in_bulk = source == Source::Sync && claims.len() > BULK;
-        // Deaths first, so that a name freed in this packet is available to its new holder.
+        // Merge deaths first, so that a new member in the same packet can take a dead member's name.
         claims.sort_by_key(|claim| std::cmp::Reverse(claim.rank().1));
         for claim in claims {
             if claim.id() == self.config.me.id {
@@ -95,8 +95,8 @@ impl Membership {
         if is_late_leave && Defect::IgnoresLateLeave.is_in(self.config.defect) {
             return;
         }
-        // After a partition each side lists the other as dead. Downgrade that to a suspicion, so
-        // that the member can refute it.
+        // A synced table says that a live member is dead, as happens on both sides after a partition. Treat
+        // that as a suspicion only, so that the member can refute it.
         if source != Source::Gossip && record.member.state == State::Dead && is_live {
             record.member.state = State::Suspect;
             self.merge_record(now, by, record, &[by], 0, Source::Gossip);
@@ -159,7 +159,8 @@ impl Membership {
         self.update_confirmers();
     }
 
-    /// Caps the confirmations that each suspicion waits for at the number of unsuspected peers.
+    /// Tells each suspicion how many peers are not suspects, so that it waits for no more confirmations than
+    /// that.
     fn update_confirmers(&mut self) {
         let suspects = self.table.suspects();
         let unsuspected = self.table.size() - suspects.len();
@@ -377,13 +378,14 @@ impl Membership {
         let claimed: Rank = claim.rank();
         let same = matches!(claim, Claim::About { member, .. } if member == me);
         if same || claimed < (me.incarnation, State::Alive as u8) {
-            // Already refuted, but the sender has missed that: gossip the current state again.
+            // The claim is correct or outdated. If it is an old accusation, its sender has missed the
+            // refutation, so gossip this node's state again.
             if !same && claimed.1 != State::Alive as u8 {
                 self.gossip.add(me.id, self.table.size());
             }
             return;
         }
-        // Peers would reject the higher incarnation that a refutation needs.
+        // The claim cannot be refuted: that needs an incarnation above the maximum, which peers reject.
         if claimed.0.0 >= crate::message::MAX_INCARNATION {
             self.counters.malformed += 1;
             return;
@@ -403,7 +405,8 @@ impl Membership {
         self.table.get(me.id).map_or(me.incarnation, |own| own.born)
     }
 
-    /// Raises this node's incarnation to `incarnation`, and by at least one, then gossips its entry.
+    /// Sets this node's incarnation to `incarnation` or the current one plus 1, whichever is higher, and
+    /// gossips it.
     pub(crate) fn announce(&mut self, incarnation: Incarnation) {
         let me = &mut self.config.me;
         me.incarnation = incarnation.max(Incarnation(me.incarnation.0 + 1));

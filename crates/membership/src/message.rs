@@ -1,8 +1,8 @@
 //! Membership messages and their encoding.
 //!
-//! A packet is `version, checksum (4), kind, sender, head (with its length), claims (each with its
-//! length)`. Fields that a newer node appends to a head or a claim are skipped; a newer version is
-//! refused. No allocation is sized by an unchecked length.
+//! A packet is `version, checksum (4 bytes), kind, sender, head, claims`. The head holds the message's
+//! fields, and a claim is a membership update. The head and each claim have a length prefix, so fields that a
+//! newer node appends are skipped. A newer version is refused. No allocation is sized by an unchecked length.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -74,8 +74,8 @@ pub enum Message {
         seq: u32,
         /// The digest of the probed member's table.
         digest: u64,
-        /// Whether the probed member has verified that its name is unique, which favors it in a
-        /// name conflict.
+        /// Whether the probed member has verified that its name is unique. In a name conflict, such a member
+        /// wins against one that has not.
         settled: bool,
     },
     /// SWIM's ping-req: the receiver pings `target` on the sender's behalf.

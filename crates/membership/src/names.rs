@@ -1,9 +1,9 @@
 //! Keeps names unique among live members.
 //!
-//! A node that finds its name in use probes the other holder. Without an answer, the holder is
-//! forgotten and the name taken over. Otherwise one of the two exits. A *settled* node, which has
-//! already found its name free, stays. Between equals the lower first incarnation stays, then the
-//! lower id. A node exits only after the winner has answered it.
+//! A node that finds its name in use probes the other holder. If the holder does not answer, the node removes
+//! it and keeps the name. Otherwise one of the two exits. A node that has already verified that its name is
+//! unique is *settled*, and wins against one that is not. Ties go to the lower incarnation at startup, then
+//! to the lower id. A node exits only after the winner has answered it.
 
 use base::{NodeId, Time, Way};
 
@@ -67,8 +67,8 @@ impl Membership {
 
     /// Decides which of two nodes with the same name exits, after the other one has answered a probe.
     ///
-    /// A node that has already found its name free (is settled) beats one that has not; otherwise
-    /// the one that started first stays. The loser stops answering, so the two never both exit.
+    /// A node that has already verified that its name is unique (`settled`) wins against one that has not.
+    /// Otherwise the node that started first wins. The loser stops answering, so the two never both exit.
     pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, settled: bool) {
         let me = &self.config.me;
 

@@ -14,7 +14,7 @@ use crate::{Defect, Incarnation, Membership, State};
 
 /// The number of helpers: members asked to ping a target that missed a direct ping (SWIM's k).
 const HELPERS: usize = 3;
-/// The limit on probes in flight, and separately on pings for other nodes.
+/// The maximum number of this node's probes in flight. Pings on behalf of other nodes have the same limit.
 const MAX_PROBES: usize = 256;
 /// The expected number of members that probe a new suspect, regardless of cluster size.
 const CONFIRMERS: u64 = 10;
@@ -22,7 +22,7 @@ const CONFIRMERS: u64 = 10;
 const SILENT_HELPER_INTERVALS: u32 = 60;
 /// Helpers that did not respond are not probed while this many probes are in flight.
 const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
-/// Once this many [`Purpose::Pull`] pings in a row are answered in time, each improves local health.
+/// After this many timely acks in a row to [`Purpose::Pull`] pings, such acks improve the local health score.
 const PULLS_IN_A_ROW: u8 = 3;
 /// The number of peers with which to compare member tables right after this process was stalled.
 const PULLS_AFTER_STALL: usize = 3;
@@ -32,8 +32,8 @@ const PULLS_AFTER_STALL: usize = 3;
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
     Periodic,
-    /// To compare digests of the member tables, and sync them if they differ. After a timeout it
-    /// continues as a periodic probe, if this node is healthy.
+    /// To compare digests of the member tables, and sync the tables if they differ. If the ping times out and
+    /// this node is healthy, it is treated like a `Periodic` probe.
     Pull,
     /// To confirm another node's suspicion.
     Confirm,
@@ -95,7 +95,7 @@ impl Membership {
         if now < self.next_probe_at {
             return;
         }
-        // A node that may be slow itself stretches the interval like its timeouts, so probes never overlap.
+        // Poor local health lengthens the timeouts. Scale the interval too, so that probes never overlap.
         (self.last_probe_at, self.next_probe_at) =
             (now, now + self.config.probe_every * self.awareness.scale());
         self.timers.set(self.next_probe_at, Timer::Probe);
@@ -137,8 +137,8 @@ impl Membership {
         }
     }
 
-    /// Called when a dead member turns out to be alive. The failed probes before its death were then the
-    /// network's fault, so this undoes the penalty that they added to the local health score.
+    /// Improves the local health score when a dead member turns out to be alive. The failed probes of that
+    /// member worsened the score, but were the network's fault and not this node's.
     pub(crate) fn on_member_recovered(&mut self, now: Time) {
         self.improve_health(now, HELPERS);
     }
@@ -153,8 +153,8 @@ impl Membership {
         }
     }
 
-    /// Pings a dead member with probability dead / live. Each then gets about one ping a second
-    /// from the whole cluster, so a healed partition is noticed at once.
+    /// Pings one dead member, with probability (dead members / live members). Across the cluster, each dead
+    /// member then gets about one ping a second, so a healed partition is noticed at once.
     pub(crate) fn recontact(&mut self, now: Time) {
         self.timers
             .set(now + self.config.probe_every, Timer::Recontact);
@@ -174,7 +174,7 @@ impl Membership {
             return;
         };
         let scale = match purpose {
-            // Not extended for poor local health, so that a timely ack shows that this node has recovered.
+            // Ignore local health here: an ack within the normal timeout shows that this node has recovered.
             Purpose::Pull => 1,
             _ => self.awareness.scale(),
         };
@@ -183,7 +183,7 @@ impl Membership {
     }
 
     /// Improves the local health score after timely acks to [`Purpose::Pull`] pings. Regular probes slow down
-    /// as the score gets worse, so with them alone recovery after a partition would take 44 s.
+    /// as the score worsens. If only they improved it, recovery after a partition would take 44 s.
     fn pull_answered(&mut self, now: Time) {
         if now < self.next_health_gain_at {
             return;
@@ -239,7 +239,7 @@ impl Membership {
         self.send(now, address, way, &message, &required);
     }
 
-    /// The update to send to `id` so that it can refute it, if this node considers it suspect, dead or gone.
+    /// If this node considers `id` suspect, dead or gone, returns that claim, so that `id` can refute it.
     fn claim_to_refute(&self, now: Time, id: NodeId) -> Option<Claim> {
         let record = self.table.get(id);
         let is_alive = record.is_some_and(|record| record.member.state == State::Alive);
@@ -304,8 +304,8 @@ impl Membership {
             return;
         };
         let is_direct = sender == probe.target;
-        // Sample the round trip only from the direct UDP ping. A late ack counts too, or a distant peer would
-        // never be measured, but it is capped at the timeout, because the peer may have stalled.
+        // Measure the round trip only for a direct UDP ping. Include late acks, or a distant peer would never
+        // be measured. Cap the sample at the timeout, because the peer may have stalled.
         if is_direct
             && way == Way::Datagram
             && let Some(rtt) = self.table.rtt(sender)
@@ -363,7 +363,7 @@ impl Membership {
         for (silent, helper) in probe.silent.iter_mut().zip(helpers) {
             *silent = Some(helper);
         }
-        // A stream gets through where only datagrams are lost.
+        // Also ping over TCP, in case only UDP is being lost.
         self.ping(now, seq, probe.target, probe.address, Way::Stream);
         self.probes.insert(seq, probe);
         self.timers.set(now + wait, Timer::AckTimeout(seq));
@@ -400,7 +400,8 @@ impl Membership {
             self.name_is_free(now, probe.target, probe.incarnation);
             return;
         }
-        // Indirect probes get a nack even for a dead target, so no response suggests a local fault.
+        // Helpers send a nack even if the target is dead. If they stay silent, this node is probably at
+        // fault, so each silent helper worsens its health score.
         let helpers = probe.helpers.unwrap_or(0);
         self.awareness.worse(if helpers == 0 {
             1
@@ -412,7 +413,7 @@ impl Membership {
         for helper in probe.silent.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
-        // A higher incarnation shows that the target was alive during the probe.
+        // Do not accuse the target if its incarnation has risen: it was then alive during the probe.
         let unchanged = self.table.get(probe.target).is_some_and(|record| {
             record.is_living() && record.member.incarnation == probe.incarnation
         });
@@ -489,8 +490,8 @@ impl Membership {
         }
     }
 
-    /// On a new suspicion, about ten random members probe the suspect at once, so that it is
-    /// confirmed or refuted within a second.
+    /// Probes a new suspect, with a probability such that about ten members of the cluster do so. The
+    /// suspicion is then confirmed or refuted within a second.
     pub(crate) fn confirm(&mut self, now: Time, id: NodeId) {
         if self.rng.below(self.table.size() as u64) < CONFIRMERS {
             self.probe(now, id, Purpose::Confirm);

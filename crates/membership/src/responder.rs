@@ -21,8 +21,8 @@ impl Responder {
         let Message::Ping { seq, to, digest } = decode(bytes).ok()?.message else {
             return None;
         };
-        // Echo the sender's digest of the member table. A different one would start a table sync,
-        // which the busy member could not serve.
+        // Echo the sender's digest of the member table. A different digest would start a table sync, which
+        // this member is too busy to serve.
         let message = Message::Ack {
             seq,
             digest,

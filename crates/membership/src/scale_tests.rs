@@ -70,7 +70,7 @@ fn in_a_day_of_packet_loss_only_the_stalling_node_is_declared_dead() {
                 .is_some_and(|m| m.state == State::Alive)
         };
         let lacking = cluster.nodes().filter(|node| !alive(node)).count();
-        // Packet loss causes occasional suspicions, and `living` counts suspects too.
+        // `living` includes suspects, so the occasional suspicions from packet loss do not fail the test.
         let seen = cluster.node(3).living();
         if lacking > 0 || seen < 100 {
             late.push((minute, lacking, seen));

@@ -19,7 +19,7 @@ pub(crate) struct Suspicion {
     started: Time,
     accusers: Vec<NodeId>,
     wanted: usize,
-    /// How many members could confirm it; suspects cannot.
+    /// How many members could confirm the suspicion. Members that are suspects themselves do not count.
     confirmers: usize,
     min: Duration,
     max: Duration,
@@ -49,8 +49,8 @@ impl Suspicion {
         counts
     }
 
-    /// Sets how many members could still confirm. At least one is always required, because a node
-    /// left alone may be the faulty one.
+    /// Sets how many members could still confirm. The value is at least 1: a node that suspects all its peers
+    /// may be the faulty one, so its timeout must not shrink.
     pub(crate) fn set_confirmers(&mut self, confirmers: usize) {
         self.confirmers = confirmers.max(1);
     }
@@ -79,13 +79,13 @@ const fn reduction(confirmed: usize, wanted: usize) -> u32 {
     }
 }
 
-/// The shortest suspicion in a cluster of `n`: twice the probe interval, or 0.45 × log2(n + 1)
-/// times it above 20 nodes (2.2 s at 30, 3 s at 100, 4.5 s at 1,000).
+/// The minimum suspicion timeout in a cluster of `n`. Up to 20 nodes, it is 2 probe intervals. Above that, it
+/// is 0.45 × log2(n + 1) intervals (2.2 s at 30 nodes, 3 s at 100, 4.5 s at 1,000).
 ///
-/// The accusation must reach the suspect, and its refutation all members, within this time. Gossip
-/// takes about log2(n) hops, and a node that it misses compares tables within a second. HashiCorp's
-/// Serf needs 6 s at 30 and 12 s at 1,000, because its confirmations wait for regular probes and
-/// its full sync runs every half minute.
+/// Within this time, the accusation must reach the suspect, and the refutation must reach all members. Gossip
+/// takes about log2(n) hops. A node that gossip misses catches up within a second by comparing tables. For
+/// comparison, HashiCorp's Serf needs 6 s at 30 nodes and 12 s at 1,000, because its confirmations wait for
+/// regular probes and its full sync runs every half minute.
 fn min_timeout(n: usize, probe_every: Duration) -> Duration {
     let by_size = probe_every * log2_sixteenths(n + 1) * 45 / 1_600;
     by_size.max(probe_every * 2)

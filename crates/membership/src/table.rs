@@ -123,7 +123,6 @@ impl Table {
             .map(|(&id, &tombstone)| (id, tombstone))
     }
 
-    /// The other members that are alive or suspect.
     pub(crate) fn living(&self) -> &[NodeId] {
         &self.living
     }
@@ -277,7 +276,6 @@ impl Table {
             .is_some_and(|record| record.suspicion.is_some())
     }
 
-    /// The digest of the whole table.
     pub(crate) const fn digest(&self) -> u64 {
         self.digest
     }
@@ -317,7 +315,7 @@ impl Table {
     }
 }
 
-/// The bucket that `id` belongs to.
+/// The hash bucket of `id`. The table is split into buckets so that a sync can send only those that differ.
 pub(crate) fn bucket(id: NodeId) -> usize {
     // The upper six bits of the hash.
     usize::try_from(hash64(&id.0.to_le_bytes()) >> 58).expect("below 64")

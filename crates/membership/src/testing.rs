@@ -153,8 +153,8 @@ impl TestCluster {
         self.world.kill(self.host(id));
     }
 
-    /// Crashes `ids`, and returns how long the last survivor takes to detect that. Within `span`,
-    /// each survivor must declare exactly these nodes dead, once each.
+    /// Crashes `ids`, and returns the time until the last survivor has detected that. Asserts that within
+    /// `span` each survivor declares each of these nodes dead once, and no other node.
     pub(crate) fn time_to_detect(&mut self, ids: RangeInclusive<u64>, span: Duration) -> Duration {
         let (from, earlier) = (self.now(), self.deaths().len());
         ids.clone().for_each(|id| self.crash(id));
@@ -183,7 +183,7 @@ impl TestCluster {
         self.world.network.default = Link::lossy(percent * 10);
     }
 
-    /// Every packet takes this long from now on.
+    /// Sets the network delay of every packet from now on.
     pub(crate) const fn delay(&mut self, delay: Duration) {
         self.world.network.default.delay = (delay, delay);
     }

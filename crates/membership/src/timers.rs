@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 
 use base::{Duration, NodeId, Time};
 
-/// The kinds of timer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// The ack timeout of the probe with this sequence number.
@@ -31,7 +30,6 @@ pub(crate) enum Timer {
     Expiry,
 }
 
-/// Timers ordered by due time.
 #[derive(Debug, Default)]
 pub(crate) struct Timers(BTreeSet<(Time, Timer)>);
 
@@ -58,12 +56,12 @@ impl Timers {
 
 /// A timer that fires this late means that the process was stopped or starved.
 const STALL: Duration = Duration::from_millis(250);
-/// Timers are delayed by up to this much more after a stall, so that packets already queued in the
-/// socket are read first.
+/// After a stall, timers are postponed by the stall's length plus a grace period of at most this long. The
+/// node can then read the packets that queued up in the socket before any timeout fires.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A clock that excludes stalls of this process, so that no timeout runs while this node could not
-/// have read the answer.
+/// A clock that stands still while this process is stalled. A stalled node cannot read responses, so that
+/// time must not count toward its timeouts.
 #[derive(Debug, Default)]
 pub(crate) struct StallFreeClock {
     behind: Duration,
@@ -78,7 +76,8 @@ impl StallFreeClock {
         }
     }
 
-    /// Returns the stall-free time at `now`, and the length of the stall that just ended, if any.
+    /// Converts the caller's `now` to this clock's time. Also returns the length of a stall that just ended,
+    /// which shows in how late the earliest timer (`due`) is.
     pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
         let own = now - self.behind;
         let late = due.map_or(Duration::ZERO, |due| own.since(due));

@@ -155,7 +155,6 @@ fn packets() -> impl Strategy<Value = Packet> {
     })
 }
 
-/// An encoded gossip packet.
 fn gossip(sender: u64, claims: Vec<Claim>) -> Vec<u8> {
     encode(&Packet {
         sender: NodeId(sender),
@@ -221,7 +220,7 @@ proptest! {
         prop_assert!(decode(&bytes).is_err());
     }
 
-    /// Merging is commutative.
+    /// The result of merging updates must not depend on their order.
     #[test]
     fn nodes_that_receive_the_same_updates_in_any_order_converge(
         updates in vec(members(), 1..12),

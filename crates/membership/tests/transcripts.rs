@@ -72,7 +72,7 @@ impl Script {
     /// Like [`Self::new`] without a defect, once Alice is idle.
     fn with_others() -> Self {
         let mut script = Self::new(Defect::None);
-        // Let the gossip about the three peers end, so that the next update is gossiped immediately.
+        // Wait until Alice has finished gossiping about her peers, so that she sends the next update at once.
         script.advance(50);
         script
     }
@@ -166,7 +166,7 @@ fn a_new_suspect_is_pinged_immediately() {
         *to == at(BOB) && matches!(packet.message, Message::Ping { to: BOB, .. })
     });
     let (_, _, packet) = pinged.expect("Bob is pinged");
-    // Lifeguard's buddy system: the first update in the ping tells Bob that he is suspected.
+    // The ping's first claim tells Bob that he is suspected (the "buddy system" of the Lifeguard paper).
     assert_eq!(packet.claims[0].id(), BOB);
 }
 
@@ -245,8 +245,8 @@ fn local_health_worsens_when_no_peer_responds() {
     assert!(script.alice.health() > 0);
 }
 
-/// Guards against slow probing after a partition, which once delayed failure detection to twelve
-/// seconds.
+/// A node with a bad (high) health score probes more slowly. Regression test: after a partition, slow probing
+/// once delayed failure detection to twelve seconds.
 #[test]
 fn local_health_recovers_within_seconds_once_acks_arrive_in_time() {
     let mut script = Script::with_others();

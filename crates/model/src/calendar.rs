@@ -4,9 +4,10 @@ use base::{Duration, Wall};
 
 use crate::definition::{Push, Schedule};
 
-/// The longest time by which an early heartbeat still counts for the next run. The job's clock may be ahead.
+/// A job's clock may be ahead, so a heartbeat that arrives slightly before a scheduled run counts for that
+/// run. This is the upper limit of that tolerance.
 const EARLY_MAX: Duration = Duration::from_mins(2);
-/// The shortest such time, because even correctly set clocks can differ by this much.
+/// The lower limit of the tolerance. Even correctly set clocks can differ by this much.
 const EARLY_MIN: Duration = Duration::from_secs(3);
 
 /// A pure function that returns the last run of a schedule at or before a time, and the first run
@@ -20,7 +21,7 @@ impl Default for Calendar {
     }
 }
 
-/// Function addresses cannot be compared reliably, and a process has only one calendar.
+/// Always equal: function addresses cannot be compared reliably, and a process has only one calendar.
 impl PartialEq for Calendar {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -37,8 +38,8 @@ impl Calendar {
             return Some(push.every);
         };
         let (previous, mut next) = self.0(schedule, at)?;
-        // A heartbeat shortly before `next` counts for that run. "Shortly" shrinks with the time between
-        // runs, so that a slow or late run is not mistaken for an early start of the next.
+        // A heartbeat slightly before `next` counts for that run, so the following run is due next. Frequent
+        // schedules get less tolerance, so that a late heartbeat is not mistaken for an early one.
         let idle = between(previous, next).saturating_sub(push.grace);
         if between(at, next) <= (idle / 20).clamp(EARLY_MIN.min(idle / 2), EARLY_MAX) {
             next = self.0(schedule, next)?.1;
@@ -46,8 +47,8 @@ impl Calendar {
         Some(between(at, next))
     }
 
-    /// How long after its scheduled time a heartbeat at `at` has arrived; zero unless it was
-    /// within the grace period.
+    /// The time from the last scheduled run to a heartbeat at `at`. Returns zero if that time exceeds the
+    /// grace period, or if there is no schedule.
     #[must_use]
     pub fn delay_of(self, push: &Push, at: Wall) -> Duration {
         let run = push.schedule.as_ref().and_then(|it| self.0(it, at));

@@ -58,7 +58,7 @@ pub struct Definition {
 }
 
 impl Rule {
-    /// The longest time from a passed check until a failing target with this interval is marked as down.
+    /// The longest time from a target's last passed check until it is marked as down, at this `interval`.
     pub fn verdict_time(self, interval: Duration) -> Duration {
         interval * u32::from(self.of.max(self.fall))
     }
@@ -84,7 +84,7 @@ impl Definition {
         }
     }
 
-    /// The longest time from a passed check until the failing target is marked as down.
+    /// The longest time from the target's last passed check until it is marked as down.
     pub fn verdict_time(&self) -> Duration {
         self.rule.verdict_time(self.interval)
     }
@@ -138,7 +138,7 @@ impl Definition {
         probe.max(self.from.as_ref().map_or(0, |_| Locations::WIRE))
     }
 
-    /// Whether the target is not probed itself, but combines the checks from several zones.
+    /// Whether the target's status combines separate checks from several zones. Only those checks run probes.
     #[must_use]
     pub const fn is_overall(&self) -> bool {
         matches!(self.from, Some(Locations::Each(..)))
@@ -182,8 +182,8 @@ pub fn check_name(name: &str) -> Result<(), DefinitionError> {
 pub struct Rule {
     /// The number of failures that mark a target as down. Default 3.
     pub fall: u16,
-    /// The number of recent outcomes in which failures are counted, at most [`Rule::WINDOW_MAX`].
-    /// If it equals `fall`, the failures must be consecutive.
+    /// The number of recent outcomes in which failures are counted, at most [`Rule::WINDOW_MAX`]. If `of`
+    /// equals `fall`, the failures must be consecutive.
     pub of: u16,
     /// The number of consecutive successes that mark a target as up again. Default 2.
     pub rise: u16,

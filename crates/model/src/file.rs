@@ -1,8 +1,8 @@
 //! The cluster-wide settings of a config file, in parts that are compared separately.
 //!
-//! `defaults` and `targets` form one part, and each other cluster-wide section is another. Variables
-//! are not expanded, so that two nodes with the same file agree whatever their environment. Does
-//! not parse YAML or decide which node's file takes effect.
+//! `defaults` and `targets` together form one part. Every other cluster-wide section is a part of its own.
+//! Variables stay unexpanded, so that the same file compares equal on nodes with different environments. This
+//! module does not parse YAML or decide which node's file takes effect.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,8 +56,8 @@ pub enum Order {
     File,
     /// By name.
     Name,
-    /// By interval, then by offset within the interval. Defining targets in this order gives adjacent slots
-    /// to those that are checked one after another.
+    /// By interval, then by offset within the interval. If targets are added to a node in this order, targets
+    /// that are checked one after another get adjacent slots.
     Schedule,
 }
 
@@ -155,10 +155,10 @@ pub enum Cause {
     Requested,
     /// An operator has requested that this file take effect even if it is unchanged.
     Forced,
-    /// The file changed on disk. Treated like [`Self::Requested`], unless this node's previous file was not
-    /// in effect: the node may then be getting file updates late, after the cluster has moved past them.
+    /// The file changed on disk. This normally acts like [`Self::Requested`]. But if the node's previous file
+    /// was not in effect, the change is not applied: it may be a late copy of an already replaced config.
     Changed,
-    /// The node has asked for the file again, because it must write the file's targets as a revision.
+    /// The node itself asked for the file to be read again, in order to publish the targets as a revision.
     Wanted,
 }
 

@@ -22,7 +22,8 @@ pub struct Outcome {
     pub address: Option<IpAddr>,
     /// The status code of an HTTP response.
     pub http_status: Option<u16>,
-    /// The earliest expiry in the verified chain; without verification, that of the server's certificate.
+    /// The earliest expiry in the certificate chain. If the chain was not verified, the expiry of the
+    /// server's own certificate.
     pub cert_expiry: Option<Wall>,
     /// Set if a connection needed the OpenSSL fallback.
     pub tls_fallback: Option<Arc<TlsFallback>>,
@@ -199,18 +200,18 @@ pub enum Reason {
     Exit(u8),
     /// The gRPC health service returned a status other than `SERVING`.
     NotServing,
-    /// No node of the target's zones is alive. Each node derives this; it is never stored.
+    /// No node in the target's zones is alive. Each node computes this reason locally; it is never stored.
     NoLiveNode,
     /// The server rejected the user, the password or the database.
     LoginFailed,
     /// The server returned an error for a query.
     QueryFailed,
-    /// The target has no recent result. Each node derives this; it is never stored.
+    /// The target has no recent result. Each node computes this reason locally; it is never stored.
     Unchecked,
 }
 
 impl Reason {
-    /// The reason's machine-readable code. `status_503` and `timeout_connect` carry their argument.
+    /// The reason's machine-readable code. It includes any argument, as in `status_503` or `timeout_connect`.
     #[must_use]
     pub fn code(self) -> String {
         match self {
@@ -432,7 +433,7 @@ pub enum InconclusiveReason {
     Descriptors,
     /// No local port or socket memory was left.
     Ports,
-    /// There was no response, and nothing proves that this node could have received one.
+    /// The target did not respond, and nothing proves that this node's own network works.
     NothingAnswers,
     /// This node lacks what the probe needs: a secret, a file, an environment variable.
     Unable,

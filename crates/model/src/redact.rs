@@ -1,8 +1,8 @@
 //! The parts of a definition that are safe to display.
 //!
-//! A name rarely reveals whether its value is a credential, so values are hidden unless they are
-//! known to be harmless. These functions take unexpanded text: `${NAME}` only refers to a secret
-//! and is displayed.
+//! The name of a parameter rarely shows whether its value is a credential, so every value is hidden unless it
+//! is known to be harmless. These functions take text with unexpanded variables. `${NAME}` stays visible,
+//! because it only refers to a secret.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -66,7 +66,8 @@ pub fn split_userinfo(address: &str) -> Option<(&str, &str, &str)> {
     let scheme = scheme.filter(|&end| !address[..end].contains(['/', '?', '#', '@']));
     let (scheme, rest) = address.split_at(scheme.map_or(0, |end| end + 3));
     let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
-    // An unescaped `/` in a password ends the authority early and leaves an invalid port.
+    // An unescaped `/` in a password cuts `authority` short, as in `user:pa/ss@host`. The text after the `:`
+    // is then not a valid port. In that case, search all of `rest` for the `@`.
     let has_bad_port = authority
         .rsplit_once(':')
         .is_some_and(|(_, port)| port.parse::<u16>().is_err() && !port.ends_with([']', '}']));
@@ -109,7 +110,7 @@ pub fn parameters(url: &str) -> String {
 /// The program of a command, without arguments or leading `NAME=value` assignments.
 #[must_use]
 pub fn program(command: &str) -> &str {
-    // After a quote or substitution, only a shell can determine where the value ends.
+    // Skip only simple assignments. If a value has quotes or substitutions, only a shell can find its end.
     let is_assignment =
         |word: &str| word.contains('=') && !word.contains(['\'', '"', '\\', '`', '(', '{']);
     let word = command.split_whitespace().find(|word| !is_assignment(word));

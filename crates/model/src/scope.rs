@@ -1,9 +1,9 @@
-//! How far away an address is, and the result of connecting to a server to test the uplink.
+//! Types for testing the uplink: the scope of a server's address, and the result of connecting to it.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// How far away an address is.
+/// Whether an address is on this machine, in a private network or public.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// On this machine.
@@ -38,7 +38,7 @@ impl Scope {
 /// The result of connecting to a server in order to test the uplink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Connection {
-    /// Three of at most four connection attempts got a response without a retransmission.
+    /// The server responded promptly: three of up to four connection attempts needed no retransmission.
     Prompt(Scope),
     /// Like `Prompt`, but the connections were refused. A router on the way may have sent the refusals.
     Refused(Scope),

@@ -16,7 +16,7 @@ pub const BYTES_MAX: usize = 16 << 20;
 /// A sink, a maintenance window or a discovery source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Item {
-    /// Items of different files with the same name are versions of one item.
+    /// The item's name. If several files have an item with this name, those are versions of the same item.
     pub name: Arc<str>,
     /// The item's encoded settings, including its name.
     pub content: Arc<[u8]>,
@@ -33,11 +33,12 @@ impl Item {
 /// A config section as it applies to the whole cluster, merged from the files of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Section {
-    /// The items of the current revision, then other items from nodes' files that no revision has replaced.
+    /// The items of the current revision, followed by any further items from nodes' own files. Files that a
+    /// revision has replaced are left out.
     pub items: Vec<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
-    /// The names of the items that come from neither this node's file nor a later version of it.
+    /// The names of items from other nodes' unrelated files: not this node's file, nor a later version of it.
     pub unrelated: BTreeSet<Arc<str>>,
     /// Whether a revision has replaced this section of the node's own file.
     pub is_file_replaced: bool,
@@ -67,12 +68,12 @@ pub struct Changes {
     pub changed: Vec<Arc<str>>,
     /// Names of removed items.
     pub removed: Vec<Arc<str>>,
-    /// Names of items in which the cluster still differs from this node's file.
+    /// Names of items that still differ between the cluster's config and this node's file.
     pub differing: Vec<Arc<str>>,
 }
 
 impl Changes {
-    /// Compares two versions of a section, and the later one with this node's `file`.
+    /// Lists the changes from `before` to `after`, and where `after` differs from this node's `file`.
     #[must_use]
     pub fn between(before: &[Item], after: &[Item], file: &[Item]) -> Self {
         let names = |items: &[Item]| -> BTreeSet<Arc<str>> {

@@ -1,7 +1,7 @@
 //! A target's state and its recent transitions, as all nodes show them.
 //!
-//! A status has its transition number and the last eight transitions, so that a client that polls
-//! rarely still sees a short outage, and a restart keeps `since`.
+//! A status includes a count of transitions and the last eight of them. A client that polls rarely thus still
+//! sees a short outage, and the time of the last change (`since`) survives a restart.
 
 use std::sync::Arc;
 
@@ -104,8 +104,8 @@ impl Status {
         }
     }
 
-    /// This status after a change to `to`, decided at `at` and stored by write `seq`. If only the
-    /// reason of an outage changes, `since` stays.
+    /// Returns the status after a change to `to`, which was decided at `at` and stored by write number `seq`.
+    /// A change from `Down` to `Down` only updates the reason, and keeps `since`.
     #[must_use]
     pub fn changed(
         &self,
@@ -154,7 +154,7 @@ pub struct Event {
     pub transition: Transition,
     /// The detail of the outcome that caused it.
     pub detail: Option<Arc<str>>,
-    /// The node that declared the outage without any other vote.
+    /// The node that declared the outage, if no other node's vote confirmed it.
     pub seen_only_by: Option<Arc<str>>,
 }
 

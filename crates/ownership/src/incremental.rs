@@ -24,7 +24,7 @@ const NO_MEMBER: u16 = u16::MAX;
 pub enum Input {
     /// A member joined, or the member with this name changed.
     Joined(Member),
-    /// Several [`Input::Joined`] in order. Each target is visited once and reported once.
+    /// Like one [`Input::Joined`] per member, but each target is re-ranked and reported only once.
     AllJoined(Vec<Member>),
     /// The member with this name left.
     Left(Arc<str>),
@@ -33,12 +33,12 @@ pub enum Input {
     Defined(Slot, KeyHash),
     /// A target was removed.
     Undefined(Slot),
-    /// A member reports whether it is unable to probe a target (`true`), for lack of a secret or a
-    /// route. It then owns the target only if no eligible member is able. Cleared when the member
-    /// or the target is removed.
+    /// Sets whether the named member is unable to probe a target, for lack of a secret or a route. An unable
+    /// member owns the target only if all eligible members are unable. The flag is cleared when the member or
+    /// the target is removed.
     Unable(Slot, Arc<str>, bool),
-    /// Only members of these zones may own the target; `None` lifts the restriction. Give it
-    /// before [`Input::Defined`], so that no other member owns the target even briefly.
+    /// Only members of these zones may own the target; `None` lifts the restriction. Send this input before
+    /// [`Input::Defined`], so that no other member owns the target even briefly.
     Restricted(Slot, Option<Zones>),
 }
 
@@ -96,10 +96,9 @@ pub struct Ownership {
     /// Members that can't probe a target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
-    /// Changes not yet polled that an input about a single target caused: slot, old and new owners,
-    /// `is_fallback`.
+    /// Unpolled changes from inputs about a single target: (slot, old owners, new owners, `is_fallback`).
     changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
-    /// Targets affected by membership changes, each with its last reported owners.
+    /// Unpolled changes from joins and leaves: each target's last reported owners and `is_fallback`.
     moved: BTreeMap<Slot, (TopThree, bool)>,
     pass: Pass,
     /// Set while targets are re-ranked after a change of members, so that their changes go to `moved`.
@@ -134,8 +133,9 @@ impl Ownership {
         }
     }
 
-    /// Returns the next change of owners. `None` is final only once [`Self::has_moves`] is false. Membership
-    /// changes are coalesced into at most one change per target; every other input yields at most one.
+    /// Returns the next change of owners. While [`Self::has_moves`] is true, more changes may follow even
+    /// after `None`. Several membership changes are merged into at most one change per target. Any other
+    /// input causes at most one change.
     pub fn poll(&mut self) -> Option<Output> {
         self.poll_targets().or_else(|| {
             if self.moved.is_empty() {
@@ -157,8 +157,8 @@ impl Ownership {
         Some(self.change(change))
     }
 
-    /// Whether changes caused by membership may be waiting for [`Self::poll`]. Until they are
-    /// polled, a target may still list its previous owners, except those that have left.
+    /// Whether [`Self::poll`] may have more changes from joins or leaves. Until those are polled, a target
+    /// may still list its previous owners. Members that have left are never listed.
     #[must_use]
     pub fn has_moves(&self) -> bool {
         !self.moved.is_empty() || self.pass.is_running()
@@ -297,7 +297,7 @@ impl Ownership {
             .is_some_and(|entry| entry.member == *member)
     }
 
-    /// Stores a member at its existing index, else at a free one, else at a new one.
+    /// Stores a member and returns its index. A new member reuses a free index if there is one.
     fn insert_member(&mut self, member: Member) -> Option<u16> {
         let scorer = Scorer::new(&member.name, member.weight);
         let scorer = (Some(member.standing), scorer);
@@ -315,7 +315,7 @@ impl Ownership {
             self.scorers[usize::from(at)] = scorer;
             return Some(at);
         }
-        // A change that has not been polled yet may still refer to the index of a member that left.
+        // Reuse a departed member's index only after all changes are polled, because they may refer to it.
         let is_drained = self.changed.is_empty() && !self.has_moves();
         let free = self.departed.pop_if(|_| is_drained);
         if free.is_none() && self.members.len() == MEMBERS_MAX {
@@ -455,7 +455,8 @@ impl Ownership {
         }
         let slot = slot_at(index);
         let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
-        // Compare names, because a member that left and rejoined has a different index.
+        // Report nothing if the owners are again the ones last reported. Compare names, because a member that
+        // left and rejoined has a different index.
         let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
         let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
         match self.is_moving {

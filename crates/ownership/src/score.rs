@@ -1,10 +1,10 @@
 //! A member's score for a target, in integer arithmetic so that every machine agrees.
 //!
-//! The hash of both names gives u in (0, 1]. A member of weight w has the cost −ln(u)/w, and the
-//! lowest cost wins (an exponential race: the chance to win is w over the sum of all weights).
-//! Logarithms are to base 2, interpolated linearly in a table of 1,024 steps. The absolute error is
-//! below 2⁻²¹. The relative error is below 1/2,000 for costs down to 2⁻²⁰, the winning cost among a
-//! million members, so shares deviate from the weights by less than that. Ties are broken by name.
+//! The names of the member and the target are hashed to a number u in (0, 1]. A member of weight w has the
+//! cost −ln(u)/w, and the lowest cost wins. Its chance to win is then w divided by the sum of all weights.
+//! The code uses base-2 logarithms, interpolated linearly in a table of 1,024 steps. The absolute error is
+//! below 2⁻²¹. The relative error is below 1/2,000 for costs down to 2⁻²⁰, the winning cost among a million
+//! members. Shares therefore deviate from the weights by less than 1/2,000. Ties are broken by name.
 
 use base::hash64;
 
@@ -55,17 +55,16 @@ impl Scorer {
         cost.filter(|cost| *cost <= max)
     }
 
-    /// A cheap test that the cost exceeds `max`; may return false negatives. The cost is −log2(u) /
-    /// weight for a hash u in (0, 1], and −log2(u) > 1 − u, also as approximated here. That bound
-    /// rejects most members without a logarithm.
+    /// A cheap test that the cost exceeds `max`; may return false negatives. The cost is −log2(u) / weight
+    /// for a hash u in (0, 1]. Because −log2(u) > 1 − u, even with our approximate logarithm, testing 1 − u
+    /// rejects most members without computing a logarithm.
     pub(crate) const fn is_surely_above(&self, key: KeyHash, max: u64) -> bool {
         let bits = mix(key.0, self.hash, self.scrambled);
         bits.wrapping_neg() >> 8 > max.saturating_mul(self.weight)
     }
 
     fn cost_of(self, bits: u64) -> u64 {
-        // The logarithm is shifted by 16 bits, so that dividing by a weight keeps a resolution of
-        // 2⁻⁴⁶.
+        // Shift left by 16 bits first, so that the division by the weight keeps a resolution of 2⁻⁴⁶.
         (minus_log2(bits) << 16) / self.weight
     }
 }
@@ -91,11 +90,11 @@ const STEPS: usize = 1 << 10;
 /// log2(1 + i/1024) for i = 0 to 1024.
 const LOG2: [u64; STEPS + 1] = table();
 
-/// −log2(u) of u = (bits | 1)/2⁶⁴, with [`FRACTION`] bits after the point: 0 to 64.
+/// Returns −log2(u) for u = (bits | 1)/2⁶⁴: a value from 0 to 64, with [`FRACTION`] fractional bits.
 fn minus_log2(bits: u64) -> u64 {
     let n = bits | 1;
     let whole = 63 - n.leading_zeros();
-    // The bits after the leading one, at the top of the word.
+    // Drop the highest set bit of `n`, and move the bits below it to the top of the word.
     let rest = (n << (63 - whole)) << 1;
     let step = usize::try_from(rest >> 54).expect("ten bits");
     let within = (rest >> 22) & 0xffff_ffff;
@@ -104,7 +103,7 @@ fn minus_log2(bits: u64) -> u64 {
     (64 << FRACTION) - log
 }
 
-/// Computes the logarithms bit by bit: square, and emit a 1 if the result reaches two.
+/// Computes each logarithm bit by bit: square x; if x reaches 2, the next bit is 1 and x is halved.
 const fn table() -> [u64; STEPS + 1] {
     let mut logs = [0_u64; STEPS + 1];
     let mut i = 0;
@@ -177,7 +176,7 @@ mod tests {
         assert_eq!(minus_log2(0), 64 << FRACTION);
     }
 
-    /// Fails if the lower bound that `is_surely_above` uses is doubled, which would reject the lowest costs.
+    /// Catches a lower bound in `is_surely_above` that is twice too high, and so rejects the lowest costs.
     #[test]
     fn the_cheap_cost_bound_never_rejects_a_member_that_the_exact_cost_accepts() {
         let mut rng = base::Rng::new(3);

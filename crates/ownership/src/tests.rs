@@ -68,7 +68,7 @@ proptest! {
         }
     }
 
-    /// Fails if the number of members is mixed into the hash. A join is a leave in reverse.
+    /// Fails if the hash depends on the number of members. Joins are covered too, as the reverse of a leave.
     #[test]
     fn a_leave_or_join_moves_only_that_members_targets(all in members(), at: prop::sample::Index) {
         let leaver = Arc::clone(&all[at.index(all.len())].name);
@@ -76,8 +76,8 @@ proptest! {
         for target in targets() {
             let before = owner(&target, &all);
             if before.as_ref() != Some(&leaver) {
-                // A draining member owns a target only if all members are draining, and a leave
-                // cannot change that.
+                // The owner must stay the same. That includes a draining owner: it owns the target only
+                // because all members are draining, and they still are after the leave.
                 prop_assert_eq!(before, owner(&target, &rest));
             }
         }
@@ -108,11 +108,13 @@ proptest! {
         }
     }
 
-    /// Known to catch these bugs: comparing a new member with the best of the top three instead of
-    /// the worst; not admitting a new zone; re-scoring only the targets that a departed member
-    /// owned; ranking draining members among the others; choosing members that cannot probe the
-    /// target; never lowering the count of owned targets; and, with one zone, keeping a member
-    /// whose rank dropped or admitting one that cannot probe.
+    /// This test is known to catch these bugs:
+    /// - A new member is compared with the best of the top three instead of the worst.
+    /// - A member of a new zone does not enter the top three.
+    /// - A leave re-scores only the targets that the member owned.
+    /// - Draining members are not ranked last, or members that cannot probe the target are chosen.
+    /// - The count of owned targets never decreases.
+    /// - With one zone, the top three keep a member whose rank dropped, or admit one that cannot probe.
     #[test]
     fn incremental_results_equal_a_full_recomputation(
         steps in prop::collection::vec((step(), any::<bool>()), 1..60),
@@ -126,7 +128,7 @@ proptest! {
             }
             model.take(&step);
             ownership.handle(Time::ZERO, step);
-            // If the changes are not polled, the next input arrives while targets are still being re-ranked.
+            // Sometimes skip polling, so that the next input arrives while targets are being re-ranked.
             if drains {
                 while next_change(&mut ownership).is_some() {}
                 model.compare(&ownership)?;

@@ -4,11 +4,11 @@
 //! [`crate::Group::join`] drives it against a real registry, and a simulator can drive it against a
 //! faulty one. Start reading at [`Member::handle`].
 //!
-//! **Leases are renewed by writes.** Every write of a member checks that its heartbeat record is
-//! unchanged, and updates it. The lease is measured from the time at which the last acknowledged
-//! write was *sent*, and work is stopped a stop budget plus 1 % before the TTL ends. Other members
-//! take over once they have seen the heartbeat unchanged for a whole TTL on their own clocks. The
-//! registry's clock and leases are not used.
+//! **Leases are renewed by writes.** Every write of a member checks that its heartbeat record is unchanged,
+//! and updates that record. The lease lasts one TTL from the time at which the last acknowledged write was
+//! *sent*. Work is asked to stop earlier, by `Config::stop_budget` plus 1 % of the TTL. Other members take
+//! over once they have seen the heartbeat unchanged for a whole TTL on their own clocks. The registry's clock
+//! and leases are not used.
 //!
 //! | Write | Conditions besides the member's own heartbeat |
 //! |---|---|
@@ -52,8 +52,8 @@ pub use {
 
 /// The time since the member's start, read from two clocks.
 ///
-/// NTP slews some clocks, and a suspend stops others. The protocol uses the longer time where
-/// acting late is unsafe, and the shorter time where acting early is unsafe.
+/// A clock can lose time: NTP slows some clocks, and a system suspend stops others. The protocol uses `long`
+/// where acting late is unsafe, and `short` where acting early is unsafe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// An upper bound on the elapsed time. All deadlines use this clock.
@@ -114,7 +114,7 @@ pub enum Request {
     Failed(Name, u64),
     /// Like [`Input::Stopped`], for work that reported success.
     Completed(Name, u64),
-    /// Stop the work with this resource and fencing token, because the work itself found its lease expired.
+    /// The work on this resource with this fencing token has noticed that its lease expired. Stop that work.
     Expire(Name, u64),
     /// This earlier session with the member's name has ended; see [`Config::replaces`].
     Replace(SessionId),
@@ -147,7 +147,7 @@ pub enum Output {
         /// The time at which other members may take over, even if the work has not ended.
         by: Duration,
     },
-    /// All work must end by this time, unless a later `Until` extends it.
+    /// The end of the lease. All work must end by this time, unless a later `Until` extends it.
     Until(Duration),
     /// The work did not stop in time, and its resource is released to other members.
     Abandoned {

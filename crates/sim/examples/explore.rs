@@ -56,8 +56,8 @@ fn main() -> Result<()> {
                     let entry = minimized(&scenario, defect, &known, &run);
                     println!("{entry}");
                     known.extend(known::parse(&entry));
-                    // Minimizing may have led to a violation with another cause. The entry then explains
-                    // nothing in this run, and the loop would not end.
+                    // Stop if the new entry explains no violation of this run, or the loop would never end.
+                    // That happens if minimizing has led to a violation with a different cause.
                     if known::unexplained(&known, &run).count() >= before {
                         break;
                     }
@@ -201,7 +201,7 @@ fn print_logs(scenario: &Scenario, defect: Option<Defect>, run: &Run) {
     }
 }
 
-/// An entry for the list of known failures or of planted defects.
+/// Minimizes a failing scenario, and formats it as an entry for the known failures or planted defects.
 fn minimized(
     scenario: &Scenario,
     defect: Option<Defect>,
@@ -226,8 +226,8 @@ fn minimized(
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
-    // Minimizing must keep a public sink that never fails, if there is one. Without such a witness the nodes
-    // cannot test their uplink, and a violation may be unavoidable.
+    // If the scenario has a public sink that never fails, the minimized one must have one too. Nodes test
+    // their uplink against such a sink. Without it, even a correct node may violate an invariant.
     let has_witness = |it: &Scenario| {
         let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
         public.peek().is_some() && public.all(|sink| sink.site.is_empty())

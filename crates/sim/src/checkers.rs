@@ -1,8 +1,8 @@
 //! Decides from a scenario and its [`Record`] which invariants were violated.
 //!
-//! The checkers may know only what a user knows, so nothing here may import the node or the cluster. Their
-//! time limits are those of the manual. `truth.rs` works out what really happened, `limits.rs` lists what no
-//! node could know, and each other file checks a group of invariants.
+//! The checkers may use only what a user could know, so they must not import the node or the simulated
+//! cluster. Their time limits come from the manual. `truth.rs` works out what really happened. `limits.rs`
+//! lists the cases in which no node can know a target's state. Each other file checks a group of invariants.
 
 mod alerts;
 mod config;
@@ -84,7 +84,7 @@ pub enum Invariant {
     HonestAge,
     /// The event stream and the state history lose nothing, also in a restart.
     CompleteHistory,
-    /// A read with a write's version token never returns older data.
+    /// A read that passes the version token from a write's response never returns data older than that write.
     ReadYourWrites,
     /// The gap between two checks is at most an interval plus the time to detect a dead node.
     NoneUnchecked,
@@ -98,8 +98,8 @@ pub enum Invariant {
     MessagesArriveOnce,
     /// Each pair of nodes uses the most direct transport that works, and logs a fallback once.
     BestRoute,
-    /// If all nodes reach each other by UDP, they open no two-way TCP connections, and the number of packets
-    /// that test their links stays within a fixed budget.
+    /// If all nodes reach each other by UDP, they open no two-way TCP connections. They also send only a
+    /// limited number of packets to test their links.
     FlatNetworkIsCheap,
     /// If two nodes have the same address, the one that joins later is rejected, and no other node is.
     UniqueAddress,
@@ -175,7 +175,7 @@ pub fn check(env: &Environment, record: &Record) -> Vec<Violation> {
         .iter()
         .for_each(|checker| checker(&truth, &mut violations));
     let mut violations = violations.0;
-    // Spans that are still open at the end of the run extend beyond it.
+    // Drop violations after the end of the run. They come from time intervals that were still open then.
     violations.retain(|it| it.at <= env.end());
     violations.sort_by_key(|it| (it.at, it.invariant));
     violations

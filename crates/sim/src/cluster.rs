@@ -1,4 +1,4 @@
-//! The simulated cluster: the only loop that steps whole nodes.
+//! The simulated cluster, and the event loop that runs all its nodes.
 //!
 //! The cluster owns the machines (`machine.rs`), the network, the targets, jobs and sinks (`services.rs`),
 //! and the operator. Each process is driven as the agent drives it (`process.rs`), and `api.rs` writes what
@@ -44,12 +44,12 @@ enum Event {
     Begin(usize),
     /// Start this node's process, unless it runs or must stay stopped.
     Supervise(usize),
-    /// Take the CPU from this node for a moment.
+    /// Suspend this node for a moment, as if it were short of CPU.
     Starve(usize),
     /// The job with this target index is due to run.
     Job(usize),
-    /// A message for a process, identified by its node and its boot number. The message is lost if that
-    /// process has ended.
+    /// A message for a process: (node, number of times that the node has started, message). The message is
+    /// lost if that process has ended.
     Process(usize, usize, Message),
 }
 
@@ -63,7 +63,7 @@ pub struct Cluster {
     agenda: Agenda<Event>,
     machines: Vec<Machine>,
     network: Network,
-    /// Parsed config files, keyed by their target names and edition; `None` if each node parses its own copy.
+    /// A cache of parsed config files, by (target names, version); `None` if each node parses its own copy.
     files: Option<BTreeMap<(String, u32), File>>,
     record: Record,
 }

@@ -28,7 +28,8 @@ pub struct Environment {
     /// The steps, in the order in which they begin.
     pub effects: Vec<Effect>,
     by_name: BTreeMap<Arc<str>, usize>,
-    /// Indexes in `effects`, by the kind of [`Subject`] and then by the subject's index.
+    /// The steps that affect each site, node, target or sink, as indexes in `effects`. Indexed first by the
+    /// kind of [`Subject`], and then by the index of the site, node, target or sink.
     effects_on: [Vec<Vec<usize>>; 4],
 }
 
@@ -59,7 +60,7 @@ pub struct Effect {
 }
 
 impl Effect {
-    /// Whether [`Step::by`] includes this node.
+    /// Whether the step applies to this node: [`Step::by`] is empty or includes the node.
     #[must_use]
     pub fn applies_to(&self, node: usize) -> bool {
         self.step.by.is_empty() || self.by.binary_search(&node).is_ok()
@@ -280,19 +281,20 @@ impl Environment {
         effects.map(|&effect| &self.effects[effect])
     }
 
-    /// The steps of one kind that are in effect for a subject.
+    /// The steps of this kind that are in effect at `at` for the site, node, target or sink with this index.
     pub fn active(&self, action: Action, index: usize, at: Time) -> impl Iterator<Item = &Effect> {
         let effects = self.effects_on(action.subject(), index);
         effects.filter(move |it| it.step.action == action && (it.from..it.until).contains(&at))
     }
 
-    /// Whether a step of this kind is in effect for a subject.
+    /// Whether a step of this kind is in effect at `at` for the site, node, target or sink with this index.
     #[must_use]
     pub fn is(&self, action: Action, index: usize, at: Time) -> bool {
         self.active(action, index, at).next().is_some()
     }
 
-    /// The first of `actions` that is in effect for the subject `index` and applies to `node`.
+    /// The first of `actions` that `node` encounters at `at` when it contacts the target, sink or node
+    /// `index`.
     #[must_use]
     pub fn meets(&self, actions: &[Action], index: usize, node: usize, at: Time) -> Option<Action> {
         let applies = |it: &Action| self.active(*it, index, at).any(|it| it.applies_to(node));
@@ -348,7 +350,7 @@ impl Environment {
         !self.is(Action::NoDns, site, at) && !self.is(Action::Offline, site, at)
     }
 
-    /// Whether packets from one node can arrive at another, apart from routers' filters.
+    /// Whether packets from one node can reach another. Ignores NAT, firewalls and other filters in routers.
     #[must_use]
     pub fn is_open(&self, from: usize, to: usize, at: Time) -> bool {
         let separates = |node, other| {

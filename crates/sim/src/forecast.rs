@@ -17,9 +17,9 @@ use crate::scenario::{
 };
 pub use measure::{Bounds, Fate, Forecast, Gap, Healed, Share, Spread, Summary};
 
-/// Outages begin only after this time plus one interval and one timeout.
+/// The warm-up time. The first outage begins no earlier than this time plus one interval and one timeout.
 const START: Duration = Duration::from_secs(10);
-/// The time from the deadline for showing the last recovery to the end of the run.
+/// How long the run continues after the deadline by which the nodes must show the last recovery.
 const MARGIN: Duration = Duration::from_secs(5);
 
 /// A cluster and what happens to it. Nodes are `n1`, `n2` and so on, and targets `t1`, `t2`.
@@ -33,7 +33,7 @@ pub struct Simulation {
     pub span: Duration,
     /// The source of all randomness; default 1.
     pub seed: u64,
-    /// How many of a thousand packets between nodes are lost, or between zones if there are any.
+    /// The packet loss between nodes, in thousandths. With zones, only packets between zones are lost.
     pub loss: u64,
     /// Processes that are killed, earliest first.
     pub kills: Vec<Kill>,
@@ -98,7 +98,7 @@ impl Zones {
         health::Locations::zones(self.of_node.iter().cloned()).to_vec()
     }
 
-    /// The zones that each check every target.
+    /// The zones that check the targets separately from each other; empty unless `each` is set.
     #[must_use]
     pub fn checking(&self) -> Vec<Arc<str>> {
         let is_listed = |zone: &Arc<str>| {
@@ -140,7 +140,7 @@ fn span(from: Time, until: Time) -> (Duration, Duration) {
 impl Simulation {
     /// The maximum number of nodes.
     pub const NODES_MAX: u32 = 200;
-    /// The maximum number of nodes times targets, because each node has a row for each target.
+    /// The maximum of `nodes * targets`. The product matters because each node has a row for each target.
     pub const ROWS_MAX: u64 = 1_000_000;
 
     /// Runs the simulation. It gives the same result on every machine.
@@ -231,7 +231,7 @@ impl Simulation {
                 .then(|| self.target())
                 .into_iter()
                 .collect(),
-            // The nodes also use a sink to test their uplink.
+            // There is always a sink, even without zones, because the nodes use it to test their uplink.
             sinks: vec![Sink {
                 name: "sink".into(),
                 alive: self.zones.is_none(),

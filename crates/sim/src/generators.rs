@@ -1,7 +1,8 @@
-//! Draws scenarios from seeds. A generator produces only data.
+//! Generates random scenarios from seeds. A generator only describes a scenario, and does not run it.
 //!
-//! Each scenario uses a random subset of the features and faults (swarm testing: Groce et al.
-//! 2012), so some scenarios mix everything, and others have a single fault that no known failure can hide.
+//! Each scenario uses a random subset of the features and faults (swarm testing: Groce et al. 2012). Some
+//! scenarios therefore mix everything. Others have a single fault, so that a new bug is not mistaken for one
+//! of the known failures (`known.rs`).
 
 mod deployment;
 mod faults;
@@ -68,7 +69,7 @@ impl Draw {
         Duration::from_millis(self.between(least, most))
     }
 
-    /// The start and the end of a fault.
+    /// Picks a random start and end for a fault.
     fn span(&mut self) -> (Duration, Duration) {
         let (first, last) = self.window;
         let (least, most) = self.pick(self.lengths);
@@ -130,8 +131,8 @@ pub fn disaster(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Like [`disaster`], with more nodes, and with check intervals so long that they dominate the fixed parts of
-/// the time limits.
+/// Like [`disaster`], with more nodes and with check intervals of 30 or 60 s. The time limits then depend
+/// mostly on the interval, not on their fixed allowances.
 #[must_use]
 pub fn slow(seed: u64) -> Scenario {
     let mut draw = Draw::new("slow", seed, (70, 480), 660);
@@ -178,8 +179,8 @@ pub fn lone(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Thousands of targets that are added at once, over slow links or on slow machines. A node then joins whose
-/// config file has only an example target.
+/// Adds thousands of targets at once, over slow links or on slow machines. Later, a node joins with a config
+/// file that has only an example target.
 #[must_use]
 pub fn bulk(seed: u64) -> Scenario {
     let mut draw = Draw::new("bulk", seed, (65, 70), 110);

@@ -1,8 +1,9 @@
 //! The list of known failures, and the recognition of their violations in other scenarios.
 //!
-//! A known failure explains a violation of the same invariant if all its features and steps also occur in the
-//! violation's scenario. The invariants therefore need no exemptions for known bugs, and removing an entry
-//! from the list makes the generated tests fail for that bug again.
+//! A known failure is a minimized scenario that triggers a known bug. It explains a violation in another
+//! scenario if the invariant is the same, and all its features and steps also occur in that scenario. The
+//! invariants therefore need no exemptions for known bugs. Removing an entry from the list makes the
+//! generated tests fail for that bug again.
 
 use base::Duration;
 
@@ -53,7 +54,8 @@ pub fn unexplained<'a>(
     run.violations.iter().filter(is_new)
 }
 
-/// Whether a step of the kind `have` includes the effect of one of the kind `want`.
+/// Whether the action `have` can stand in for `want`, because it has at least the same effect. For example,
+/// `Wipe` also kills the node.
 fn includes(have: Action, want: Action) -> bool {
     use Action::{Ahead, Behind, Blackout, Congest, Cut, Drop, Error, Hang, Kill, Offline};
     use Action::{Partition, Refuse, Restore, SinkDown, SinkHang, Stall, Stop, Throttle, Wipe};

@@ -1,7 +1,7 @@
 //! What users could observe of a run: requests to targets and sinks, API responses, logs, metrics.
 //!
-//! Checkers evaluate a run from this record and its scenario alone. Nodes, targets and sinks are
-//! the indexes of [`crate::Environment`]. Times are true times, whatever a node's clock showed.
+//! Checkers evaluate a run from this record and its scenario alone. Nodes, targets and sinks are identified
+//! by their indexes in [`crate::Environment`]. All times are simulation times, not those of a node's clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub struct NodeRecord {
     pub statuses: Vec<Series<Option<Status>>>,
     /// Its event stream.
     pub events: Vec<Event>,
-    /// A sample of the times of last check that the API reported for targets that were not stale.
+    /// Samples of the last-check times that the API reported. Stale targets are left out.
     pub ages: Vec<Age>,
     /// The other nodes that `/v1/members` listed as alive or suspect.
     pub live_members: Series<BTreeSet<usize>>,
@@ -158,7 +158,7 @@ pub enum State {
 }
 
 impl State {
-    /// Whether `status --fail-on down` matches it.
+    /// Whether the state is an outage, as `roundsman status --fail-on down` defines it.
     #[must_use]
     pub const fn is_outage(self) -> bool {
         matches!(self, Self::Down | Self::Unconfirmed)
@@ -247,7 +247,7 @@ pub struct Notification {
     pub node: usize,
     /// The sink.
     pub sink: usize,
-    /// The key of the incident that a keyed sink opens or updates.
+    /// The key of the incident to open or update, for a sink that tracks incidents, such as PagerDuty.
     pub group: u64,
     /// Whether the request resolves the incident of `group`.
     pub closes_group: bool,
@@ -268,7 +268,7 @@ pub struct Alert {
     pub state: State,
     /// The reason for that state.
     pub reason: Arc<str>,
-    /// For a target with `each`, the state from every zone.
+    /// For a target that each zone checks separately, a description of its state in every zone.
     pub zones: Option<Arc<str>>,
     /// The start of the incident according to the alert's timestamp, which is wrong if a node's wall clock
     /// was wrong.

@@ -11,15 +11,15 @@ use serde::{Deserialize, Serialize};
 pub use action::{Action, Subject};
 pub use text::{ParseError, parse_all};
 
-/// The end of a step that never ends.
+/// The end time (`Step::until`) of a step that never ends.
 pub const FOREVER: Duration = Duration::from_hours(10 * 365 * 24);
 
-/// One run. The same scenario always gives the same [`crate::Record`].
+/// The description of one simulation run. The same scenario always gives the same [`crate::Record`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scenario {
     /// The name that identifies the scenario in a list.
     pub name: String,
-    /// The source of delays, losses and node ids.
+    /// The seed for random delays, packet losses and node ids.
     pub seed: u64,
     /// The length of the run.
     pub end: Duration,
@@ -30,7 +30,7 @@ pub struct Scenario {
     pub sites: Vec<Site>,
     /// The nodes. If there is only one, it runs without a `cluster` section.
     pub nodes: Vec<Node>,
-    /// The targets. Entries with the same name are editions (successive definitions) of one target.
+    /// The targets. Entries with the same name are successive versions (editions) of one target's definition.
     pub targets: Vec<Target>,
     /// The sinks in every node's config.
     pub sinks: Vec<Sink>,
@@ -104,11 +104,11 @@ pub struct Site {
     pub loss: u64,
     /// The bandwidth of its uplink in each direction, in kbit/s; 0 for that of the local network.
     pub kbits: u64,
-    /// While it is offline, its router resets connections to targets and sinks.
+    /// Whether the router resets connections to targets and sinks while the site is offline.
     pub resets: bool,
 }
 
-/// What a site's router lets through between nodes.
+/// Which traffic between nodes a site's router lets through.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Access {
@@ -143,26 +143,26 @@ impl Access {
 pub struct Node {
     /// Its name.
     pub name: String,
-    /// If above 0, the entry stands for this many nodes, with a number from 1 after the name.
+    /// If above 0, this entry declares that many nodes. The name `n` then becomes `n1`, `n2` and so on.
     pub count: u32,
-    /// Where it is.
+    /// The name of the node's site.
     pub site: String,
     /// Its `node.zone`.
     pub zone: String,
-    /// The targets in its config file at the start.
+    /// The targets that the node's config file defines at the start of the run.
     pub file: Names,
     /// Its `cluster.join`.
     pub join: Names,
     /// The mean time that its disk takes for a commit.
     pub disk: Duration,
-    /// The factor by which its CPU is slower than that of the real machine on which the costs were measured.
+    /// How many times slower the node's CPU is than the real machine on which CPU costs were measured.
     pub slowness: u32,
     /// The most checks that it runs at once.
     pub concurrency: u32,
-    /// The name of a node in another private network whose address this node also uses.
+    /// If set, this node has the same address as the named node, which is in another private network.
     pub address_of: String,
-    /// The name of a node in another site. Inside this node's site, packets to that node's address arrive at
-    /// this node.
+    /// The name of a node in another site. Packets that are sent to the named node from inside this node's
+    /// site arrive at this node instead.
     pub alias_of: String,
 }
 
@@ -190,14 +190,14 @@ impl Default for Node {
 pub struct Target {
     /// Its name.
     pub name: String,
-    /// If above 0, the entry stands for this many targets, with a number from 1 after the name.
+    /// If above 0, this entry declares that many targets. The name `t` then becomes `t1`, `t2` and so on.
     pub count: u32,
-    /// The version of the target's definition that this entry describes. A config file or an API request of
+    /// The version of the target's definition that this entry describes. A step that deploys or writes
     /// edition N uses the target's latest entry with an edition of at most N.
     pub edition: u32,
     /// The target is created through the API or by discovery, and is in no config file.
     pub api: bool,
-    /// Where it runs.
+    /// The name of the target's site.
     pub site: String,
     /// The target runs on the machine of whichever node checks it, like `localhost`.
     pub local: bool,
@@ -209,11 +209,11 @@ pub struct Target {
     pub plugin: bool,
     /// The length of its URL's path.
     pub path: u32,
-    /// If above zero, it is a job that must send a heartbeat this often.
+    /// If above zero, the target is a job that must send a heartbeat this often.
     pub every: Duration,
     /// The job's period is configured as a cron schedule.
     pub cron: bool,
-    /// The job sends only the heartbeats that the steps list.
+    /// The job sends no periodic heartbeats, but only those that the scenario's steps specify.
     pub manual: bool,
     /// The time between two checks.
     pub interval: Duration,
@@ -221,7 +221,7 @@ pub struct Target {
     pub timeout: Duration,
     /// The number of failed checks after which the target is down.
     pub fall: u16,
-    /// If above `fall`, the number of recent checks of which `fall` must fail.
+    /// The size of the failure window, if above `fall`: `fall` of the last `of` checks must fail.
     pub of: u16,
     /// The number of passed checks after which the target is up again.
     pub rise: u16,
@@ -231,7 +231,7 @@ pub struct Target {
     pub paused: bool,
     /// The zones that check the target; empty for all zones.
     pub from: Names,
-    /// If set, each zone checks the target separately, and this is the target's `down_if`.
+    /// If set, each zone checks the target separately. The value is the target's `down_if` setting.
     pub each: Option<DownIf>,
     /// The value of its label `team`.
     pub team: String,
@@ -239,7 +239,8 @@ pub struct Target {
     pub depends_on: Names,
     /// The target has thresholds for latency and certificate warnings.
     pub warn: bool,
-    /// The run is repeated without this target, and the notifications about everything else must be the same.
+    /// Marks a target that must not affect others. The simulator repeats the run without this target, and
+    /// requires the same notifications about everything else.
     pub unrelated: bool,
 }
 
@@ -247,7 +248,7 @@ impl Target {
     /// The grace period of every job.
     pub const GRACE: Duration = Duration::from_secs(6);
 
-    /// Whether the zones matter for its checks, because it has `from` or `each`.
+    /// Whether the target's checks depend on zones, that is, whether `from` or `each` is set.
     pub(crate) const fn is_restricted(&self) -> bool {
         self.each.is_some() || !self.from.is_empty()
     }
@@ -292,7 +293,7 @@ impl Default for Target {
     }
 }
 
-/// From how many zones a target must fail to count as down.
+/// The number of zones in which a target's checks must fail for the target to count as down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DownIf {
@@ -312,11 +313,11 @@ pub struct Sink {
     pub name: String,
     /// Where it runs.
     pub site: String,
-    /// Only nodes of its site can reach it.
+    /// The name of the sink's site.
     pub private: bool,
-    /// If set, it matches only this value of the label `team`.
+    /// If set, the sink receives alerts only about targets whose label `team` has this value.
     pub team: String,
-    /// The name of a target that the sink does not match.
+    /// The name of a target about which the sink receives no alerts.
     pub except: String,
     /// How long a problem must last before the sink is notified.
     pub after: Duration,
@@ -326,13 +327,13 @@ pub struct Sink {
     pub alive: bool,
 }
 
-/// Something that happens at one time, or holds for a while. [`Action`] says which fields apply.
+/// An event in a scenario, either instant or lasting. The docs of each [`Action`] name the fields it uses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Step {
     /// When it begins.
     pub at: Duration,
-    /// When it ends: `at` for an instant, and [`FOREVER`] for never.
+    /// When the step ends. Equal to `at` for an instant step, and [`FOREVER`] for one that never ends.
     pub until: Duration,
     /// What happens.
     pub action: Action,
@@ -340,7 +341,7 @@ pub struct Step {
     pub on: Names,
     /// The nodes that the step applies to or is sent to; empty for all nodes.
     pub by: Names,
-    /// The targets that it concerns.
+    /// The targets that the action refers to, for example those in a deployed config file.
     pub targets: Names,
     /// The [`Target::edition`] to deploy or write; for [`Action::Older`], the version of the wire protocol.
     pub edition: u32,
@@ -350,7 +351,8 @@ pub struct Step {
     pub permille: u64,
     /// For [`Action::Filter`], what the site's router lets through during the step.
     pub access: Access,
-    /// The run is repeated without this step, and the notifications about everything else must be the same.
+    /// Marks a step that must have no side effects. The simulator repeats the run without this step, and
+    /// requires the same notifications about everything that the step does not act on.
     pub unrelated: bool,
 }
 

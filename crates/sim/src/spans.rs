@@ -18,7 +18,7 @@ impl Spans {
         Self::from_iter([(from, NEVER)])
     }
 
-    /// The times at most `span` after one of these instants.
+    /// The union of the intervals of length `span` that start at each of `instants`.
     pub fn after(instants: impl IntoIterator<Item = Time>, span: Duration) -> Self {
         instants.into_iter().map(|at| (at, at + span)).collect()
     }
@@ -54,26 +54,26 @@ impl Spans {
         next.is_some_and(|span| span.0 <= until)
     }
 
-    /// The total length of the part from `from` to `until`.
+    /// The total time that the set covers between `from` and `until`.
     #[must_use]
     pub fn length(&self, from: Time, until: Time) -> Duration {
         let parts = self.iter().map(|it| it.1.min(until).since(it.0.max(from)));
         parts.sum()
     }
 
-    /// The times at which the set has held without a break for at least `span`.
+    /// The set without the first `span` of each interval: the times at which it has lasted at least `span`.
     #[must_use]
     pub fn held(&self, span: Duration) -> Self {
         self.iter().map(|it| (it.0 + span, it.1)).collect()
     }
 
-    /// The times at which the set holds, or held at most `span` earlier.
+    /// The set with each interval extended by `span` at its end.
     #[must_use]
     pub fn recently(&self, span: Duration) -> Self {
         self.iter().map(|it| (it.0, it.1 + span)).collect()
     }
 
-    /// The set with each interval extended for as long as `other` continues from its end.
+    /// Extends each interval whose end lies inside an interval of `other` to the end of that interval.
     #[must_use]
     pub fn extended_by(&self, other: &Self) -> Self {
         let extend = |it: (Time, Time)| (it.0, other.around(it.1).map_or(it.1, |it| it.1));

@@ -1,9 +1,9 @@
 //! Measures the memory per target on a node that does not own it.
 //!
-//! Whole nodes run in the simulator under a counting allocator. The cost of a target is the
-//! difference to the same cluster with twice as many targets. The counts are exact, and the same on
-//! every machine of one word size. To print them, run `ROUNDSMAN_SEEDS=3 cargo test -p
-//! roundsman-sim --test memory -- --nocapture`.
+//! Whole nodes run in the simulator under a counting allocator. The test measures a cluster, doubles its
+//! number of targets, and divides the extra memory by the extra targets. The counts are exact, and equal on
+//! all machines with the same word size. To print them, run
+//! `ROUNDSMAN_SEEDS=3 cargo test -p roundsman-sim --test memory -- --nocapture`.
 
 use std::alloc::System;
 use std::time::Duration;
@@ -30,14 +30,14 @@ fn held() -> (usize, usize) {
     )
 }
 
-/// Plain targets, or ones with names of 40 characters, a label and a longer URL.
+/// A cluster with `targets` targets. If `is_rich`, each has a 40-character name, a label and a longer URL.
 fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
     let target = match is_rich {
         true => "frontend.shop.eu-central.cloud1.host team=payments path=60",
         false => "host",
     };
-    // Add the targets after the cluster has formed. Otherwise the start order would decide how many targets
-    // each node briefly owns, and the node would keep the capacity for them.
+    // Add the targets after the cluster has formed. Otherwise a node that starts early would briefly own
+    // extra targets and keep the memory allocated for them, so the result would depend on the start order.
     let name = target.split(' ').next().expect("a name");
     let text = format!(
         "seed 1\ndetail minimal\nnode n count={nodes} join=n1,n2,n3,n4,n5 file=first\n\
@@ -74,8 +74,8 @@ fn definition_bytes(is_rich: bool) -> f64 {
     health::encode_definition(&definition).len() as f64
 }
 
-/// The bytes per target that a node does not own, excluding its definition. The extra cost of owned
-/// targets is removed by extrapolating from clusters of 12 and 24 nodes.
+/// The bytes that a target costs on a node that does not own it, excluding its definition. A node's share of
+/// owned targets halves from 12 to 24 nodes, so the two results are extrapolated to a share of zero.
 #[expect(clippy::print_stdout, reason = "the figures are the result")]
 fn beside(targets: u32, is_rich: bool) -> f64 {
     let (half, whole) = (more(targets, 12, is_rich), more(targets, 24, is_rich));
@@ -91,8 +91,9 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 
 #[test]
 fn a_target_takes_at_most_400_bytes_plus_its_definition_on_a_non_owner() {
-    // All sizes share one test, because the allocator counts for all threads. The node's tables double their
-    // capacity at some of these sizes. CI runs the first size, and runs with more seeds cover all of them.
+    // All sizes are in one test, because the allocator would also count tests that run in parallel. The
+    // node's tables double their capacity at some of these sizes. Each seed runs one size, so CI runs only
+    // the first.
     let sizes = [(1_000, true), (1_000, false), (1_600, false)];
     for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
         let beside = beside(targets, is_rich);

@@ -1,19 +1,20 @@
 //! A compact encoding of the dots that a peer claims to have on disk.
 //!
-//! A node keeps one claim per peer and origin: a million in a cluster of a thousand. Peers claim
-//! similar prefixes, so each is stored as one byte, its distance below a shared [`Baseline`]. Peers
-//! with identical claims share the whole array and keep only their later updates.
+//! A node keeps one claim per peer and origin, which makes a million in a cluster of a thousand nodes. Most
+//! peers have reached similar sequence numbers, so a claim is stored in one byte, as its distance below a
+//! shared [`Baseline`]. Peers with identical claims share one array, and store only later updates separately.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::{Seen, Slot};
 
-/// Marks an origin of which the peer has reported no writes.
+/// A byte in `EncodedVector::below` that means that the peer has reported no writes of the origin.
 const NO_CLAIM: u8 = u8::MAX - 1;
-/// Marks an origin whose dots are stored in full: they have gaps, or are too far from the [`Baseline`].
+/// A byte in `EncodedVector::below` that means that the origin's dots are stored in `outliers`. This is
+/// needed if the dots have gaps, or are too far from the [`Baseline`].
 const OUTLIER: u8 = u8::MAX;
-/// How far a new [`Baseline`] lies above the sequence numbers that it is built from, so that they can grow.
+/// A new [`Baseline`] is set this far above the current sequence numbers, to leave room for later writes.
 const HEADROOM: u64 = 64;
 /// A new [`Baseline`] is tried when more than about one origin in this many is an [`OUTLIER`].
 const OUTLIER_RATIO: usize = 16;
@@ -197,7 +198,7 @@ mod tests {
         assert!(!claims.is_empty() && Claims::default().is_empty());
     }
 
-    /// Regression test: an origin without dots could not be stored if the `Baseline` did not include it.
+    /// Regression test: encoding failed for an origin that had no dots and was missing from the `Baseline`.
     #[test]
     fn encoding_preserves_arbitrary_version_vectors() {
         for seed in 0..300 {

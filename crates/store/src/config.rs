@@ -11,8 +11,8 @@ use thiserror::Error;
 pub struct Config {
     /// This node.
     pub me: NodeId,
-    /// A random origin for this node's writes on a new disk. A store that finds an earlier origin
-    /// of its own on disk derives a fresh one from [`Self::seed`].
+    /// A random origin under which this node writes if its disk is new. If the disk holds an earlier origin
+    /// of this node, the store derives a fresh origin from [`Self::seed`] instead.
     pub origin: Origin,
     /// The seed for all randomness, including fresh origins. Must differ between boots.
     pub seed: u64,
@@ -28,7 +28,8 @@ pub struct Config {
     pub fan_out: usize,
     /// The minimum time between push rounds. Default 100 ms; 5 ms to 10 s.
     pub round: Duration,
-    /// How often a node pushes each entry at most; 0 means 7 + ⌈log10(n + 1)⌉ for n nodes. Default 0.
+    /// The maximum number of times that a node pushes each entry. The default, 0, means 7 + ⌈log10(n + 1)⌉
+    /// for n nodes.
     pub transmissions: usize,
     /// A deliberately injected bug, to verify that the tests detect it.
     #[doc(hidden)]
@@ -66,7 +67,7 @@ impl Config {
     }
 }
 
-/// Requires that a setting is within `range`, which `bounds` describes.
+/// Returns an error if `value` is outside `range`. `bounds` is the range as text for the error message.
 fn check<T: Debug + PartialOrd>(
     name: &'static str,
     value: T,
@@ -91,9 +92,9 @@ pub enum Defect {
     /// A sync stops early, and the receiver advances its version vector to the last entry sent, as
     /// in the Scuttlebutt protocol.
     TruncateAndAdvance,
-    /// Causal contexts are ignored, so a write never replaces another origin's entry under its key.
+    /// Causal contexts are ignored, so a write never replaces an entry that another origin wrote to the key.
     NoCollapse,
-    /// A peer that missed writes which were since garbage-collected does not get a full resync.
+    /// A peer gets no full resync, although it missed writes that have since been garbage-collected.
     FloorIgnored,
     /// An entry's causal context is dropped at once, before every peer has the entry.
     ContextClearedEarly,
@@ -103,7 +104,8 @@ pub enum Defect {
     DeletesWithoutDots,
     /// The node tells peers that it has writes which are not on its disk yet.
     ClaimsBeforeDisk,
-    /// An origin is declared finished while a peer may still lack its writes, and later ones are ignored.
+    /// A node declares an origin finished while a peer may still lack some of its writes. The node then
+    /// ignores any further writes of that origin.
     RetireEarly,
 }
 

@@ -1,10 +1,10 @@
 //! Anti-entropy: compares state with a peer and sends everything that it lacks.
 //!
-//! A pull carries a hash of the sender's claims. If the hashes differ, the peers swap vectors. The
-//! one with more sends every live entry that the other's vector does not cover, then those that
-//! arrived meanwhile, then a *marker* with its own vector. The receiver adopts that vector only if
-//! every part arrived. Advancing it with each part, as Scuttlebutt does (van Renesse 2008), would
-//! lose writes here: see docs/internals/store.md.
+//! A node sends a *pull*: a hash of the dots on its disk. If the peer's hash differs, the two swap version
+//! vectors. An *exchange* then sends every entry that the receiver lacks, in numbered *parts*, including
+//! entries that arrive meanwhile. The last part has a *marker* with the sender's version vector. The receiver
+//! adopts that vector only if every part has arrived. Advancing the vector with each part, as Scuttlebutt
+//! does (van Renesse 2008), would lose writes here: see docs/internals/store.md.
 //!
 //! `exchange/sender.rs` and `exchange/receiver.rs` transfer the parts, as in specs/Transfer.tla.
 
@@ -25,10 +25,10 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 use receiver::Requests;
 use sender::Transfer;
 
-/// The receiver confirms this many parts at a time. Released versions depend on the value.
+/// The receiver sends one confirmation per this many parts. Older releases depend on the value.
 const CONFIRM_EVERY: u32 = 4;
-/// Part numbers from here on mark probes: empty parts that a stalled receiver echoes, so that the
-/// sender can tell lost parts from slow ones. Released versions never send a probe, and ignore it.
+/// A part with this number or higher is a probe: an empty part that a stalled receiver echoes. The echo lets
+/// the sender tell lost parts from slow ones. Older releases neither send nor echo probes.
 const PROBE: u32 = 1 << 31;
 /// A special part number, which tells the receiver that the sender cannot continue the exchange.
 const UNKNOWN: u32 = u32::MAX;
@@ -49,16 +49,16 @@ pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
 pub(crate) struct Peer {
     /// The dots that the peer has reported to have on disk.
     pub(crate) claims: Claims,
-    /// This node has caught up with the peer at least once since it became live.
+    /// This node has caught up with the peer at least once since the peer became live.
     pub(crate) is_synced: bool,
-    /// The last disk transaction that may contain entries from that first sync.
+    /// The last disk transaction that may contain entries from the sync that set `is_synced`.
     synced_in: FlushId,
     transfer: Option<Box<Transfer>>,
     requests: Requests,
 }
 
-/// How far this node's garbage collection has got. Sent with each push, so that receivers can tell
-/// whether they need a sync first.
+/// The progress of this node's garbage collection. Each push includes it, so that the receiver can tell
+/// whether it must sync before it can merge the pushed entries.
 #[derive(Debug)]
 pub(crate) struct GcState {
     /// A hash of all [closed](Store::is_closed) origins; 0 for none.
@@ -75,7 +75,7 @@ pub(crate) struct PeerVector {
 }
 
 impl PeerVector {
-    /// The sequence number up to which the peer has missed no write of the origin at `slot`.
+    /// The sequence number up to which the peer has missed no write of the origin with the index `slot`.
     fn reach(&self, slot: Slot) -> u64 {
         let is_closed = self.closed.contains(&slot);
         let seen = self.seen.get(&slot);
@@ -108,15 +108,15 @@ impl Store {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
         if self.live.is_empty() {
-            // No peer is left to acknowledge these writes, so the local disk confirms them.
+            // With no live peer to wait for, the local disk is enough to confirm the pending writes.
             for seq in std::mem::take(&mut self.unconfirmed) {
                 self.confirm(seq);
             }
         }
     }
 
-    /// Starts anti-entropy with the next peer in a shuffled round robin, which bounds the time
-    /// between two syncs of any pair.
+    /// Starts anti-entropy with the next peer. Peers take turns in a shuffled order, so the time between two
+    /// syncs with the same peer is bounded.
     pub(crate) fn pull_one(&mut self) {
         let mut next = None;
         while let Some(peer) = self.pull_order.pop() {
@@ -174,7 +174,8 @@ impl Store {
         self.hashed
     }
 
-    /// Marks an origin for rehashing by [`Self::hash`], because it is new or more of its writes are on disk.
+    /// Marks an origin for rehashing by [`Self::hash`]. Call it if the origin is new or has more dots on
+    /// disk.
     pub(crate) fn claim_changed(&mut self, slot: Slot) {
         let known = &mut self.known[usize::from(slot)];
         if !std::mem::replace(&mut known.is_unhashed, true) {
@@ -269,7 +270,7 @@ impl Store {
             Message::Ack(origin, seen) => self.on_ack(from, origin, seen),
         }
         if !self.is_live(from) && !self.frontier.contains(&from) {
-            // Unknown senders are served, but no state is kept for them.
+            // The sender is not a known peer. Its message was handled, but keep no state for it.
             self.peers.remove(&from);
         }
     }
@@ -285,7 +286,7 @@ impl Store {
 
     /// Handles a peer whose `hash` matched this node's, which means that both have the same dots on disk.
     fn on_same(&mut self, from: NodeId, hash: u64) {
-        // More writes may have reached this node's disk since it sent the hash.
+        // The match is out of date if more writes have reached this node's disk since it sent the hash.
         if hash != self.hash() {
             return;
         }
@@ -311,8 +312,8 @@ impl Store {
         }
     }
 
-    /// Whether this node has caught up with a live peer, and all of that is on disk and was
-    /// reported as [`Output::Changed`].
+    /// Whether this node has caught up with the live peer `id`, and the received entries are on disk and have
+    /// been reported as [`Output::Changed`].
     #[must_use]
     pub fn has_synced(&self, id: NodeId) -> bool {
         let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
@@ -320,7 +321,7 @@ impl Store {
         peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.synced_in))
     }
 
-    /// Whether a large full resync, or the first sync with some live peer, has begun and is not on disk yet.
+    /// Whether a large full resync, or the first sync with a live peer, has begun but is not all on disk.
     #[must_use]
     pub fn is_catching_up(&self) -> bool {
         self.is_resetting()
@@ -336,8 +337,8 @@ impl Store {
         self.pull_order.push(id);
     }
 
-    /// The dots on this node's disk as [`Claims`], built once and shared by all peers that report
-    /// the same `hash`.
+    /// Returns the dots on this node's disk as [`Claims`]. The result is cached, so all peers that report the
+    /// same `hash` share one copy.
     fn claims_now(&mut self, hash: u64) -> Claims {
         // An origin without dots does not change the hash, so the cache key includes the number of origins.
         let key = (hash, self.slots.len());
@@ -373,7 +374,8 @@ impl Store {
             let theirs = theirs.map_or(&empty, |(_, theirs)| theirs);
             let (covers, is_covered) = (known.seen.covers(theirs), theirs.covers(&known.seen));
             let (here, there) = (known.is_closed(), has.closed.contains(&slot));
-            // Even with equal dots, a sync is needed if only one side knows that the origin is closed.
+            // Even if both nodes have the same dots, one of them may have closed the origin (marked it as
+            // finished). The other node then needs a sync to learn of that.
             lacks |= !is_covered || (covers && here && !there);
             knows_more |= !covers || (is_covered && there && !here);
         }
@@ -386,13 +388,13 @@ impl Store {
             self.start_transfer(from, exchange, has);
         }
         if answer && knows_more {
-            // No response is requested, or the two nodes would keep answering each other's vectors.
+            // Pass `answer = false`. Otherwise the two nodes would keep answering each other's vectors.
             self.request_exchange(from, false);
         }
     }
 
     pub(crate) fn by_slot(&mut self, vector: &Vector) -> PeerVector {
-        // Both lists are sorted by origin, so a merge join finds most slots.
+        // Look up each origin's local index. Both lists are sorted by origin, so one pass finds most of them.
         let mut held = self.slots.iter().peekable();
         let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
         let mut not_found = Vec::new();
@@ -423,7 +425,7 @@ impl Store {
         some.map(|known| (known.origin, known.floor)).collect()
     }
 
-    /// Records which dots a peer has on disk, and confirms the local writes among them.
+    /// Records which dots a peer has on disk, and confirms this node's own writes among those dots.
     pub(crate) fn peer_claims(&mut self, from: NodeId, claims: Claims) {
         if let Some(seen) = self.mine.and_then(|mine| claims.get(mine)) {
             self.confirm_seen(&seen);

@@ -30,14 +30,14 @@ pub enum Input {
     Peers {
         /// The reachable peers.
         live: Vec<NodeId>,
-        /// The peers that garbage collection waits for, live or recently dead. A write's tombstone
-        /// or causal context is kept until all of them have the write.
+        /// The peers that garbage collection waits for: the live ones and those that died recently. A write's
+        /// tombstone or causal context is kept until all these peers have the write.
         frontier: Vec<NodeId>,
     },
-    /// All transactions up to this one are on disk. Only now does the store tell peers that it has them.
+    /// All transactions up to this one are on disk. The store reports writes to peers only after this input.
     Persisted(FlushId),
-    /// This origin's node is permanently gone: rewrite its entries under a live origin, then
-    /// [close](crate::Store::is_closed) it.
+    /// The node that wrote under this origin is gone for good. The store rewrites the origin's entries under
+    /// a live origin, and then [closes](crate::Store::is_closed) the old origin.
     Retire(Origin),
 }
 
@@ -50,7 +50,8 @@ pub enum Output {
     Persist(FlushId, Vec<Record>),
     /// The entries under this key have changed, and the change is on disk.
     Changed(Vec<u8>),
-    /// This write is on the local disk and, unless there is no live peer, on at least one peer's.
+    /// This local write is on the local disk and on at least one peer's. With no live peer, one disk
+    /// suffices.
     Confirmed(Version),
     /// This node now writes under a new origin, for the given reason.
     Renamed(Origin, &'static str),

@@ -1,20 +1,20 @@
 //! A replicated map of keys to values that any node may write and every node holds.
 //!
-//! A delta-state CRDT (Almeida, Shoker, Baquero 2018) with an optimised causal context; only live
-//! entries are kept. Pure: no sockets, clocks or disk. Start reading at [`Store::handle`]. Does not
-//! know what keys and values mean, nor how peers are found.
+//! The map is a delta-state CRDT (Almeida, Shoker, Baquero 2018) with an optimised causal context. Only live
+//! entries are kept. The crate is pure: it uses no sockets, clocks or disk. It does not know what keys and
+//! values mean, nor how peers are found. Start reading at [`Store::handle`].
 //!
-//! An *origin* is one process's identity as a writer, and a *dot* is an origin with a sequence
-//! number. A node *claims* the dots that it has seen and persisted. The *frontier* is the set of
-//! peers that garbage collection waits for, and an origin's *floor* is how far it has been
+//! An *origin* is one process's identity as a writer, and a *dot* is an origin with a sequence number. A node
+//! *claims* the dots that it has seen and persisted. The *frontier* is the set of peers that garbage
+//! collection waits for. An origin's *floor* is the sequence number up to which its garbage has been
 //! collected.
 //!
 //! Invariants:
 //!
 //! - No dot names two writes, because every boot writes under a new origin.
 //! - A node that claims a write holds it or one that superseded it.
-//! - Claimed writes are on disk, and local writes are sent only from there.
-//! - Superseded and deleted entries never return: a node below a floor is reset.
+//! - Claimed writes are on disk, and a local write is sent only once it is on disk.
+//! - Superseded and deleted entries never return: a node that missed a collected write gets a full resync.
 //! - Once writes stop and peers can talk, all replicas converge and contexts become empty.
 
 mod claims;
@@ -66,7 +66,7 @@ pub struct Held<'a> {
     pub version: Version,
     /// `None` for a delete.
     pub value: Option<&'a [u8]>,
-    /// The size of its causal context: the number of other origins whose writes it is recorded to replace.
+    /// The size of the entry's causal context: the number of other origins whose writes the entry replaces.
     pub context: usize,
     /// If the entry was moved here from a former origin: the original write, and the number of moves.
     pub copy_of: Option<(Version, u64)>,
@@ -100,7 +100,7 @@ pub struct Counters {
 /// An origin's index in the per-origin arrays.
 type Slot = u16;
 
-/// The dots on this node's disk, with the cache key: their hash and the number of origins.
+/// A cache entry: the key (hash of the dots on disk, number of origins), and those dots as `Claims`.
 type CachedClaims = ((u64, usize), Claims);
 
 /// The local state of one origin.
@@ -112,33 +112,33 @@ struct OriginState {
     durable: Seen,
     /// The value of `seen.prefix()` that was last submitted to the disk.
     written: u64,
-    /// Dots above `seen.prefix()` that were seen but have no entry on disk, and so need their own record.
+    /// The seen dots above `seen.prefix()` that have no entry on disk. They are saved in a separate record.
     gone: Seen,
     /// Whether the current `gone` has been submitted to the disk.
     gone_written: bool,
     /// The highest sequence number whose causal context or tombstone has been garbage-collected.
     floor: u64,
-    /// Every node in `Store::frontier` had all writes up to this number on disk, when last computed.
+    /// All peers in `Store::frontier` have this origin's writes up to this number on disk. May be stale.
     stable: u64,
     /// The node that was furthest behind when `stable` was computed.
     laggard: NodeId,
     /// This origin's contribution to `Store::hashed`; stale while `is_unhashed`.
     hash: u64,
     is_unhashed: bool,
-    /// The dots seen when the origin was [closed](Store::is_closed). A further write of it reopens it.
+    /// The dots seen when the origin was [closed](Store::is_closed). A write outside this set reopens it.
     retired: Option<Seen>,
     /// The value of `retired` that is on disk.
     closed: Option<Seen>,
     /// The origin is to be closed once it has no entries.
     retiring: bool,
-    /// Whether to rewrite its entries under a live origin. Otherwise they stay until they are overwritten.
+    /// Whether to rewrite the origin's entries under a live origin. If false, they stay until overwritten.
     moves: bool,
-    /// This node wrote under it before a restart.
+    /// This node wrote under this origin before a restart.
     was_mine: bool,
 }
 
 impl OriginState {
-    /// Whether it was closed and no further write has been seen since.
+    /// Whether the origin was marked as finished (`retired`), and no further write of it has been seen since.
     fn is_closed(&self) -> bool {
         let all = self.retired.as_ref();
         all.is_some_and(|all| all.covers(&self.seen))
@@ -159,7 +159,8 @@ pub struct Store {
     now: Time,
     table: Table,
     contexts: BTreeMap<EntryId, Context>,
-    /// Tombstones and entries with a causal context, which await garbage collection, and since when.
+    /// The entries that await garbage collection (tombstones, and entries with a causal context), by dot. The
+    /// time is when the entry began to wait.
     waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
     /// The entries to garbage-collect next, and the writes that must arrive first.
     barrier: Option<Barrier>,
@@ -177,19 +178,19 @@ pub struct Store {
     on_disk: FlushId,
     /// The full resync that is being applied, a slice per tick.
     reset: Option<Box<Reset>>,
-    /// The disk transaction of a `reset` that took several slices, until its changes have been reported.
+    /// If a `reset` takes several slices, its disk transaction. Cleared once its changes have been reported.
     reset_flush: Option<FlushId>,
     /// When the next slice of a `reset` is applied, or its changes are reported.
     next_slice: Time,
-    /// Final messages of syncs, held until a disk transaction completes; at most two per peer.
+    /// The final messages of outgoing syncs, each waiting for a disk transaction. At most two per peer.
     deferred_markers: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
-    /// The dots on this node's disk, shared as the [`Claims`] of every peer that reports the same hash.
+    /// The dots on this node's disk. Peers that report the same hash share this copy as their [`Claims`].
     cached_claims: Option<CachedClaims>,
     /// The reference against which the peers' version vectors are compressed.
     baseline: Baseline,
-    /// The hash of all dots on disk, as a sum over origins. The terms of the `unhashed` origins are stale.
+    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in `unhashed`.
     hashed: u64,
     unhashed: Vec<Slot>,
     gc_state: Option<Arc<GcState>>,
@@ -197,7 +198,8 @@ pub struct Store {
     /// `live` as a set.
     alive: BTreeSet<NodeId>,
     frontier: BTreeSet<NodeId>,
-    /// The first peer in `frontier` that may not have reported any dots yet.
+    /// Where the search for a peer that has reported no dots resumes. Earlier peers in `frontier` have
+    /// reported.
     maybe_without_claims: Option<NodeId>,
     /// Whether [`OriginState::stable`] was already computed in this round of garbage collection.
     is_settled: bool,
@@ -278,8 +280,8 @@ impl Store {
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => {
                 self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
-                // Wait until a full resync ends: it may supersede an entry that a pending write is
-                // moving to this node's origin.
+                // During a full resync, apply nothing yet. A pending write may be a copy of an entry from a
+                // former origin, and the resync may still supersede that entry.
                 if self.reset.is_none() {
                     self.apply_persisted();
                 }
@@ -355,8 +357,8 @@ impl Store {
         self.counters
     }
 
-    /// The value under a key. Among concurrent writes a value beats a tombstone, then the greater
-    /// version wins.
+    /// The value under a key. If there are concurrent writes, a value wins over a tombstone. Among values,
+    /// the greatest version wins.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.table.value(self.winner(key)?)
@@ -486,14 +488,14 @@ impl Store {
             .collect()
     }
 
-    /// Whether an origin is closed here: it has no writer and no entries.
+    /// Whether this node has closed an origin. An origin is closed once it has no writer and no entries left.
     #[must_use]
     pub fn is_closed(&self, origin: Origin) -> bool {
         let slot = self.slots.get(&origin);
         slot.is_some_and(|&slot| self.known[usize::from(slot)].is_closed())
     }
 
-    /// Whether this node has seen a write, and so holds it or one that superseded it.
+    /// Whether this node has seen a write. If so, it holds either that write or one that superseded it.
     #[must_use]
     pub fn is_satisfied(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
@@ -606,7 +608,7 @@ impl Store {
         self.alive.contains(&id)
     }
 
-    /// Invalidates the cached GC state after a new write, which may have reopened a closed origin.
+    /// Clears the cached `gc_state` if a newly seen dot may have reopened a closed origin.
     fn on_dots_seen(&mut self, slot: Slot) {
         if self.known[usize::from(slot)].retired.is_some() {
             self.gc_state = None;

@@ -1,9 +1,9 @@
 //! Local writes, merges, and the rule for which entry supersedes which.
 //!
-//! A dot in `Seen` is never merged again. Under its key, an entry supersedes older entries of its
-//! own origin and the dots that its context names. A copy (an entry moved to another origin) is
-//! superseded by whatever supersedes the original. Local writes stay invisible until they are on
-//! disk.
+//! A write whose dot has been seen is never merged again. An entry supersedes two kinds of writes to its key:
+//! older writes of its own origin, and the writes in its causal context. A *copy* is an entry that was moved
+//! to another origin. Any write that supersedes the original also supersedes the copy. Local writes stay
+//! invisible until they are on disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_M
 /// An entry's causal context: the earlier writes that it replaces. Origins are given by local index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Context {
-    /// At most one dot per origin. Each also stands for that origin's earlier writes to the same key.
+    /// The replaced writes, one dot per origin. A dot also covers its origin's earlier writes to the key.
     pub(crate) over: Vec<(Slot, u64)>,
     /// The original write, if this entry was moved here from another origin. Never garbage-collected.
     pub(crate) copy_of: Option<Copied>,
@@ -39,7 +39,7 @@ pub(crate) struct Staged {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) context: Context,
-    /// The write moves an entry that was superseded meanwhile, so it only uses up a sequence number.
+    /// The write is cancelled: it copies an entry that has since been superseded. It only uses up its `seq`.
     pub(crate) is_void: bool,
 }
 
@@ -56,9 +56,9 @@ pub(crate) struct Batch {
     pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
     /// The origins that this transaction [closes](Store::is_closed), each with all its dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
-    /// Peers that are owed an ack once the transaction is durable.
+    /// The acks to send once the transaction is durable, as (peer, origin index).
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
-    /// Whether `fresh` came from a large sync with a peer, and is too much to push.
+    /// Whether the entries in `fresh` came from a large sync, and so are too many to push to peers.
     pub(crate) is_bulk: bool,
 }
 
@@ -101,7 +101,8 @@ impl Store {
         let mut over = old.over;
         raise(&mut over, slot, seq);
         if self.config.is_sole {
-            // Without peers, no concurrent write can replace the original, so it need not be recorded.
+            // `copy_of` lets a concurrent write to the original supersede the copy. A store that never had a
+            // peer has no concurrent writes, so omit it.
             return Context {
                 over,
                 copy_of: None,
@@ -143,17 +144,18 @@ impl Store {
         });
     }
 
-    /// The causal context for a new write under `key`: all that it replaces, also through pending
-    /// local writes.
+    /// Builds the causal context for a new write to `key`. It covers the key's current entries, and all
+    /// writes that those entries or pending local writes replace.
     fn context_over(&self, key: &[u8]) -> Context {
         let mut over = Vec::new();
         for at in self.table.under(key) {
             let (slot, seq) = self.table.dot(at);
             raise(&mut over, slot, seq);
             if let Some(context) = self.contexts.get(&at) {
-                // Also replace what this entry replaced: a peer may get the new write but never this entry.
+                // Inherit this entry's context, because a peer may get the new write but never this entry.
                 join(&mut over, context);
-                // Other nodes may have moved the same original to their origins; replace those copies too.
+                // If this entry is a copy, other nodes may have made copies of the same original. Replacing
+                // the original replaces all of them.
                 if let Some(copy) = context.copy_of {
                     raise(&mut over, copy.original.0, copy.original.1);
                 }
@@ -173,8 +175,9 @@ impl Store {
         if let Some(mine) = self.mine {
             return mine;
         }
-        // Never continue a counter from disk: the disk may be rolled back or copied, and the peer
-        // that could detect this may be offline. A fresh origin cannot reuse a dot.
+        // After a restart, use a fresh origin, so that no dot is reused. The old origin's counter is not
+        // safe: the disk may have been rolled back or copied, and the only peer that could tell may be
+        // offline.
         let before = self.known.iter().rev().find(|known| known.was_mine);
         let keeps = Defect::CounterRolledBack.is_in(self.config.defect);
         let origin = match before {
@@ -230,8 +233,9 @@ impl Store {
         true
     }
 
-    /// Whether `context` belongs to a moved copy of a write that was seen here and has no entry left. That
-    /// write was superseded, even if the record of what superseded it has been garbage-collected.
+    /// Whether the entry with this `context` is a copy of a superseded write. That is the case if this node
+    /// has seen the original write, but holds neither the original nor a copy. This test works even after the
+    /// superseding write has been garbage-collected.
     fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;
@@ -252,7 +256,7 @@ impl Store {
             .expect("it was just inserted")
     }
 
-    /// Inserts an entry and removes those that it supersedes; `false` if it is superseded itself.
+    /// Inserts an entry and removes those that it supersedes. Returns `false` if the new entry is superseded.
     pub(crate) fn insert_entry(
         &mut self,
         slot: Slot,
@@ -287,8 +291,8 @@ impl Store {
         true
     }
 
-    /// Records dots that were seen but have no entry. Those after a gap in the origin's sequence
-    /// need their own disk record, or a restart would forget them.
+    /// Records dots that were seen but have no entry. The origin's stored prefix does not cover dots after a
+    /// gap in its sequence, so these get their own disk record. Otherwise a restart would forget them.
     pub(crate) fn note_gone(&mut self, slot: Slot, first: u64, last: u64) {
         let known = &mut self.known[usize::from(slot)];
         let first = first.max(known.seen.prefix() + 1);
@@ -374,7 +378,7 @@ impl Store {
                 known.written = known.seen.prefix();
                 let (record_key, content) = record::prefix(known.origin, known.written);
                 self.batch.writes.insert(record_key, Some(content));
-                // Dots within the gapless prefix that was just written need no separate record.
+                // The prefix record now covers all dots up to `written`, so the `gone` record can omit them.
                 if known.gone.last() > 0 {
                     known.gone.add(1, known.written);
                     known.gone_written = false;
@@ -405,8 +409,8 @@ impl Store {
         self.outputs.push_back(Output::Persist(flush, records));
     }
 
-    /// Cancels pending writes that move an entry which has since been superseded, so that a restart
-    /// does not revive it.
+    /// Cancels each pending copy (an entry being moved to this node's origin) whose original has since been
+    /// superseded. Otherwise a restart would load the copy and revive the old value.
     fn void_outdated_copies(&mut self) {
         if !self.staged.has_copies() {
             return;
@@ -429,8 +433,8 @@ impl Store {
         first.is_some_and(|(flush, _)| *flush <= self.on_disk)
     }
 
-    /// Applies the batches that are on disk, whose writes may now be read, sent and reported to
-    /// peers. A large batch from a full resync is reported over several calls.
+    /// Applies the batches that have reached the disk, so that their writes can be read and sent to peers.
+    /// The changed keys of a large full resync are reported over several calls.
     pub(crate) fn apply_persisted(&mut self) {
         let (mut flush, mut acks) = (self.on_disk, BTreeSet::new());
         while let Some((id, mut batch)) = self
@@ -523,7 +527,7 @@ impl Store {
         self.outputs.push_back(Output::Confirmed(version));
     }
 
-    /// Whether the write `dot` with `context` supersedes `other` with `theirs` under the same key.
+    /// Whether the write (`dot`, `context`) supersedes the write (`other`, `theirs`) to the same key.
     fn covers(
         &self,
         dot: (Slot, u64),
@@ -540,8 +544,8 @@ impl Store {
         let Some(copy) = theirs.copy_of else {
             return is_over(other);
         };
-        // Of two moved copies of one write, the higher move count wins, then the higher dot, so all
-        // nodes keep the same one.
+        // Both entries may be copies of the same original write. Then the copy that was moved more often
+        // wins, and the higher dot breaks a tie, so that all nodes keep the same copy.
         match context
             .copy_of
             .filter(|mine| mine.original == copy.original)

@@ -71,7 +71,8 @@ pub struct Sent {
     pub copy_of: Option<CopyOf>,
 }
 
-/// The original of an entry that was moved to another origin. Whatever supersedes it supersedes the copy too.
+/// Identifies the original of a *copy*, an entry that was moved to another origin. A write that supersedes
+/// the original also supersedes the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CopyOf {
     /// The dot of the original write.
@@ -83,11 +84,11 @@ pub struct CopyOf {
 /// The sender's state, sent in the last [`Message::Part`] after all entries that the receiver lacked.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Marker {
-    /// The sender's version vector. The receiver adopts it, because it now has all entries that it covers.
+    /// The sender's version vector. The receiver adopts it, having now received all entries that it lacked.
     pub vector: Vector,
     /// Per origin, the highest sequence number whose tombstone or causal context the sender has discarded.
     pub floors: Vec<(Origin, u64)>,
-    /// The dots of all the sender's entries, so that the receiver can drop others. Only in a full resync.
+    /// Only in a full resync: the dots of all the sender's entries. They show the receiver what to drop.
     pub live: Option<Live>,
 }
 
@@ -111,7 +112,7 @@ pub enum Message {
     Vector {
         /// The id of the exchange.
         exchange: u32,
-        /// The receiver should respond with its own vector if it lacks any of these dots.
+        /// Asks the receiver to respond with its own vector if it lacks any of the dots in `vector`.
         answer: bool,
         /// The dots that the sender has on disk.
         vector: Vector,
@@ -130,16 +131,19 @@ pub enum Message {
         /// Present in the last part.
         marker: Option<Box<Marker>>,
     },
-    /// An exchange id and a part number: confirms the parts below it or, from 2³¹, echoes a control message.
+    /// Confirms parts: (exchange id, next expected part number). A number of 2³¹ or more instead echoes a
+    /// control message with that number.
     More(u32, u32),
     /// A push of new entries.
     News {
-        /// Requests a [`Message::Ack`] once the first origin's `entries` are on the receiver's disk.
+        /// Asks for a [`Message::Ack`] once the receiver has stored the entries of the first origin in
+        /// `entries`.
         ack: bool,
         /// A hash of the sender's [closed](crate::Store::is_closed) origins, 0 for none. A receiver
         /// with a different hash ignores the push.
         closings: u64,
-        /// The sender's [floors](crate::Store::floor). The receiver must have seen all writes up to them.
+        /// The sender's [floors](crate::Store::floor): how far it has garbage-collected each origin. A
+        /// receiver that has missed a write up to a floor ignores the push.
         floors: Vec<(Origin, u64)>,
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
@@ -157,7 +161,7 @@ impl Marker {
         }
     }
 
-    /// Whether this came from [`Self::piece`]. A complete marker with `live` always has `floors` too.
+    /// Whether this marker came from [`Self::piece`]. Only such a marker has `live` but no `floors`.
     pub(crate) fn is_piece(&self) -> bool {
         self.live.is_some() && self.floors.is_empty()
     }
@@ -215,8 +219,9 @@ impl Message {
                 entries,
                 marker,
             } => {
-                // A partial marker gets its own message kind, so that an older version cannot take it for a
-                // complete one. That version fails to decode it, and then rejects the transfer as incomplete.
+                // A partial marker gets its own message kind, so that an older release cannot mistake it for
+                // a complete marker. The older release fails to decode it, and rejects the transfer as
+                // incomplete.
                 let is_piece = marker.as_ref().is_some_and(|it| it.is_piece());
                 kind(&mut w, if is_piece { 7 } else { 3 }).number(u64::from(*exchange));
                 w.number(u64::from(*number));

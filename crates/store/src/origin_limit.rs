@@ -1,8 +1,8 @@
 //! The limit on the number of origins.
 //!
-//! Every process that writes has its own origin, and closed ones are remembered so that their
-//! writes cannot return. A message that would exceed the limit is dropped whole and counted; known
-//! origins keep working.
+//! Every process that writes has its own origin. The store remembers an origin even after its process and its
+//! entries are gone, so that its old writes cannot reappear. A message that would exceed the limit is dropped
+//! and counted. Messages that name only known origins are still accepted.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use base::Origin;
 use crate::message::{Live, Marker, Message, Sent, Vector};
 use crate::{Slot, Store};
 
-/// The maximum number of origins accepted from peers. The other indexes are reserved for this
-/// node's restarts.
+/// The maximum number of origins accepted from peers. The remaining `Slot` values are reserved for this node,
+/// which needs a new origin after each restart.
 pub(crate) const ORIGINS_MAX: usize = Slot::MAX as usize - 535;
 
 impl Store {
     /// Whether all origins in a message of `bytes` bytes fit within the limit.
     pub(crate) fn fits_origin_limit(&self, message: &Message, bytes: usize) -> bool {
-        // An origin takes eight bytes, so far below the limit the message need not be scanned.
+        // Fast path: each origin takes eight bytes, so the message's size bounds how many it can add.
         if self.known.len() + bytes / size_of::<Origin>() <= ORIGINS_MAX {
             return true;
         }

@@ -1,9 +1,9 @@
 //! Pushes new entries to peers: at once when idle, otherwise in rounds.
 //!
-//! Only entries that were new here are forwarded, and never to their sender (Enes and others 2019:
-//! without these two rules deltas cost as much as whole states). Each is sent a bounded number of
-//! times. While a small cluster has a backlog, only its writer sends it, once to each peer. If the
-//! backlog grows too large or too old, it is dropped in favour of exchanges, which use streams.
+//! A node forwards only entries that were new to it, and never back to their sender. Without these two rules,
+//! deltas cost as much as whole states (Enes and others 2019). Each entry is sent a bounded number of times.
+//! While a small cluster has a backlog, only an entry's writer sends the entry, once to each peer. If the
+//! backlog grows too large or too old, it is dropped, and anti-entropy delivers the entries over streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,8 @@ struct QueuedEntry {
     left: usize,
     since: Time,
     from: Option<NodeId>,
-    /// The peers that have sent or been sent this entry: see [`Store::bit_of`].
+    /// A bit set of the peers that sent this entry to this node, or received it from here. See
+    /// [`Store::bit_of`].
     holders: u8,
     size: usize,
     is_new: bool,
@@ -105,8 +106,8 @@ impl Store {
         }
     }
 
-    /// A peer's bit in [`QueuedEntry::holders`]. Bits shift when the peers change, so a few pushes
-    /// may then be repeated, or skipped and left to anti-entropy.
+    /// A peer's bit in [`QueuedEntry::holders`], based on its position in `self.live`. When that list
+    /// changes, a few pushes may be repeated or skipped. Anti-entropy delivers the skipped entries.
     fn bit_of(&self, peer: NodeId) -> u8 {
         let at = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
         at.map_or(0, |at| 1 << at)
@@ -157,12 +158,13 @@ impl Store {
         let gc_state = self.gc_state();
         let (closings, floors) = (gc_state.closings, &gc_state.floors);
         if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
-            // Every push must carry `floors`, which would fill over half of the datagram.
+            // Every push must carry `floors` (the progress of garbage collection). That list would fill over
+            // half of the datagram, so leave the entries to anti-entropy.
             self.fall_back();
         }
         if self.sends_once() {
-            // With so few peers, the writer sends its entries to all of them, so they need no
-            // forwarding.
+            // The cluster is small and has a backlog, so each writer sends its entries directly to all peers.
+            // Entries from other nodes then need no forwarding, so drop them from the queue.
             let waiting = &mut self.push_queue.waiting;
             waiting.retain(|_, queued| queued.from.is_none());
             for peer in self.random_peers(FEW_PEERS) {
@@ -174,8 +176,7 @@ impl Store {
                 .retain(|_, queued| queued.holders & all != all);
         } else {
             for (n, &peer) in peers.iter().enumerate() {
-                // A write is confirmed by one other disk, so only the first peer is asked for an
-                // ack.
+                // Ask only the first peer for an ack: one other disk is enough to confirm a write.
                 self.push_to(peer, n == 0, closings, floors);
             }
         }
@@ -290,7 +291,7 @@ impl Store {
         let capacity = self.config.packet_size / 2 - 40;
         self.push_queue.waiting.retain(|&(slot, seq), queued| {
             let stays = queued.left > 0 && table.is(queued.at, slot, seq);
-            // Entries too large for a datagram must go by exchange.
+            // An entry that is too large for a datagram must be delivered by anti-entropy.
             let fits = queued.size <= capacity;
             is_late |= stays && (!fits || now.since(queued.since) > BACKLOG_AGE);
             bytes += if stays { queued.size } else { 0 };
@@ -302,9 +303,10 @@ impl Store {
         }
     }
 
-    /// Merges pushed entries. If this node has missed writes that the sender has garbage-collected,
-    /// or they disagree on which origins are closed, the entries may no longer name all that they
-    /// replace. It then requests a sync instead.
+    /// Merges pushed entries, or requests a sync if merging is unsafe. It is unsafe if this node missed
+    /// writes that the sender has garbage-collected, or if the two nodes disagree on which origins are closed
+    /// (finished). In both cases, an entry's causal context may no longer list all writes that the entry
+    /// replaces.
     pub(crate) fn on_push(
         &mut self,
         from: NodeId,
@@ -334,7 +336,7 @@ impl Store {
             if ack && n == 0 {
                 let slot = self.slot(*origin);
                 if is_new {
-                    // An ack means "on disk", so it waits for this batch.
+                    // An ack promises that the entries are on disk, so send it after this batch is written.
                     self.batch.acks.insert((from, slot));
                 } else {
                     self.acknowledge(from, slot);

@@ -1,7 +1,9 @@
 //! The disk records, and how a store is restored from them.
 //!
-//! There is one record per entry. Per origin there are records for its prefix, the superseded dots
-//! beyond that, its floor, its closing, and whether it is this node's. Does not know transactions.
+//! There is one record per entry. Each origin also has up to five records: the sequence number up to which
+//! all its writes were seen (`PREFIX`), the superseded dots above that number (`GONE`), how far it was
+//! garbage-collected (`FLOOR`), its dots when it was closed (`RETIRED`), and whether this node wrote under it
+//! (`OWN`). This module does not know about transactions.
 
 use base::Origin;
 use base::wire::{Reader, Writer};
@@ -41,7 +43,7 @@ pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
     record_key(PREFIX, origin)
 }
 
-/// The record of an origin's dots that were seen after a gap in its sequence and no longer have an entry.
+/// Encodes an origin's `GONE` record: the seen dots that follow a gap in its sequence and have no entry.
 pub(crate) fn gone(origin: Origin, seen: &Seen) -> KeyValue {
     let mut w = Writer::new();
     w.number(seen.beyond().len() as u64);
@@ -187,7 +189,8 @@ impl Store {
             let context = self.context_of(&sent);
             self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
             if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
-                // A local write is saved before the entry that it supersedes is deleted, so both may exist.
+                // This entry is superseded, so delete its record. It can still be on disk, because a local
+                // write is saved before the entry that it supersedes is deleted.
                 self.batch.writes.insert(entry_key(origin, sent.seq), None);
             }
         }

@@ -1,12 +1,13 @@
-//! The end of an exchange: adopts the sender's vector and, in a reset, its deletions.
+//! Completes a sync: adopts the sender's version vector and, in a *reset* (full resync), its deletions.
 //!
-//! Below a floor, contexts and tombstones are collected, so entries no longer show what they
-//! replaced. The sender then lists all its live dots: a dot that it has seen but does not list was
-//! superseded. So were copies of such a dot, which a partitioned node may have made. Does not know
-//! how an exchange is sent.
+//! A node needs a reset if it missed writes whose tombstones or causal contexts the sender has
+//! garbage-collected. The sender's entries then no longer show what they replaced, so the sender lists the
+//! dots of all its entries. The receiver drops each entry that the sender has seen but does not list. It also
+//! drops copies of such an entry, which a partitioned node may have made. This module does not know how a
+//! sync is sent.
 //!
-//! A reset can concern millions of entries, so it is applied in slices. It is still one step for
-//! peers and for the disk: until its last slice, the store ignores messages and holds its writes.
+//! A reset can affect millions of entries, so it is applied in slices. Peers and the disk still see a single
+//! step, because the store ignores messages and holds its writes until the last slice.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,7 +26,7 @@ const COMPARED: u32 = 1 << 16;
 /// The pause between two slices.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 
-/// A full resync with a peer, whose messages have all arrived and which is being applied in slices.
+/// A full resync that has been received completely, and is being applied in slices.
 #[derive(Clone, Debug)]
 pub(crate) struct Reset {
     from: NodeId,
@@ -53,8 +54,8 @@ impl SenderDots {
         self.seen.get(&slot).is_some_and(|seen| seen.has(seq))
     }
 
-    /// Whether the sender has seen an entry, or the `original` that it was moved from, and no
-    /// longer holds it.
+    /// Whether the sender knows that the entry `dot` is superseded: it has seen the entry but no longer holds
+    /// it. For an entry that was moved from another origin, the same test also applies to its `original`.
     fn has_superseded(&self, dot: (Slot, u64), original: Option<(Slot, u64)>) -> bool {
         let is_in = |lists: &BTreeMap<Slot, Vec<u64>>, (slot, seq): (Slot, u64)| {
             (lists.get(&slot)).is_some_and(|list| list.binary_search(&seq).is_ok())
@@ -66,8 +67,9 @@ impl SenderDots {
 }
 
 impl Store {
-    /// Whether a reset (full resync) is being applied in slices, or has yet to be written and reported. Until
-    /// then, local writes do not reach the disk, and [`Output::Changed`](crate::Output) is incomplete.
+    /// Whether a large reset (full resync) is in progress: it is being applied in slices, written or
+    /// reported. Meanwhile, local writes do not reach the disk, and some changes have no
+    /// [`Output::Changed`](crate::Output) yet.
     #[must_use]
     pub const fn is_resetting(&self) -> bool {
         self.reset_flush.is_some()
@@ -115,8 +117,9 @@ impl Store {
             return;
         }
         reset.records.extend(self.batch.take_records());
-        // Save memory: dots that the sender has seen are recorded at the end, with its version vector. A
-        // large sync is not pushed on, so one entry in `fresh` is enough to prompt the peers.
+        // Trim the batch to save memory. `learned` need not list dots that the sender has seen, because the
+        // last slice records the sender's whole version vector. `fresh` needs only one entry, because a large
+        // sync is not pushed to peers: that entry just triggers the message that prompts them to sync.
         let is_covered = |(slot, first, last): (Slot, u64, u64)| {
             first == last && reset.sender.has_seen((slot, first))
         };
@@ -156,7 +159,7 @@ impl Store {
         reset.compared == self.table.end()
     }
 
-    /// The dots of all current entries, from which a peer in a reset infers which of its own to drop.
+    /// The dots of all current entries. The receiver of a reset uses them to find what it must drop.
     pub(crate) fn all_live(&self) -> Live {
         Live {
             entries: self.live_entries(),

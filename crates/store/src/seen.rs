@@ -1,7 +1,7 @@
 //! The set of sequence numbers seen from one origin: a contiguous prefix, and ranges beyond it.
 //!
-//! The optimised causal context of delta-CRDTs (Almeida, Shoker, Baquero 2018, section 7.2), for
-//! one origin. Does not know what a write is.
+//! This is the optimised causal context of delta-CRDTs (Almeida, Shoker, Baquero 2018, section 7.2), for one
+//! origin. This module does not know what a write is.
 
 /// A set of sequence numbers, stored as a prefix and ranges that merge into it as gaps are filled.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,8 +1,9 @@
-//! Garbage collection of contexts, tombstones and origins.
+//! Garbage collection of causal contexts, tombstones and origins.
 //!
-//! A write is *stable* once every member of the frontier claims it. A node that is away long enough
-//! to drop out of the frontier may miss a delete whose tombstone is then collected. The floor
-//! reveals that, and its next exchange is a reset.
+//! Collection waits for the peers in `Store::frontier`. A write is *stable* once all of them have it on disk.
+//! A node that is away for long leaves that set, and may miss a delete whose tombstone is then collected.
+//! Each origin's *floor* records how far it was collected, so peers detect such a node and give it a full
+//! resync.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -23,8 +24,8 @@ const SWEEP: usize = 4_000;
 /// The maximum number of entries that one sweep moves from a former origin to this process's.
 const COPIES: usize = 200;
 
-/// Entries that all peers have, and the writes that must arrive here before their tombstones and
-/// causal contexts are collected.
+/// A pending collection. The tombstones and causal contexts of the `stable` entries, which all peers have,
+/// are collected once the `wanted` writes are on this node's disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<(Slot, u64, EntryId)>,
@@ -32,7 +33,8 @@ pub(crate) struct Barrier {
 }
 
 impl Store {
-    /// Schedules an origin whose node is permanently gone to have its entries moved, and then to be closed.
+    /// Retires an origin whose node is gone for good. Later sweeps move the origin's entries to a live
+    /// origin, and then close the retired one.
     pub(crate) fn retire(&mut self, origin: Origin) {
         if !self.can_admit_origin(origin) {
             return;
@@ -50,8 +52,9 @@ impl Store {
         self.move_and_close();
     }
 
-    /// Computes for each origin the number up to which this node and all peers in `frontier` have its writes
-    /// on disk. Linear in peers times origins, so it runs on demand and at most once per sweep.
+    /// Sets each origin's `stable`: the sequence number up to which this node and all peers in `frontier`
+    /// have its writes on disk. This costs O(peers × origins), so it runs on demand and at most once per
+    /// sweep.
     fn compute_stable_prefixes(&mut self) {
         if std::mem::replace(&mut self.is_settled, true) {
             return;
@@ -76,7 +79,7 @@ impl Store {
         if known.is_closed() {
             return true;
         }
-        // The peer that lagged last time usually still does, which saves the full scan.
+        // Fast path: the peer that was furthest behind last time usually still lacks the write.
         if !self.is_settled && (known.durable.prefix() < seq || self.lags(known.laggard, slot, seq))
         {
             return false;
@@ -85,8 +88,7 @@ impl Store {
         self.known[usize::from(slot)].stable >= seq
     }
 
-    /// Whether garbage collection waits for peer `id`, and that peer lacks some write of the origin
-    /// up to `seq`.
+    /// Whether peer `id` blocks collection: it is in `frontier` and lacks a write of the origin up to `seq`.
     fn lags(&self, id: NodeId, slot: Slot, seq: u64) -> bool {
         let prefix = |peer: &Peer| peer.claims.prefix(slot);
         self.frontier.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
@@ -109,9 +111,10 @@ impl Store {
         false
     }
 
-    /// Collects tombstones and causal contexts in two steps: selects the entries that all peers have, then
-    /// waits for every write that those peers have now. A peer may have moved an entry to its own origin
-    /// before it saw the delete, and the tombstone must still be here to supersede that copy.
+    /// Collects tombstones and causal contexts in two steps. First it selects the entries that all peers
+    /// have. Then it waits until this node has every write that the peers had at that time. The wait is
+    /// needed because a peer may have copied an entry to its own origin before it saw the entry's delete. The
+    /// tombstone must still be here when that copy arrives, to supersede it.
     fn clear_contexts_and_deletes(&mut self) {
         if let Some(barrier) = self.barrier.take_if(|barrier| {
             let is_here = |(slot, seen): (&Slot, &Seen)| {
@@ -127,7 +130,7 @@ impl Store {
             }
         }
         self.collect_overdue();
-        // Waiting for writes that no peer has any more would block collection forever, so start over.
+        // If the barrier waits for writes that no peer has any more, it would wait forever. Replace it.
         let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
         if is_lost || self.barrier.is_none() {
             self.barrier = self.raise_barrier();
@@ -179,8 +182,8 @@ impl Store {
         })
     }
 
-    /// The entries awaiting collection that all peers have on disk, in dot order. An origin is
-    /// skipped if some peer lacks its oldest such entry.
+    /// The entries that await collection and that all peers have on disk, in dot order. Skips an origin if
+    /// some peer lacks the origin's oldest waiting entry.
     fn stable_waiting(&mut self) -> Vec<(Slot, u64, EntryId)> {
         let mut stable = Vec::new();
         if self.has_peer_without_claims() && !self.known.iter().any(OriginState::is_closed) {
@@ -211,7 +214,8 @@ impl Store {
         stable
     }
 
-    /// The dots on the disks of the peers in `frontier`, for the origins of which this node lacks some.
+    /// For each origin of which this node lacks some dots, the dots that the peers in `frontier` have on
+    /// disk.
     fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
         let mut all: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut last: Option<&Claims> = None;
@@ -239,7 +243,8 @@ impl Store {
         let is_delete = self.table.value(at).is_none();
         let over = self.contexts.get(&at).map(|context| context.over.clone());
         if let Some(over) = over.filter(|over| !over.is_empty()) {
-            // All peers must have seen the replaced writes too, or one could still arrive and look new.
+            // Keep the context until all peers have both this write and the writes that it replaces.
+            // Otherwise a replaced write could still arrive and look new.
             let is_settled =
                 self.is_stable((slot, seq)) && over.iter().all(|&dot| self.is_stable(dot));
             let is_overdue = is_late && is_delete;
@@ -249,8 +254,8 @@ impl Store {
             self.clear_context(at);
             self.write_entry(at);
             self.raise_floor(origin, seq);
-            // A node that never saw the replaced writes would now accept them. Raising the floor
-            // gives it a full resync.
+            // Without the context, a node that never saw the replaced writes would accept them as new. Raise
+            // the floors of their origins too, so that such a node gets a full resync.
             for (over, max) in over {
                 let origin = self.known[usize::from(over)].origin;
                 self.raise_floor(origin, max);
@@ -260,14 +265,13 @@ impl Store {
             self.waiting.remove(&(slot, seq));
             return;
         }
-        // A concurrent write to the key survives the delete anyway, so it does not prevent
-        // collecting the tombstone.
+        // Drop the tombstone even if the key has a concurrent write. The delete never affected that write.
         self.raise_floor(origin, seq);
         self.drop_entry(at);
     }
 
-    /// Clears what an entry overrides but keeps `copy_of`: a write over the original may arrive at
-    /// any time and must supersede the copy on every node.
+    /// Clears the list of writes that an entry replaces. Keeps `copy_of`, because a write that replaces the
+    /// original may arrive at any time, and must then supersede the copy on every node.
     fn clear_context(&mut self, at: EntryId) {
         if let Some(context) = self.contexts.get_mut(&at) {
             context.over.clear();
@@ -277,7 +281,7 @@ impl Store {
         }
     }
 
-    /// Rewrites the entries of former origins under this process's origin, and closes those that are empty.
+    /// Rewrites the entries of retired origins under this process's origin, and closes the empty origins.
     fn move_and_close(&mut self) {
         for slot in 0..self.known.len() {
             let key = Slot::try_from(slot).expect("a slot is an index");
@@ -288,7 +292,8 @@ impl Store {
                 continue;
             }
             if self.table.count_of(key) > 0 && self.is_up_to_date() {
-                // Several nodes could safely move the same entries, but that is wasteful, so only one does.
+                // To avoid duplicate work, only the origin's former writer or the live node with the lowest
+                // id moves the entries. It is still safe if several nodes do.
                 let am_first = self.live.iter().all(|id| *id > self.config.me);
                 if (known.moves || is_open_again) && (known.was_mine || am_first) {
                     self.move_entries(key);
@@ -300,8 +305,8 @@ impl Store {
         }
     }
 
-    /// Whether this node has caught up with every peer in `frontier`, so that none of them has superseded an
-    /// entry that is current here. False without such peers, unless the store has never had any.
+    /// Whether this node has caught up with every peer in `frontier`, and so knows which entries those peers
+    /// have superseded. False if `frontier` is empty, unless the store has never had a peer.
     fn is_up_to_date(&self) -> bool {
         let is_synced =
             |id| self.alive.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_synced);
@@ -310,8 +315,8 @@ impl Store {
     }
 
     fn move_entries(&mut self, slot: Slot) {
-        // Tombstones are collected instead of moved. The exception is one after a gap in the
-        // origin's sequence numbers, which could never be collected.
+        // Do not move tombstones, because garbage collection removes them. The exception is a tombstone after
+        // a gap in the origin's sequence numbers: it can be collected only once it has been moved.
         let prefix = self.known[usize::from(slot)].seen.prefix();
         let stays =
             |at: &EntryId| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
@@ -328,8 +333,9 @@ impl Store {
         }
     }
 
-    /// Whether an entry can be moved to this process's origin. The new write must not supersede a concurrent
-    /// one of that origin, and a write that waits for the disk may already move or replace the entry.
+    /// Whether an entry can be moved to this process's origin. Not if that origin has a concurrent entry for
+    /// the key, because the copy would supersede it. Also not if a write to the key waits for the disk,
+    /// because that write may already move or replace the entry.
     fn may_copy(&self, at: EntryId) -> bool {
         let key = &self.table.key(at).whole();
         let is_mine = |other: EntryId| Some(self.table.dot(other).0) == self.mine;
@@ -366,14 +372,15 @@ impl Store {
             self.batch.writes.insert(record::prefix_key(origin), None);
         }
         if self.config.is_sole {
-            // No peer can ever resend its writes, so nothing about it needs to stay on disk.
+            // This store never had a peer that could resend the origin's writes, so delete all its records.
             let places = record::keys_of(origin).map(|record_key| (record_key, None));
             self.batch.writes.extend(places);
         }
     }
 
-    /// Closes an origin because a peer has closed it with the dots `all`; called after a complete sync.
-    /// Entries outside `all` are later moved to a live origin, and the origin is then closed again.
+    /// Closes an origin because a peer has closed it with the dots `all`. Called after a complete sync. If
+    /// this node holds entries outside `all`, it later moves them to a live origin and closes the origin
+    /// again.
     pub(crate) fn adopt_retired(&mut self, origin: Origin, mut all: Seen) {
         let slot = self.slot(origin);
         let known = &mut self.known[usize::from(slot)];
@@ -438,8 +445,7 @@ mod tests {
                 let from = NodeId(2 + rng.below(PEERS));
                 let mut reported = BTreeMap::new();
                 for slot in 0..Slot::try_from(rng.below(ORIGINS + 1)).expect("small") {
-                    // Random values also model a disk rollback, and a peer that is ahead of this
-                    // node.
+                    // A random value may be lower than before (a disk rollback), or ahead of this node.
                     reported.insert(slot, Seen::up_to(rng.below(9)));
                 }
                 store.peers.entry(from).or_default();
@@ -460,7 +466,7 @@ mod tests {
         all.chain([own]).min().expect("its own")
     }
 
-    /// Regression test: the peer cached as furthest behind still blocked collection after it was removed.
+    /// Regression test: `laggard`, the cached slowest peer, still blocked collection after it was removed.
     #[test]
     fn a_write_can_be_garbage_collected_exactly_when_every_awaited_peer_has_it_on_disk() {
         for seed in 0..300 {

@@ -1,7 +1,7 @@
 //! Local writes that wait for the disk, in order and counted by key.
 //!
-//! A long config file stages thousands at once; the counts save each further write a scan of the
-//! queue. Does not know what a write means.
+//! Loading a long config file queues thousands of writes at once. With the counts, a new write need not scan
+//! the queue for earlier writes to its key. This module does not know what a write means.
 
 use std::collections::{BTreeMap, VecDeque};
 

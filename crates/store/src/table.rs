@@ -1,9 +1,10 @@
 //! The entries, indexed by key and by origin.
 //!
-//! An entry costs 48 bytes besides its key and value, plus 11 to 21 in the hash index. Values that
-//! readers also hold are shared through an `Arc`, without the key if the value contains it. The
-//! entries of a key form a chain. Those of an origin form a list ordered by sequence number, so
-//! what a peer lacks is found without a full scan. Does not know when an entry is superseded.
+//! An entry costs 48 bytes besides its key and value, plus 11 to 21 bytes in the hash index. A value that a
+//! reader also holds is shared through an `Arc`. If such a value contains its key, the key is not stored
+//! again. The entries of each key form a linked list. The entries of each origin form another, ordered by
+//! sequence number, so finding what a peer lacks needs no full scan. This module does not know when an entry
+//! is superseded.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -14,7 +15,7 @@ use base::hash64;
 /// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
 const DELETED: u16 = 1 << 15;
-/// A key is stored only once if it occurs in its value, within this many bytes of the start.
+/// How many offsets at the start of a value are searched for its key, to avoid storing the key twice.
 const SEARCH_OFFSETS: usize = 16;
 
 /// The index of an entry; reused after the entry is removed.
@@ -35,8 +36,8 @@ enum Content {
     Own(Box<[u8]>),
     /// Key and value, shared with a reader.
     Shared(Arc<[u8]>),
-    /// A shared value that contains its key: the value, the key's first byte, and the offset of the
-    /// key's other bytes.
+    /// A shared value that contains its key, except for the key's first byte. The fields are the value, that
+    /// first byte, and the offset of the rest of the key within the value.
     Inside(Arc<[u8]>, u8, u16),
 }
 
@@ -72,7 +73,7 @@ struct Entry {
     newer: u32,
 }
 
-/// One origin's list of entries. `hint` is the position of the last insertion.
+/// The ends and length of one origin's linked list of entries. `hint` is the entry that was inserted last.
 #[derive(Clone, Copy, Debug)]
 struct List {
     oldest: u32,
@@ -207,8 +208,9 @@ impl Table {
         })
     }
 
-    /// Live entries of an origin from number `first` on, oldest first. The search for that number
-    /// begins at `near` if it is still an entry of the origin, and otherwise at the newest.
+    /// The entries of an origin with sequence number `first` or higher, oldest first. `near` is a hint for
+    /// where to start searching. If it is no longer an entry of the origin, the search starts at the newest
+    /// entry.
     pub(crate) fn since(
         &self,
         origin: u16,
@@ -343,7 +345,8 @@ impl Table {
         at
     }
 
-    /// Where the first entry of `key` is in the index, or where it would be, and the key's hash.
+    /// Returns the position of the bucket for `key`, and the key's hash. The bucket is empty if the key is
+    /// absent.
     fn find(&self, key: &[u8]) -> (usize, u32) {
         let mask = self.index.len() - 1;
         let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
@@ -503,7 +506,7 @@ mod tests {
     fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
         let values: [(&[u8], &[u8], usize); 4] = [
             (b"key", b"value", 3),
-            // The value contains the key without its first byte: near its start, then too far in.
+            // Both values contain their key minus its first byte, but the second too far from its start.
             (b"fname", b"..name and more", 0),
             (b"sname", b"0123456789012345name", 5),
             (b"f", b"", 1),
@@ -546,7 +549,7 @@ mod tests {
         assert_eq!(size_of::<Entry>(), 48);
     }
 
-    /// A reference model: key, value and index by dot.
+    /// A reference model of the table, which maps each dot to (key, value, index).
     type Model = BTreeMap<(u16, u64), (Vec<u8>, Option<Vec<u8>>, EntryId)>;
 
     #[test]

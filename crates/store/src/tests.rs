@@ -13,9 +13,9 @@ use crdts::{CmRDT, CvRDT};
 use self::cluster::{TestCluster, datagram, lone_store, peers};
 use crate::{Config, Defect, FlushId, Input, Message, Output, Record, Store};
 
-/// The oracle is an observed-remove set of (key, value) from `crdts` 7, in which a write removes
-/// all pairs that its writer sees under the key and adds one. That crate's map of registers is
-/// unsuitable, because merging a removal strips causal history from the remaining registers.
+/// The reference model is an observed-remove set of (key, value) pairs from the `crdts` crate, version 7. A
+/// write removes all pairs that its writer sees for the key, and adds one. The crate's map of registers is
+/// unsuitable as a model, because merging a removal strips causal history from the remaining registers.
 #[test]
 fn the_store_matches_an_independent_crdt_after_the_same_history() {
     for seed in 0..300 {
@@ -178,7 +178,7 @@ fn a_tombstone_is_collected_once_every_node_has_seen_it() {
     }
 }
 
-/// Fails if the returning node gets no full resync, because it would then keep the key indefinitely.
+/// Without a full resync (`Defect::FloorIgnored`), the returning node keeps the deleted key indefinitely.
 #[test]
 fn a_node_that_missed_a_delete_does_not_resurrect_the_key_after_the_tombstone_is_gone() {
     for defect in [None, Some(Defect::FloorIgnored)] {
@@ -204,7 +204,7 @@ fn a_restart_from_a_rolled_back_disk_loses_no_write_and_reuses_no_dot() {
     cluster.put(1, "k", "old");
     cluster.run(2 * SECOND);
     let before = cluster.store(1).version().expect("it has written");
-    // Roll the disk back to before a second write that the peer has seen.
+    // Back up node 1's disk, make a second write that the peer receives, and then restore the backup.
     cluster.disk(1).back_up();
     cluster.put(1, "k", "new");
     cluster.run(2 * SECOND);

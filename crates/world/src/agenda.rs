@@ -5,8 +5,8 @@ use std::collections::BinaryHeap;
 
 use base::Time;
 
-/// A queue ordered by time. Simultaneous events keep their insertion order, which makes a run a
-/// function of its seed.
+/// A queue ordered by time. Simultaneous events keep their insertion order, so that the same seed always
+/// gives the same run.
 #[derive(Debug)]
 pub struct Agenda<E> {
     heap: BinaryHeap<Entry<E>>,

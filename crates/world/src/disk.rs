@@ -1,7 +1,8 @@
 //! A simulated disk that has latency, completes transactions in order, and can be rolled back.
 //!
-//! Transactions are atomic, as in the agent's store file, where a torn transaction fails its
-//! checksum at the next boot. A crash therefore keeps a prefix of the pending transactions.
+//! Transactions are atomic. This models the agent's store file, in which a partly written transaction fails
+//! its checksum at the next boot. A crash therefore keeps the first few pending transactions, and loses the
+//! rest.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,8 @@
 //! Fault plans, generated from a seed.
 //!
-//! The seed also selects the kinds of faults (swarm testing: Groce and others 2012): one seed has
-//! partitions and no crashes, the next only crashes with lost disks. No fault is active after
-//! [`Plan::healthy_from`], so that convergence can be checked.
+//! The seed also selects which kinds of faults occur (swarm testing: Groce and others 2012). For example, one
+//! seed has partitions but no crashes, and another has only crashes that lose the disk. No fault is active
+//! after [`Plan::healthy_from`], so that convergence can be checked.
 
 use base::{Duration, Rng, Time};
 
@@ -146,7 +146,7 @@ impl Plan {
     }
 }
 
-/// Disables each kind of fault for a third of the seeds.
+/// Returns `mix` with each kind of fault disabled at random, with a probability of one third.
 fn random_subset(mix: Mix, rng: &mut Rng) -> Mix {
     let mut keep = || !rng.chance(33);
     Mix {

@@ -19,7 +19,7 @@ pub(crate) struct Machine<N> {
     /// The number of address changes so far.
     pub(crate) moves: u8,
     pub(crate) disk: Disk,
-    /// The simulation time of its next wake-up. Stale wake-ups are ignored.
+    /// The simulation time of the node's next tick. Outdated wake-up events are ignored.
     pub(crate) wake: Option<Time>,
     pub(crate) paused_until: Time,
     /// The number of datagrams in its socket buffer while it is paused.

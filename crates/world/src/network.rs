@@ -1,9 +1,9 @@
 //! The simulated network. Each direction between two hosts is a link with its own faults.
 //!
-//! A datagram may be lost, duplicated, delayed, corrupted or queued. Stream messages arrive intact
-//! and in order: packet loss delays them by retransmissions, and a partition drops them. Arrivals
-//! are decided at send time, so a message in transit when a partition begins still arrives. The
-//! network does not know which processes are running.
+//! A datagram may be lost, duplicated, delayed, corrupted or queued. Stream messages arrive intact and in
+//! order: packet loss only delays them, and a partition drops them. The network decides a message's fate when
+//! it is sent, so a message that is in transit when a partition begins still arrives. The network does not
+//! know which processes are running.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -105,7 +105,7 @@ pub struct Network {
     cut: BTreeSet<(Host, Host)>,
     /// For each link with limited bandwidth, when it will have sent all queued bytes.
     busy: BTreeMap<(Host, Host), Time>,
-    /// For each link, when its last stream message arrives, so that the next one arrives later.
+    /// For each link, the arrival time of its last stream message. Keeps stream messages in order.
     streams: BTreeMap<(Host, Host), Time>,
     sent: BTreeMap<Host, Bytes>,
 }

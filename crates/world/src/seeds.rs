@@ -5,13 +5,13 @@
 //! | `ROUNDSMAN_FIRST_SEED` | The first seed. The default is 0. |
 //! | `ROUNDSMAN_SEED_SCALE` | A factor on each test's default number of seeds |
 //! | `ROUNDSMAN_SEEDS` | The number of seeds. It overrides the default and the factor. |
-//! | `ROUNDSMAN_SEED_LOG` | A file to which the end of each range is appended, for the campaign's report |
+//! | `ROUNDSMAN_SEED_LOG` | A file to which tests append their end seed, for `cargo xtask campaign` |
 
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::ops::Range;
 
-/// The seeds of a test that runs `default` seeds unless the environment overrides that.
+/// Returns the range of seeds for a test. It has `default` seeds, unless environment variables override that.
 ///
 /// # Panics
 ///
@@ -20,7 +20,7 @@ use std::ops::Range;
 pub fn seeds(default: u64) -> Range<u64> {
     let seeds = choose(default, variable);
     if let Some(path) = variable("ROUNDSMAN_SEED_LOG") {
-        // One line in one write, because tests append concurrently.
+        // Append the line with a single write, because other tests append to the file concurrently.
         let line = format!("{}\n", seeds.end);
         let log = OpenOptions::new().append(true).create(true).open(path);
         log.and_then(|mut log| log.write_all(line.as_bytes()))
@@ -29,7 +29,7 @@ pub fn seeds(default: u64) -> Range<u64> {
     seeds
 }
 
-/// The first `1/divisor` of [`seeds`], for a test whose runs cost more.
+/// The first `1/divisor` of the range that [`seeds`] returns, for a slow test.
 #[must_use]
 pub fn fewer_seeds(default: u64, divisor: u64) -> Range<u64> {
     let Range { start, end } = seeds(default);

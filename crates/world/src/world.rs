@@ -1,8 +1,8 @@
 //! The event loop of the simulation.
 //!
-//! It drives a node as the agent does. `poll` is drained after every call, and `tick` is never
-//! early. While a process is stalled, its inputs wait, and datagrams beyond the socket buffer are
-//! lost. Each host's clock starts at its boot and drifts. Start reading at [`World::step`].
+//! The loop drives a node as the agent does: it drains `poll` after every call, and never calls `tick` early.
+//! While a process is stalled, its inputs wait, and datagrams that overflow the socket buffer are lost. Each
+//! host's clock starts at its boot and drifts. Start reading at [`World::step`].
 
 mod inflict;
 mod scripted;
@@ -23,12 +23,12 @@ enum Event<C> {
     Boot(Host),
     DiskIsFast(Host),
     Datagram(SocketAddr, SocketAddr, Vec<u8>),
-    /// A stream message. The `u64` is the receiver's boot number, because a connection ends with its process.
+    /// A stream message. The `u64` is the receiver's boot count when it was sent, so that a restart drops it.
     Stream(Host, u64, SocketAddr, Vec<u8>),
     Wake(Host, u64),
     Disk(Host, u64),
     Call(Host, C),
-    /// A call that is dropped if the host's boot number is no longer this one.
+    /// Like `Call`, but dropped if the host has restarted. The `u64` is its boot count at scheduling time.
     Reply(Host, u64, C),
 }
 
@@ -180,7 +180,7 @@ impl<N: Node> World<N> {
     /// Processes the next event if it is due by `end`. Otherwise advances the clock to `end`.
     pub fn step_until(&mut self, end: Time) -> Option<Step<N>> {
         while let Some((at, event)) = self.agenda.pop_due(end) {
-            // After a `skip` events are overdue, and the clock must not go back for them.
+            // `skip` can move the clock past scheduled events. Do not move it back when they are processed.
             self.now = self.now.max(at);
             if let Some(step) = self.process(event) {
                 return Some(step);
@@ -225,7 +225,8 @@ impl<N: Node> World<N> {
         }
     }
 
-    /// Requeues an event for a stalled process, and returns any other event.
+    /// Returns the event, unless its process is stalled. In that case, postpones the event until the stall
+    /// ends, or drops it if it is a datagram and the socket buffer is full.
     fn unless_paused(&mut self, event: Event<N::Call>) -> Option<Event<N::Call>> {
         let host = match &event {
             Event::Datagram(to, ..) => self.hosts_by_address.get(to).copied(),

@@ -1,16 +1,16 @@
 //! The store entry in which each node lists the sinks that it can send to.
 //!
-//! During an upgrade or a config rollout, nodes that do not know a sink are skipped as its senders.
-//! An entry is valid only for the process that wrote it, because the node may restart as an older release,
-//! which would never remove the entry.
+//! During an upgrade or a config rollout, some nodes may not know a sink yet. They are not chosen to send to
+//! it. An entry is valid only while the process that wrote it runs, because the node may restart with an
+//! older release that would never remove the entry.
 
 use std::collections::BTreeSet;
 
 use base::hash64;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// Incarnation numbers that differ by less than this belong to the same process: refuting a suspicion adds
-/// one to the incarnation, whereas a restart adds the elapsed milliseconds.
+/// Two membership incarnation numbers that differ by less than this belong to one process. A running node
+/// adds only one each time it denies being dead, whereas a restart adds the elapsed milliseconds.
 const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
 /// A node's store entry that lists the sinks that it can send to.
@@ -20,8 +20,8 @@ pub(crate) struct Able {
     incarnation: u64,
     /// The hashes of the sinks' names.
     sinks: BTreeSet<u64>,
-    /// The node's release supports alerts for gaps. An older release would mistake their delivery records for
-    /// outages that have ended.
+    /// The node's release can alert on gaps (times in which no node can check a target). An older release
+    /// would see the delivery record of a gap, find no outage, and send a false recovery.
     pub(crate) knows_gaps: bool,
 }
 
@@ -35,7 +35,7 @@ impl Able {
         }
     }
 
-    /// Whether the process that now has this incarnation wrote the entry.
+    /// Whether the node's running process, whose incarnation number is `incarnation`, wrote this entry.
     pub(crate) const fn is_of(&self, incarnation: u64) -> bool {
         self.incarnation <= incarnation && incarnation - self.incarnation < INCARNATIONS_PER_BOOT
     }

@@ -11,7 +11,7 @@ use base::{Duration, Time, Wall};
 use super::{Subject, node_id, zone_as_node};
 use crate::gaps::GRACE_OF_RESUMED;
 
-/// How long an absence must last to be notified: long enough for a restart.
+/// How long a node or zone must be absent before an alert is sent. This leaves time for a restart.
 pub(crate) const GRACE: Duration = Duration::from_secs(20);
 
 /// Why a node or a zone is absent.
@@ -53,8 +53,8 @@ impl Absences {
         certain.map(|(name, it)| (node_id(name), it.since))
     }
 
-    /// Replaces the absences, and returns a [`Subject`] for each node or zone that has changed. `inherited`
-    /// returns when an absence began, if that was before this node restarted.
+    /// Replaces the absences, and returns a [`Subject`] for each node or zone that has changed. For an
+    /// absence that began before this node restarted, `inherited` returns the start time.
     pub(crate) fn update(
         &mut self,
         (now, wall): (Time, Wall),
@@ -64,7 +64,8 @@ impl Absences {
         let (mut before, mut changed) = (std::mem::take(&mut self.0), Vec::new());
         for (name, why) in absent {
             let known = before.remove(&name);
-            // A new cause restarts the grace period, as when a node returns but its checks are overdue.
+            // If the reason for an absence changes before it is reported, restart the grace period. For
+            // example, a dead node may return but still be late with its checks.
             let is_same = |it: &&Absence| it.why == why || it.is_reported && why.text.is_some();
             let (since, due) = match known.as_ref().filter(is_same) {
                 Some(known) => (known.since, known.due),

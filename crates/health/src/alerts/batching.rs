@@ -1,8 +1,8 @@
 //! Groups the pending alerts of one sink into a queue of messages.
 //!
-//! Related events are batched: the first target to go down waits for others that are failing, and
-//! the first to recover waits for those that were reported with it. New alerts never share a
-//! message with alerts that have failed before.
+//! Related alerts are batched. When a target goes down, its alert waits for other targets that are failing.
+//! When a target recovers, its recovery waits for the targets that were reported down in the same message.
+//! New alerts never share a message with alerts whose delivery has failed before.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,21 +25,23 @@ use crate::defect::Defect;
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
 /// An outage alert that has been due for this long is sent without waiting for others to batch it with.
 const OVERDUE: Duration = Duration::from_secs(20);
-/// How long to wait for peers to report outages too, after this node last had a failing, undecided target.
+/// Outage alerts wait this long after this node last had a failing target with no verdict, so that outages
+/// found by peers can join the message.
 const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How long a target's recovery is remembered, to suppress alerts for dependents that recover after it.
+/// How long a target's recovery is remembered, so that its dependents get time to recover without alerting.
 const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
 /// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
 const BACKLOG: Duration = Duration::from_secs(30);
-/// While a peer's link is lossy, how much longer to wait for the deletion of a delivery record whose alert is
-/// not known to have been delivered. Without the deletion, a recovery is sent for it.
+/// A peer writes a delivery record before sending, and deletes it if the attempt fails. Over a lossy link the
+/// deletion may be late, so wait this much longer before sending a recovery for an alert not marked
+/// delivered.
 const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
-/// A sink that is unreachable for less than this has no backlog of alerts. Such short failures recur on a
-/// lossy link, and must not stop the calls to a dead man's switch.
+/// Alerts count as piled up only if their sink was unreachable for this long. Shorter failures are frequent
+/// on a lossy link, and must not stop the calls to a dead man's switch (an external monitor of this checker).
 const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
@@ -59,7 +61,8 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
-        // Stop waiting for incidents whose delivery records arrived first, unless a lossy link delays them.
+        // `awaited` holds back recoveries for delivery records that arrived before their incidents. Drop its
+        // expired entries, unless this node's link is lossy and may still be delaying the incidents.
         if !self.avoided.is_lossy(sink) {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
@@ -116,7 +119,7 @@ impl Alerts {
         delivery.evaluation = Some(Due::default());
     }
 
-    /// Evaluates the next slice of subjects, and fills the sink's queue after the last slice.
+    /// Searches the next slice of targets and nodes for due alerts. After the last, fills the sink's queue.
     pub(super) fn continue_evaluation(
         &mut self,
         sink: &Sink,
@@ -181,8 +184,8 @@ impl Alerts {
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
-    /// Leaves the sink to other nodes if this node's link to it is lossy. Over such a link, this node may not
-    /// even learn which alerts are due, so it cannot wait for a request to fail first.
+    /// If this node's link to the sink is lossy, stores a failure so that another node sends instead. Waiting
+    /// for a request to fail is not enough: over such a link, this node may not learn that an alert is due.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
@@ -196,9 +199,9 @@ impl Alerts {
         }
     }
 
-    /// Keeps nodes with older releases from sending: they cannot see gaps or targets with `from`, and would
-    /// send false recoveries for them. The first newer node in the order of senders stores a [`Failure`] for
-    /// each older node, so that it is not chosen.
+    /// Keeps nodes with older releases from sending. They do not know of gaps or of targets restricted to
+    /// zones (`from`), and would send false recoveries for those. The first up-to-date node in the order of
+    /// senders stores a [`Failure`] for each older node, so that no older node is chosen as the sender.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -235,7 +238,7 @@ impl Alerts {
         }
     }
 
-    /// Clears a sink's failure state when nothing is left to send, because no later success could clear it.
+    /// Clears a sink's failures when nothing is left to send, as no successful delivery would clear them.
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some((_, failure)) = &mut delivery.postponed {
@@ -250,7 +253,7 @@ impl Alerts {
         }
     }
 
-    /// Drops recoveries that the sink does not want, has no use for, or keeps rejecting.
+    /// Drops the recoveries that the sink is not subscribed to or keeps rejecting, and deletes their records.
     fn drop_needless_recoveries(
         &mut self,
         sink: &Sink,
@@ -294,10 +297,11 @@ impl Alerts {
         let faults_wait = waited(&mut delivery.faults_since, &faults, now)
             .is_some_and(|waited| self.members.is_some() && waited < GATHER);
         let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
-            // Wait for incidents whose `after` delay ends soon, so that they join this message.
+            // If the sink's delay (`after`) ends soon for another alert, wait and send them together.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
-            // The batching timer restarts when another node takes over, so limit the wait by outage age too.
+            // The batching timer restarts whenever another node takes over as sender. So that an alert is not
+            // delayed repeatedly, stop waiting once an outage is `OVERDUE`.
             let is_overdue = |Alert { id, record, .. }: &&Alert| {
                 record.kind == Kind::Outage
                     && after(record.began, sink.after + OVERDUE) <= wall
@@ -327,7 +331,8 @@ impl Alerts {
         if begins_wait || ends_wait || faults_wait {
             self.wake(now + POLL_EVERY);
         }
-        // If a subject recovered and failed again, attempt the recovery first, so that both arrive in order.
+        // If a target or node has recovered and failed again, hold the new alert until the recovery has been
+        // attempted, so that the sink receives them in order.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
         let ending: BTreeSet<_> = ends.into_iter().map(incident).collect();
         let blocked = begins.into_iter().map(incident);
@@ -393,8 +398,8 @@ impl Alerts {
         });
     }
 
-    /// Whether more targets are likely to go down soon. This node does not see the failing checks of other
-    /// nodes, so if `begins` has two recent outages, it waits one check interval in any case.
+    /// Whether more targets are likely to go down soon. This node cannot see failing checks on other nodes,
+    /// so if the new alerts (`begins`) include two recent outages, it expects more for one check interval.
     fn expects_more(
         &mut self,
         begins: &[&Alert],
@@ -422,8 +427,8 @@ fn was_attempted(Alert { act, record, .. }: &Alert) -> bool {
     !record.reached.is_empty() || *act == Act::Begins && record.group != 0 && !record.is_delivered
 }
 
-/// Starts the timer `since` when `alerts` becomes non-empty, and clears it when it is empty. Returns how long
-/// the alerts have waited, unless that has reached [`BATCH_WAIT_MAX`].
+/// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
+/// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
 fn waited(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
     *since = alerts.first().map(|_| since.unwrap_or(now));
     since

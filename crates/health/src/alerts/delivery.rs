@@ -27,9 +27,10 @@ pub(super) struct Delivery {
     pub(super) unserved: Option<Failure>,
     /// The nodes that can send to the sink, in the order in which they take over.
     pub(super) order: Vec<Arc<str>>,
-    /// The delivery records, by subject.
+    /// What the sink has or may have received, by the id of the target or node.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
-    /// Subjects whose delivery record arrived before their incident, each with how long to wait for it.
+    /// Targets and nodes whose delivery record arrived before the incident that it describes. No recovery is
+    /// sent for them until the given time.
     pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     pub(super) retries: Retries,
@@ -38,33 +39,37 @@ pub(super) struct Delivery {
 
     /// The search for due alerts that is in progress. `queue` is empty meanwhile.
     pub(super) evaluation: Option<Due>,
-    /// The messages that the last evaluation found due, most urgent first.
+    /// The messages that are due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
-    /// Subjects that have changed since the evaluation began. Their queued alerts are not sent.
+    /// Targets and nodes that have changed since the search for due alerts began. Their alerts are not sent.
     pub(super) outdated: BTreeSet<Arc<str>>,
-    /// For each group (the incidents first sent in one message), the most severe kind among its open ones.
+    /// A *group* is the incidents that were first sent in one message. This maps each group to the most
+    /// severe kind among its delivered incidents that are still open, or to `None` if there are none.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
-    /// For each group with other open incidents, the last recovery sent. Both sides of a partition may leave
-    /// a group open, so this recovery is sent again to close the group once its other records are gone.
+    /// By group, the last recovery that was sent while other incidents kept the group open. It is sent again
+    /// to close the group once the group has no delivery records left. This is needed after a partition, in
+    /// which each side may end some of the incidents while neither side closes the group.
     pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
     pub(super) late: VecDeque<Attempt>,
 
-    /// The silence that last suppressed each subject.
+    /// By target or node, the title of the silence that last suppressed its alert.
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
     /// Targets and nodes whose outage alert is suppressed because something they depend on is down.
     pub(super) explained: BTreeSet<Arc<str>>,
-    /// When subjects recently recovered from an outage that this sink knew of, directly or via a dependency.
+    /// When each recent outage ended, if this sink was notified of it or a dependency's outage suppressed it.
     pub(super) returned: BTreeMap<Arc<str>, Time>,
     /// Since when new alerts have waited for others to be batched with them.
     pub(super) begins_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.
     pub(super) avoided_since: Option<Time>,
-    /// The sink has failed on all nodes for so long that its pending alerts may need several messages.
+    /// No node has reached the sink for a long time, so many alerts may have piled up.
     pub(super) has_backlog: bool,
-    /// If the sink is a dead man's switch that was unreachable, it is not called again before this time.
+    /// The sink was unreachable. If it is a dead man's switch (an external monitor that expects regular
+    /// calls), the calls resume only at this time.
     pub(super) settled_at: Time,
+    /// Like `begins_since`, for recoveries and for warnings about faults.
     pub(super) ends_since: Option<Time>,
     pub(super) faults_since: Option<Time>,
     /// When all open incidents are next sent again (`Sink::repeat`). `repeated` holds those already delivered
@@ -89,7 +94,8 @@ pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
 impl Alert {
     pub(super) fn key(&self) -> AlertKey {
         let (kind, began, group) = self.record.key();
-        // Leave `DeliveryRecord::group` out for a new incident: a failed attempt deletes the record.
+        // For `Begins`, leave the group out of the key. A failed attempt deletes the record that holds the
+        // group, and the retry must still have the same key.
         let group = if self.act == Act::Begins { 0 } else { group };
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }

@@ -22,13 +22,14 @@ const SAFE_AFTER: Duration = Duration::from_secs(1);
 const GRACE: Duration = Duration::from_secs(5);
 /// After a message has been in flight this long, the next one may be sent.
 const SLOW: Duration = Duration::from_secs(2);
-/// Nodes learn of a new sink at almost the same time, and each at first assumes that it is the only
-/// sender. They wait this long to agree on one.
+/// How long nodes wait before they send to a new sink. Each node at first assumes that it is the only sender,
+/// so the nodes need time to learn of each other and agree on one.
 const NEW_SINK_DELAY: Duration = Duration::from_secs(2);
 /// How many timed-out attempts are kept for their late response.
 const LATE_MAX: usize = 16;
 
 impl Alerts {
+    /// Times out overdue messages, starts the next queued one, and sends those that are ready.
     pub(super) fn dispatch(
         &mut self,
         sink: &Sink,
@@ -45,7 +46,8 @@ impl Alerts {
             self.is_dirty = true;
         }
         if let Some(batch) = self.next_batch(sink, delivery, now) {
-            // Do not try an unreachable sink: if the uplink returned mid-request, the alerts would be stale.
+            // If the sink is known to be unreachable, fail the message without sending it. A request could
+            // hang until the uplink returns, and then deliver outdated alerts.
             if let Some(error) = self.avoided.error(sink) {
                 delivery.retries.started(&batch);
                 self.conclude(sink, delivery, (now, wall), &batch, &Answer::Refused(error));
@@ -85,8 +87,9 @@ impl Alerts {
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
-        // Concurrent requests about one incident, or about incidents that were first sent together, could
-        // arrive in the wrong order.
+        // Concurrent requests may arrive in any order, so skip an alert if a message in flight is about the
+        // same incident. For a sink that tracks groups (incidents first sent together), a group's recoveries
+        // must also not be in flight at the same time as its other alerts.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
         let incidents: BTreeSet<_> = delivery.in_flight().map(incident).collect();
         let groups = delivery.in_flight().filter(|_| sink.is_keyed);
@@ -132,7 +135,8 @@ impl Alerts {
             }
         }
         let (mut waits, mut group) = (BTreeSet::new(), None);
-        // Set `group`, the id of an incident's first message, only once: retries may be batched differently.
+        // `group` identifies the message that first reported an incident. Keep it if it is already set,
+        // because a retry may batch the alert with different ones.
         for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
             if alert.record.group == 0 {
                 alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
@@ -184,11 +188,11 @@ impl Alerts {
             _ => End::Well,
         };
         let is_outage = record.kind == Kind::Outage;
-        // The end time is the target's last state change, except for a gap, which ends without one.
+        // An outage ends at the target's last state change. A gap ends without a state change, so use `wall`.
         let has_turned = is_outage && subject.since >= record.began;
         let at = if has_turned { subject.since } else { wall };
-        // The recovery of a group's last outage closes the group even if it still has open warnings, because
-        // older releases put both into one group.
+        // A group is the incidents first sent in one message. Older releases mixed outages and warnings in a
+        // group, so let the recovery of the last outage close the group even if warnings are still open.
         let open = delivery.groups.get(&record.group).copied().flatten();
         let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
         Item {
@@ -206,7 +210,8 @@ impl Alerts {
     }
 }
 
-/// The limit on concurrent messages to a sink. First attempts, and above all outages, get a higher limit.
+/// `batch` may be sent only while fewer than this many messages are in flight to its sink. The limit is
+/// lowest for retries and highest for new outages.
 const fn in_flight_max(batch: &Batch) -> usize {
     match (batch.failures, batch.priority) {
         (Some(_), _) => 2,

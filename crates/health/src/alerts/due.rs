@@ -1,4 +1,4 @@
-//! Finds a sink's pending alerts: the difference between the current state and its records.
+//! Finds the alerts that are due for a sink, by comparing the open incidents with what the sink was sent.
 //!
 //! Start reading at [`Evaluation::compare`]. The choice of sender and the batching are outside this
 //! module.
@@ -23,7 +23,7 @@ use crate::defect::Defect;
 
 /// The outage of a flapping target gets its own alert once it has lasted this long.
 const FLAPPING_OUTAGE_MIN: Duration = Duration::from_mins(2);
-/// After a restore from backup, an open incident is sent again this long after its last notification.
+/// After a restore from backup, each open incident is sent again once its last notification is this old.
 const RESTORED_AFTER: Duration = Duration::from_mins(1);
 /// A timestamp this far in the future comes from a wrong clock.
 const AHEAD: Duration = Duration::from_mins(10);
@@ -51,9 +51,9 @@ pub(super) struct Due {
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
     pub(super) are_silences_old: bool,
-    /// Some incident that the sink has not received is on hold until a check result confirms it.
+    /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
-    /// Where to continue: the last id visited among the subjects, and among the delivery records.
+    /// Where the next slice continues: the last id visited among the subjects, and among the records.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
     has_dependents: bool,
@@ -132,7 +132,8 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // Both sides of a partition may have stored a record. Prefer the delivered, most severe and latest.
+        // After a partition, one incident may have a record from each side. Prefer a delivered record, then
+        // the most severe, then the latest.
         let known = delivery
             .records(id)
             .iter()
@@ -181,7 +182,8 @@ impl Evaluation<'_> {
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
 
-    /// The updated delivery record for an incident that has one, if a retry, escalation or reminder is due.
+    /// For an incident that already has the delivery record `known`: the record to send it with again, if a
+    /// retry or reminder is due or the incident has become more severe.
     fn again(&mut self, known: &DeliveryRecord, incident: &Incident) -> Option<DeliveryRecord> {
         let is_worse = incident.level > known.level;
         // Ignore `remind` for certificates: their warnings repeat on the days listed in `STEPS`.
@@ -212,7 +214,7 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Whether the sink is notified that a subject flaps, instead of each of its outages.
+    /// Whether the sink gets one flapping alert for this target instead of an alert for each outage.
     fn flaps(&mut self, delivery: &Delivery, id: &Arc<str>, subject: &Subject) -> bool {
         let Some(incident) = subject.incident(Kind::Flapping) else {
             return false;
@@ -232,7 +234,7 @@ impl Evaluation<'_> {
         counts && self.is_for_sink(subject, incident)
     }
 
-    /// Drops the outage alerts of targets that depend on an outage which this sink knows of or is about to.
+    /// Drops a target's outage alert if a dependency is down too, and the sink was or is being told of that.
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.explained.clear();
         let subjects = self.subjects;
@@ -261,14 +263,16 @@ impl Evaluation<'_> {
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
         };
         let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
-        // A dependency that cannot be checked may be healthy, so it suppresses only gaps, not outages.
+        // A dependency that no node can check may be healthy. Let it suppress only the alerts of dependents
+        // that cannot be checked either.
         graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // For each outage: whether the sink knows of it or of a dependency's outage, and when a dependency
-        // last recovered.
+        // One pair for each entry of `down`: (the sink knows of this outage or of a dependency's outage, the
+        // time at which a dependency last recovered).
         let mut causes = vec![(false, None); down.len()];
         let mut explained = Vec::new();
         for members in graph.components() {
-            // Targets in a dependency cycle cannot suppress each other: their `causes` are only set below.
+            // `members` is one target, or all targets of a dependency cycle. Their `causes` are set only
+            // after this lookup, so targets in a cycle cannot suppress each other.
             let parents = members.iter().flat_map(|node| graph.parents(*node));
             let parents = parents.map(|parent| causes[*parent]);
             let has_cause = parents.clone().any(|(is_known, _)| is_known)
@@ -310,8 +314,8 @@ impl Evaluation<'_> {
                     self.push(id, Act::Ends, record);
                     continue;
                 }
-                // Only delivered alerts keep their group (the incidents first sent together) open. If a retry
-                // delivers this alert later, that reopens the group.
+                // A group (the incidents first sent together) counts as open only if one of its open
+                // incidents was delivered. If a retry delivers an incident later, the group is reopened.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
                 }
@@ -327,7 +331,8 @@ impl Evaluation<'_> {
     /// Whether the incident of a record is still open.
     fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
         let Some(subject) = self.subjects.get(id) else {
-            // Keep the incident open: a node that has just started may not know of the subject yet.
+            // This process may have just started and not know the node or target yet. Keep the incident open
+            // if `id` is a node, or if a pending config revision may define the target.
             return is_node(id) || self.awaits_targets;
         };
         subject.incidents.iter().any(|incident| record.is(incident))
@@ -350,9 +355,9 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// When a certificate warning reached its current level. Each level but the first begins a fixed number of
-/// days ([`STEPS`]) before the expiry. The first begins at the target's `cert_valid_for`, which is unknown
-/// here, so the start of the second level is returned for it.
+/// When a certificate warning reached its current level. Level 2 and higher begin a fixed number of days
+/// ([`STEPS`]) before the expiry, which `incident.began` holds. Level 1 begins at a time that depends on the
+/// target's `cert_valid_for`. That setting is unknown here, so level 1 is treated like level 2.
 fn step(incident: &Incident) -> Wall {
     let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];

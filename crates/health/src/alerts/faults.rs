@@ -1,9 +1,9 @@
 //! Faults of the checker itself, which would otherwise appear only in its log.
 //!
-//! The agent reports the current condition of each [`Fault`]. A node publishes those that outlast [`GRACE`]
-//! under its own store key, and every node turns the entries into subjects, so that any sender can notify.
-//! Only a report that the fault is over, or the removal of the node, ends a warning. Detecting faults is the
-//! agent's job.
+//! The agent detects each [`Fault`] and reports whether it is present. Once a fault has lasted for [`GRACE`],
+//! the node publishes it under its own store key. Every node turns these entries into warnings, so that
+//! whichever node sends to a sink can send them. A warning ends only when the agent reports that the fault is
+//! over, or when the node is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::status::State;
 const GRACE: Duration = Duration::from_secs(15);
 /// How long to delay an alert about a fault or its end, so that other nodes' reports can join the message.
 pub(super) const GATHER: Duration = Duration::from_secs(5);
-/// How long to keep the faults of a node that is not a member. They may arrive before news of the node does.
+/// How long to keep the stored faults of an unknown node. They may arrive before the news that it has joined.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
@@ -64,16 +64,16 @@ impl Faults {
         report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
     }
 
-    /// Restarts the grace period of a discovery fault, because discovery is expected to fail while this node
-    /// is disconnected. A warning about it could only be delivered after the fault has ended.
+    /// Call this while the node is disconnected. It restarts the grace period of a discovery fault, because
+    /// discovery is expected to fail then, and a warning could be delivered only after the fault has ended.
     pub(crate) fn disconnected(&mut self, now: Time) {
         if let Some(report) = self.reports.get_mut(&Fault::Discovery) {
             report.first_failure = report.first_failure.and(Some(now));
         }
     }
 
-    /// The new value of this node's store entry, if its faults have changed. A fault that the agent has not
-    /// reported on since the restart keeps its stored state.
+    /// The new value of this node's store entry, if its faults have changed. After a restart, a stored fault
+    /// stays in the entry until the agent reports that it is over.
     pub(crate) fn update(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
         let before = self.entries.get(me).cloned().unwrap_or_default();
         let mut entry = before.clone();
@@ -99,8 +99,8 @@ impl Faults {
         fault == Fault::Discovery && published.any(|(_, other)| other == text)
     }
 
-    /// Applies the stored values of a node's entry, and returns the subjects that have changed. A subject is
-    /// `None` if the node was removed.
+    /// Applies the stored values of a node's entry. Returns the alert id and the new state of each fault that
+    /// has changed. The state is `None` if the node was removed.
     pub(crate) fn stored(
         &mut self,
         node: &Arc<str>,
@@ -109,7 +109,7 @@ impl Faults {
     ) -> Vec<(Arc<str>, Option<Arc<Subject>>)> {
         let mut entry = Entry::new();
         for value in values {
-            // Keep the faults that were decoded before any damage in the value.
+            // If the value is corrupt, ignore the error and keep the faults decoded up to that point.
             let _ = decode_into(&mut entry, value);
         }
         let before = self.entries.remove(node).unwrap_or_default();

@@ -30,7 +30,7 @@ impl Alerts {
                 && let Some(attempt) = delivery.late.remove(at)
                 && !Defect::LateResponsesIgnored.is_in(this.defect)
             {
-                // A failure was already counted when the attempt timed out.
+                // This attempt was counted as failed when it timed out, so do not count a failure again.
                 match answer {
                     Answer::Delivered => {
                         this.conclude(sink, delivery, (now, wall), &attempt.batch, answer)
@@ -62,11 +62,13 @@ impl Alerts {
     ) {
         self.record(sink, delivery, wall, batch, answer);
         if delivery.retries.streak > 0 || *answer != Answer::Delivered {
-            // This result changes how retries are batched, so drop the queued retries.
+            // A failure, or the first success after one, regroups the alerts to retry. Drop the queued
+            // retries, so that they are batched anew.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);
-        // The sink counts as throttled until no retry is left. No dead man's switch is called meanwhile.
+        // Clear the sink's throttled mark only when no other alert awaits a retry. Until then, the mark stops
+        // the calls to any dead man's switch (an external monitor of this checker).
         let is_last = delivery.retries.count() <= batch.alerts.len();
         if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
@@ -75,7 +77,8 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
-                // The sink counts as failing while retries remain. No dead man's switch is called meanwhile.
+                // Keep the sink marked as failing until no remaining retry is likely to succeed. The mark
+                // stops the calls to any dead man's switch.
                 if !delivery.retries.expects_success() {
                     self.set_failure(sink, delivery, now, FAILING.into(), None);
                 }
@@ -95,7 +98,8 @@ impl Alerts {
             | Answer::Lost(why)
             | Answer::Later(_, why) => why,
         };
-        // If a message that was resent to the recipients it had missed fails, do not fail or pause the sink.
+        // If `reached` is not empty, this was a resend to the recipients that an earlier attempt missed.
+        // Treat any error as a partial delivery, so that the whole sink is not marked as failing or paused.
         let leftover = Answer::Partial(Vec::new(), Arc::clone(why));
         let answer = if batch.alerts[0].record.reached.is_empty() {
             answer
@@ -111,10 +115,10 @@ impl Alerts {
             is_partial: !delivery.retries.blame_sink(),
         };
         if let Answer::Later(wait, _) = answer {
-            // Another node would be throttled too, so this node remains the sender.
+            // The sink asks for a pause. It would throttle other nodes too, so this node remains the sender.
             delivery.retries.not_before = now;
             delivery.postponed = Some((now + *wait, failure.clone()));
-            // Replicate the requested pause: it must also stop a peer from calling a dead man's switch.
+            // Store the pause, so that peers also stop calling any dead man's switch.
             return self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
         }
         if diagnosis == Diagnosis::Message {
@@ -126,7 +130,8 @@ impl Alerts {
             };
             self.set_failure(sink, delivery, now, REJECTED.into(), Some(rejected));
         }
-        // Let another node take over even after a rejection, because its secrets and routes may differ.
+        // Store this node's failure, so that another node takes over. Do so even if the sink rejected the
+        // message: the other node may have different secrets or routes.
         if diagnosis != Diagnosis::Splitting {
             self.set_failure(sink, delivery, now, me, Some(failure));
         }
@@ -154,7 +159,8 @@ impl Alerts {
                     delivered(alert, known, reached, wall)
                 }
                 Answer::Lost(_) | Answer::Partial(..) => possibly_delivered(alert, known),
-                // The sink must not receive the recovery of an alert that never reached it.
+                // The message did not arrive. If the record was created for this attempt, delete it, so that
+                // the sink gets no recovery for an alert that it never saw.
                 Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
                     let is_unsent = alert.is_first && known == Some(&alert.record);
                     if !is_unsent || Defect::UnsentAlertsRecover.is_in(self.defect) {
@@ -165,8 +171,8 @@ impl Alerts {
             };
             let mut has_changed = updated.as_ref() != known;
             if alert.act == Act::Begins && *answer == Answer::Delivered {
-                // Mark the group (the incidents first sent together) as open, or a queued recovery of another
-                // of its incidents would close it.
+                // Mark the alert's group (the incidents first sent together) as open. Otherwise, a queued
+                // recovery of another incident in the group would close the group too early.
                 delivery
                     .groups
                     .entry(alert.record.group)
@@ -188,8 +194,8 @@ impl Alerts {
                 self.write_records(sink, delivery, &alert.id);
             }
         }
-        // A message to a sink with `is_keyed`, such as PagerDuty, holds only incidents that were first sent
-        // together, so all its alerts have the same `group`.
+        // Some sinks, such as PagerDuty, track incidents by group (`is_keyed`). Each message to such a sink
+        // is about one group. After a recovery, record whether that group is still open.
         if let Some(alert) = batch.alerts.last().filter(|it| it.act == Act::Ends)
             && *answer == Answer::Delivered
             && sink.is_keyed
@@ -211,8 +217,8 @@ impl Alerts {
         }
     }
 
-    /// Marks a subject's other incidents of the same kind for resending after a recovery was delivered,
-    /// because the receiver may have applied the recovery to them too. Returns whether any were marked.
+    /// After the recovery `ended` was delivered, marks other incidents of the same kind and target or node
+    /// for resending. The sink may have applied the recovery to them too. Returns whether any were marked.
     fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
@@ -224,8 +230,8 @@ impl Alerts {
         found
     }
 
-    /// Marks the records as restored, so that open incidents are sent again. Sinks may have
-    /// received their recoveries since the backup.
+    /// Marks all delivery records as restored from a backup, so that open incidents are sent again. A sink
+    /// may have received a recovery for such an incident after the backup was made.
     pub(super) fn mark_restored(&mut self) {
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
@@ -276,8 +282,8 @@ impl Alerts {
     }
 }
 
-/// The delivery record after `alert` has reached all recipients, or just those in `only` if that is not
-/// empty. Returns `None` if the record is to be deleted.
+/// The delivery record after `alert` was delivered; `None` if the record is to be deleted. After a partial
+/// delivery, `only` lists the recipients that were reached. It is empty if all were.
 fn delivered(
     alert: &Alert,
     known: Option<&DeliveryRecord>,
@@ -300,8 +306,8 @@ fn delivered(
         }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if known.is_some() => known.cloned(),
-        // If another node has sent the recovery and deleted the record meanwhile, this message arrived after
-        // the recovery. Recreating the record causes the recovery to be sent again.
+        // Write the record even if it is gone. Another node has then sent the recovery, and this alert
+        // arrived after it. The recreated record makes the sender send the recovery again.
         Act::Begins | Act::Repeats => Some(DeliveryRecord {
             is_delivered: true,
             // Resending to the recipients that a message missed does not postpone the next reminder.

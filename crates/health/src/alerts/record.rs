@@ -1,4 +1,4 @@
-//! Delivery records: what a sink has or may have received about a subject.
+//! Delivery records: what a sink has received, or may have received, about a target or node.
 //!
 //! A record is written to the store before a message is sent, updated when it is acknowledged, and
 //! deleted when the incident's end is delivered. Any node can therefore take over as sender.
@@ -27,7 +27,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
-    /// The partly delivered message that `reached` refers to was the recovery.
+    /// The message that reached only the recipients in `reached` was the recovery.
     pub(crate) is_ending: bool,
 }
 
@@ -66,13 +66,13 @@ impl DeliveryRecord {
                 w.number(record.kind.number());
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
-                // 0 is undelivered, 1 delivered, and 2 delivered and restored from a backup. Older releases
-                // read 2 as undelivered and resend at once.
+                // 0: not delivered. 1: delivered. 2: delivered, and the record was restored from a backup.
+                // Older releases read 2 as not delivered, and resend the alert at once.
                 w.number(u64::from(record.is_delivered) << u8::from(record.is_restored));
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
                 w.number(record.group);
-                // These values come last, where older releases ignore them.
+                // Append the partial delivery last, because older releases ignore trailing values.
                 if !record.reached.is_empty() {
                     w.number(u64::from(record.is_ending));
                     w.number(record.reached.len() as u64);

@@ -1,7 +1,7 @@
 //! Ends and deletes old silences.
 //!
-//! A deletion reaches all nodes and cannot be undone, so this node's wall clock is not enough
-//! evidence that a silence is old.
+//! A deletion reaches all nodes and cannot be undone. This node's wall clock may be wrong, so a silence is
+//! deleted only if the monotonic clock or the timestamps of other silences confirm its age.
 
 use std::sync::Arc;
 
@@ -13,8 +13,8 @@ use crate::defect::Defect;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// A silence is also deleted once this many others were written more than [`KEPT`] after its end. That proves
-/// the passage of time on nodes that restart too often to measure it.
+/// Nodes that restart often cannot measure [`KEPT`] on the monotonic clock. So a silence is also deleted once
+/// this many other silences were written more than [`KEPT`] after it ended, which proves that it is old.
 const LATER_SILENCES: usize = 100;
 
 impl Alerts {

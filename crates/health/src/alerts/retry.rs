@@ -1,9 +1,9 @@
 //! Decides when failed alerts are retried, and in which messages.
 //!
-//! A temporary error does not show whether the sink or the message is at fault. A message that
-//! keeps failing is therefore halved, with a growing back-off. The first success proves that the
-//! sink works, and the pieces are joined and sent again. If they still fail, the message is at
-//! fault and is halved without delay until the undeliverable alerts are alone.
+//! A temporary error does not show whether the sink or the message is at fault. A message that keeps failing
+//! is therefore split in half repeatedly, with a growing back-off. Once any message succeeds, the sink is
+//! known to work, so the remaining parts are merged and sent again. If the merged message fails too, the
+//! message is at fault. It is then split without back-off until the undeliverable alerts are isolated.
 //!
 //! This state affects only timing and batching, so it is not stored. A new sender starts without it.
 
@@ -18,14 +18,14 @@ use super::{Act, Answer};
 /// The first and the longest retry delay after temporary errors. `PERMANENT` is the same for rejections.
 const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
 const PERMANENT: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
-/// Consecutive failures allowed without back-off: enough to halve the largest message to one alert.
+/// How many messages may fail in a row without back-off: enough to halve the largest down to one alert.
 const BURST: u32 = 16;
-/// An alert that has failed this often no longer suppresses the alerts of targets that depend on it.
+/// After this many failed deliveries, a target's outage alert stops suppressing the alerts of its dependents.
 const STUCK: u32 = 3;
 /// A recovery is abandoned after this many rejections, which takes about a day.
 const REJECTIONS_MAX: u32 = 300;
-/// Replaces [`REJECTIONS_MAX`] for a sink with `repeat`, such as Alertmanager. It resolves an alert by itself
-/// about four minutes after the last repeat.
+/// Replaces [`REJECTIONS_MAX`] for a sink with `repeat`, such as Alertmanager. Such a sink resolves an alert
+/// by itself about four minutes after the last repeat, so further retries are pointless.
 const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 
 /// The retry state of one alert.
@@ -33,11 +33,11 @@ const REJECTIONS_UNTIL_EXPIRY: u32 = 5;
 pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
-    /// The `DeliveryRecord::group` of the alert's first attempt, kept here as the record may be deleted.
+    /// The `DeliveryRecord::group` of the first attempt. Kept here because a failure may delete the record.
     pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
-    /// How often the sink rejected the alert in a message that was not split further.
+    /// How often the sink has rejected the alert, not counting rejections that led to splitting the message.
     rejections: u32,
     /// The sink has accepted another message since this alert first failed, so the alert may be at fault.
     is_suspect: bool,
@@ -115,8 +115,8 @@ impl Retries {
         batch.failures.is_none() || now >= self.not_before || is_extra
     }
 
-    /// Whether an outage alert has failed so often that other messages go first. Otherwise the alert would
-    /// use up the one request that a throttling sink allows after each pause.
+    /// Whether `batch` holds outage alerts that have failed so often that other messages should go first. A
+    /// throttling sink allows one request after each pause, and this batch would otherwise always use it up.
     pub(super) fn yields(&self, batch: &Batch) -> bool {
         self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
     }
@@ -159,7 +159,8 @@ impl Retries {
         self.streak = self.streak.saturating_add(1);
 
         let is_message = is_permanent || retry.is_suspect && matches!(answer, Answer::Lost(_));
-        // Splitting a message adds requests, so retry it whole for longer if the sink is rate limiting.
+        // `tolerated` is how often a message may fail before it is split. Splitting adds requests, so
+        // tolerate more failures if the sink is rate limiting.
         let tolerated = if matches!(answer, Answer::Later(..)) {
             4
         } else {
@@ -167,10 +168,12 @@ impl Retries {
         };
         let splits =
             may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
-        // A rejected alert counts against the sink, whose URL may be gone, unless other messages get through.
-        // A rejected recovery does not: usually, the incident was closed by hand.
+        // Blame the sink even if it rejected the message, because its URL may no longer exist. There are two
+        // exceptions: the sink has accepted other messages, or the message is a recovery. A recovery is
+        // usually rejected because someone closed the incident by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
-        // Try all parts of a split message before another node takes over and starts again with the whole.
+        // Keep sending from this node while parts of a split message are untried. A node that took over would
+        // start again with the whole message.
         let is_untried = |it: &Retry| it.is_suspect && it.failures == 0 && it.batch != retry.batch;
         let continues = splits || self.alerts.values().any(is_untried);
         let (diagnosis, pause) = match is_message {
@@ -186,7 +189,7 @@ impl Retries {
         } else if is_message {
             retry.not_before = now + delay(TEMPORARY, retry.failures);
         }
-        // A message that bypassed the back-off must not prolong the back-off for other messages.
+        // A message sent during a back-off was exempt from it. Do not let its failure extend the back-off.
         self.not_before = match self.not_before > now {
             true => self.not_before.min(now + pause),
             false => now + pause,

@@ -14,12 +14,13 @@ use ownership::Member;
 /// How long a node that could not reach a sink leaves it to other nodes.
 const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
-/// Failures are stored by node name. This pseudo name holds the error of a sink's latest rejected message.
+/// Failures are stored by node name. This placeholder name holds the sink's latest rejection of a message.
 pub(super) const REJECTED: &str = "";
-/// The pseudo node name for a pause that the sink requested. Under a real name, it would change the sender.
+/// The placeholder node name under which a pause requested by the sink is stored. Storing the pause under the
+/// sender's own name would make another node take over.
 pub(super) const THROTTLED: &str = " ";
-/// The pseudo node name that records that all nodes have failed to reach a sink. This entry keeps the sink
-/// marked as failing when a new node joins.
+/// The placeholder node name for the entry that says that all nodes have failed to reach a sink. The entry
+/// keeps the sink marked as failing when a new node, which has not failed yet, joins.
 pub(super) const FAILING: &str = "  ";
 
 /// A node's failure to reach a sink.
@@ -113,7 +114,7 @@ impl Failures {
             .min()
     }
 
-    /// The first node without a failure, or else the one that failed longest ago.
+    /// The node that sends: the first in `order` without a failure, or else the one that failed longest ago.
     pub(super) fn sender<'a>(&self, order: &'a [Arc<str>]) -> Option<&'a Arc<str>> {
         order
             .iter()

@@ -1,8 +1,8 @@
 //! Matches many incidents against many silences without stalling the node.
 //!
-//! Silences are indexed by a piece of text that a label must contain. Results are cached, and a
-//! cached result is checked only against silences that started later. Work beyond a fixed budget
-//! per turn is continued in later turns.
+//! Each silence is indexed by a substring that a label's value must contain for the silence to match. Results
+//! are cached, so an incident is later matched only against new or changed silences. Each turn has a fixed
+//! work budget, and the remaining work continues in later turns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,16 +29,16 @@ pub(super) enum Coverage {
     Unknown,
 }
 
-/// What to look up: whether this kind of incident was silenced at a past time, or is now (`None`).
+/// A lookup: an incident kind, and the past time at which to test if it was silenced. `None` means now.
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
 type Rule = (Arc<Silence>, bool);
-/// The keys in `Silences::rules` of silences, by the text that a label must contain for them to match.
+/// Maps a substring of a label's value to the silences that require it, given as keys of `Silences::rules`.
 type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
 #[derive(Clone, Copy, Debug)]
 enum Cached {
-    /// No [`Rule`] with a number up to this one matches.
+    /// No [`Rule`] whose key in `Silences::rules` is at most this value matches.
     ClearUpTo(u64),
     SilencedBy(u64),
 }
@@ -47,10 +47,10 @@ enum Cached {
 #[derive(Debug, Default)]
 pub(super) struct Silences {
     pub(super) patterns: Patterns,
-    /// Active and recently ended silences, by rule number. A rule gets a higher number whenever it changes.
+    /// Active and recently ended silences, keyed by a counter. A changed silence gets a new, higher key.
     rules: BTreeMap<u64, Rule>,
     last: u64,
-    /// The rules that require a text in a label, by the label's name and the length of that text.
+    /// The silences that require a substring in a label, by (label name, length of the substring).
     indexed: BTreeMap<(Box<str>, usize), ByText>,
     unindexed: Vec<u64>,
     cache: BTreeMap<Arc<str>, Vec<(Query, Cached)>>,
@@ -108,7 +108,8 @@ impl Silences {
         for (number, (silence, _)) in &self.rules {
             let texts = silence.of.iter().map(|m| (m, m.required_text().as_bytes()));
             let keys = texts.map(|(m, text)| ((m.name.clone(), text.len()), text));
-            // Index the silence by its rarest matcher, not by a common one such as `env="production"`.
+            // Index the silence under the matcher that the fewest other silences are indexed under. A common
+            // matcher such as `env="production"` would not narrow the search.
             let rarest = keys
                 .filter(|(_, text)| !text.is_empty())
                 .min_by_key(|(key, text)| {
@@ -181,7 +182,7 @@ impl Silences {
         found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
     }
 
-    /// The number of a silence in `self.rules` that matches the query. Numbers up to `checked` are skipped.
+    /// The key in `self.rules` of a silence that matches the query. Keys up to `checked` are skipped.
     fn search(&mut self, subject: &Subject, (kind, at): Query, checked: u64) -> Option<u64> {
         let labels = Labels::of(subject, kind);
         let few: Option<Vec<u64>> = (self.last - checked <= FEW)
@@ -203,8 +204,8 @@ impl Silences {
         newer.copied().find(|number| {
             let (silence, is_active) = &self.rules[number];
             self.spent += silence.of.len().max(1);
-            // Past state changes are exempt from flapping only under a silence or maintenance window. An
-            // acknowledgement covers just one outage.
+            // With `at`, the query asks whether a past outage is excluded from the flapping count. Silences
+            // and maintenance windows exclude it. An acknowledgement does not: it covers just one outage.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
             at.map_or(*is_active, |_| is_planned)
                 && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)

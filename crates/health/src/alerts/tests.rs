@@ -173,8 +173,8 @@ impl Harness {
         self.handle(Input::Stored(key, vec![value]));
     }
 
-    /// The messages delivered since the last call, such as `Begins 0 db+web`: the `Act`, the number of
-    /// earlier deliveries, and the targets.
+    /// Takes the messages delivered since the last call. Each is formatted like `Begins 0 db+web`: the `Act`,
+    /// the number of earlier deliveries, and the targets.
     fn received(&mut self) -> Vec<String> {
         let short = |message: &Message| {
             let names: Vec<&str> = message.items.iter().map(|i| &*i.subject.name).collect();
@@ -557,7 +557,7 @@ fn an_outage_with_a_start_time_in_the_future_is_sent_despite_the_sinks_delay() {
     assert_eq!(harness.received.len(), 1);
 }
 
-/// Two nodes that have not met yet both declare the target down, and one of their statuses wins.
+/// Two nodes that have not synced yet each mark the target as down. When they sync, one start time wins.
 #[test]
 fn an_outage_whose_start_time_changes_is_not_sent_again() {
     let mut harness = Harness::new();

@@ -1,9 +1,10 @@
-//! Assignment checksums: this node's view of each owner's targets, per interval.
+//! Checksums of the targets that this node believes each owner has, one per owner and check interval.
 //!
-//! A checksum sums the hashes of the targets' names and of any statuses that the owner did not write itself.
-//! (The owner's own writes are covered by the watermark's version.) A receiver accepts a watermark only if
-//! its checksum equals a current or recent local checksum, so both sides mean the same targets and statuses.
-//! The *epoch* is a counter of the local changes to any checksum. O(1) per change.
+//! Each watermark carries the owner's checksum. A receiver accepts the watermark only if it has, or recently
+//! had, the same checksum, which shows that both nodes mean the same targets and statuses. A checksum is the
+//! sum of the hashes of the targets' names and of the statuses that other nodes wrote. (The watermark's
+//! `version` covers the owner's own writes.) The *epoch* counts the local changes to all checksums. Each
+//! change is O(1).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,12 +23,12 @@ const INTERVALS_MAX: u16 = u16::MAX;
 struct Assignment {
     sum: u64,
     count: usize,
-    /// Recent checksums, newest last, each with the value of the change counter `epoch` when it was set.
+    /// Recent values of `sum`, newest last, as (`Assignments::epoch` at the time of the change, value).
     history: VecDeque<(u32, u64)>,
     at: Time,
 }
 
-/// Identifies a checksum by the interned indexes of an owner's name and of an interval.
+/// Identifies a checksum: (index of the owner's name, index of the interval), as `Assignments` numbers them.
 type Class = (u16, u16);
 
 /// The checksums of all owners.
@@ -148,8 +149,8 @@ impl Assignments {
             .get(&(member_index, *self.intervals.get(&interval)?))
     }
 
-    /// The value of the change counter `epoch` when this checksum last became `sum`; `None` if it was never
-    /// `sum`, or too long ago.
+    /// The value of the change counter `epoch` when the checksum of `owner` and `interval` last became `sum`.
+    /// Returns `None` if `sum` is not among the recent checksums.
     pub(crate) fn epoch(&self, owner: &str, interval: Duration, sum: u64) -> Option<u32> {
         let history = &self.assignment(owner, interval)?.history;
         let known = history.iter().rev().find(|(_, history)| *history == sum);

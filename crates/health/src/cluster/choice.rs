@@ -1,15 +1,15 @@
 //! Chooses among the nodes' config files when no operator has reloaded one.
 //!
-//! The revision in effect stays as long as a live node's file matches it. A file rolled out by
-//! restarts therefore takes effect with the last node, and one stray or outdated file changes
-//! nothing. `docs/guides/cluster.md` has a table of cases.
+//! The revision in effect stays as long as any live node's file matches it. If a new file is rolled out by
+//! restarting the nodes one by one, it therefore takes effect when the last node has it. A single stray or
+//! outdated file changes nothing. `docs/guides/cluster.md` has a table of cases.
 
 use super::file_checksums::PartChecksums;
 use super::revision::Manifest;
 
-/// In a cluster younger than this, the most common file wins. In milliseconds, like all times here.
+/// While a cluster is younger than this, the config file that most nodes have wins. All times are in ms.
 pub(crate) const NEW_CLUSTER_AGE: u64 = 60_000;
-/// How long to wait for an absent node that has the file in effect; it may only be restarting.
+/// How long an absent node whose file matches the current revision keeps it in effect, in case of a restart.
 pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 
 /// What is known about one part (the targets, or another section) of a live node's config file.
@@ -35,7 +35,7 @@ pub(crate) struct ChoiceInput<'a> {
     /// The revision in effect.
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [FileState],
-    /// The current checksums of those live nodes that have had an earlier version of the file.
+    /// The current checksums from each live node whose file was edited, that is, had an earlier version.
     pub(crate) edits: &'a [PartChecksums],
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
@@ -66,11 +66,13 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
     }
-    // Only files changed after this revision can replace it; older files were already passed over.
+    // Only a file that changed after the current revision was made can replace it. An older file has already
+    // lost to that revision. (A revision number is a timestamp.)
     let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
     let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
-    // A node that joins with a different file may be part of a rollout, so wait until no live node has an
-    // older file that differs from the most common one.
+    // The most common file can win if some node's file was edited to that content. If nodes only joined with
+    // it, a rollout may be under way. Then wait until each live node has either that file or a file that is
+    // newer than the revision.
     let is_rolled_out = files
         .iter()
         .all(|file| is_newer(&file) || file.is_same(&most_common));

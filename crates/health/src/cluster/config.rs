@@ -26,7 +26,7 @@ pub struct ClusterConfig {
     pub join: Vec<SocketAddr>,
     /// Expect peers even if `join` is empty, because host names are resolved at run time.
     pub seeks: bool,
-    /// Forget a dead member once [`crate::Input::Listed`] has omitted it for this long.
+    /// Forget a dead member that has been missing from the join list ([`crate::Input::Listed`]) this long.
     pub forget_unlisted_after: Option<Duration>,
     /// Seeds all randomness, including new store origins. Must differ between boots.
     pub seed: u64,
@@ -75,8 +75,8 @@ impl ClusterConfig {
         }
     }
 
-    /// The config for the `membership` crate. With `joins`, the node starts as draining, so that it gets no
-    /// targets until it has synced.
+    /// The config for the `membership` crate. If the node will join peers (`joins`), it starts as draining,
+    /// so that it gets no targets until it has synced.
     pub(super) fn membership(&self, me: NodeId, joins: bool) -> membership::Config {
         let standing = if joins {
             Standing::Draining
@@ -105,6 +105,6 @@ impl ClusterConfig {
     }
 }
 
-// Config files are validated against the limits of `model`.
+// Config files are validated against the limits in `model`, so those must equal the limits here.
 const _: () = assert!(ClusterConfig::NAME_MAX == model::NODE_NAME_MAX);
 const _: () = assert!(ClusterConfig::ZONE_MAX == model::ZONE_MAX);

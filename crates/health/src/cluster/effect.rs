@@ -35,10 +35,10 @@ pub(crate) enum Effect {
     History(NodeId, Vec<u8>),
     /// This node has started or stopped waiting for its new data directory to sync with the cluster.
     FirstSync,
-    /// This member is alive. `ownership` forgets a member's yields when it leaves, so it must be told again
-    /// which targets this one has yielded.
+    /// The member with this name is alive. The node must tell `ownership` again which targets the member has
+    /// yielded, because `ownership` forgets that when a member leaves.
     Seated(Arc<str>),
-    /// This member is suspected (`true`), or no longer is.
+    /// This member is now suspected of being dead (`true`), or is no longer suspected (`false`).
     Suspect(Arc<str>, bool),
     /// The member list or a member's state has changed.
     Members,
@@ -48,7 +48,7 @@ pub(crate) enum Effect {
     Ready,
     /// The member with this id and name was removed permanently.
     Forgotten(NodeId, Arc<str>),
-    /// This member was forgotten only because it has been dead for a long time.
+    /// This member was removed from the member list automatically, because it has been dead for a long time.
     Dropped(Arc<str>),
     /// The live node at this address has the same name, so this node must exit.
     Refused(Arc<str>, SocketAddr),
@@ -74,7 +74,7 @@ pub enum LogEvent {
         member: Arc<str>,
         /// The member's new state.
         state: &'static str,
-        /// The member's incarnation, a counter that it raises to refute a suspicion.
+        /// The member's incarnation: a counter that the member raises to deny a report that it is dead.
         incarnation: u64,
     },
     /// More than a third of the members vanished at once, which suggests a network failure.
@@ -123,7 +123,7 @@ pub enum LogEvent {
         revision: u64,
         /// The node that wrote it.
         by: Arc<str>,
-        /// `false` if it took effect after a timeout, with entries missing.
+        /// Whether all entries of the revision had arrived. If not, it took effect after a timeout.
         complete: bool,
     },
     /// A part of this node's config file is no longer in effect, or is in effect again.
@@ -163,7 +163,7 @@ pub enum LogEvent {
         target: Arc<str>,
         /// The round's number on this node.
         vote_round: u64,
-        /// Down, unconfirmed or outvoted.
+        /// The outcome of the vote: down, unconfirmed or outvoted.
         decision: &'static str,
         /// Each voter's result.
         votes: Vec<Vote>,
@@ -200,7 +200,7 @@ pub enum LogEvent {
         /// The names of the first few targets.
         first: Vec<Arc<str>>,
     },
-    /// An owner's watermark has become late, which makes its targets stale, or has recovered.
+    /// An owner's watermark has become too old, so its targets count as stale, or it is recent again.
     WatermarkLate {
         /// The owner's name.
         owner: Arc<str>,
@@ -238,8 +238,8 @@ pub struct Dropped {
     pub from_myself: u64,
     /// Watermarks that were dropped because the table of watermarks was full.
     pub watermarks: u64,
-    /// Requests for a target's statistics from its owner: this node's own while too many were pending, and
-    /// those from peers beyond the per-second limit.
+    /// Dropped requests for a target's statistics. This node drops its own requests while too many are
+    /// pending, and drops peers' requests beyond a per-second limit.
     pub stats_queries: u64,
     /// Responses with a target's statistics that match no pending request or cannot be decoded.
     pub all_stats: u64,

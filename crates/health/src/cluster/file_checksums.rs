@@ -14,8 +14,8 @@ use super::revision::Manifest;
 const PARTS_MAX: usize = 32;
 /// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
-/// `Reading::shares_sections` is encoded as an empty entry of `Reading::parts` with this name. Unlike a new
-/// field, this makes a downgraded node see a difference from its own file, and overwrite the record.
+/// `Reading::shares_sections` is encoded as a dummy part with this name. An older release would skip a new
+/// field, but it notices a part that its own file lacks. A downgraded node therefore rewrites its entry.
 const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a config file: the targets, or another section.
@@ -25,8 +25,8 @@ pub(crate) struct PartChecksums {
     pub(crate) written: u64,
     /// The checksum of the parsed content, which older releases compare.
     pub(crate) sum: u64,
-    /// When the node first stored this content, in wall-clock milliseconds. It is always later than the
-    /// revision that was in effect at that time, even if clocks disagree.
+    /// When the node first stored this content, in wall-clock milliseconds. Even if clocks disagree, this is
+    /// later than the timestamp of the revision that was then in effect.
     pub(crate) since: u64,
 }
 
@@ -46,11 +46,11 @@ impl PartChecksums {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Reading {
     pub(crate) parts: BTreeMap<Arc<str>, PartChecksums>,
-    /// The node's release publishes and applies sections other than the targets.
+    /// The node's release shares all config sections with the cluster. Older releases share only the targets.
     pub(crate) shares_sections: bool,
-    /// For each part, its checksums before the last edits, newest first.
+    /// For each part, the `PartChecksums::sum` of its most recent earlier versions, newest first.
     pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
-    /// The ids of the section items, such as sinks, that the node cannot use, as when it lacks a secret.
+    /// The ids of config items that the node cannot use, such as a sink whose secret it lacks.
     pub(crate) unusable: BTreeSet<u64>,
     /// The revision of the targets that the node is currently writing to the store.
     pub(crate) publishing: Option<Manifest>,

@@ -20,7 +20,8 @@ const fn is_live(member: &Member) -> bool {
 }
 
 impl Cluster {
-    /// The checksums of the file whose `part` should replace the revision `manifest`, if any.
+    /// Chooses a node's version of the config part `part` to replace the current revision, `manifest`.
+    /// Returns the checksums of that version, or `None` to keep the revision.
     pub(crate) fn chosen(
         &self,
         part: &str,
@@ -102,7 +103,8 @@ impl Cluster {
         })
     }
 
-    /// How many live nodes precede this node by name and may have the same version of this config part.
+    /// The number of live nodes whose name sorts before this node's, and whose file has the same `part` as
+    /// `checksums` or is unknown.
     pub(crate) fn before_me(&self, part: &str, checksums: &PartChecksums) -> u32 {
         let may_write = |member: &Member| match self.file_state(member.id, part) {
             FileState::Present(theirs) => theirs.is_same(checksums),

@@ -1,8 +1,9 @@
 //! Decides when a new data directory has seen enough of the cluster to choose a config.
 //!
-//! Until this *first sync* ends, a missing or incomplete manifest may just not have arrived yet, so the node
-//! must neither publish a revision nor delete entries that look unused. Only a node that no peer has ever
-//! contacted may stop waiting after a timeout. Start reading at [`Cluster::advance_first_sync`].
+//! Until this *first sync* ends, a missing or incomplete config revision may simply not have arrived yet. The
+//! node must therefore neither publish a revision nor delete entries that look unused. Only a node that no
+//! peer has ever contacted may stop waiting after a timeout. Start reading at
+//! [`Cluster::advance_first_sync`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ pub(super) enum Source {
     Synced,
 }
 
-/// The peers by name. They stay here when membership forgets them after a timeout.
+/// The sync state of each peer, by name. An entry stays even if `membership` drops the peer after a timeout.
 pub(super) type Sources = BTreeMap<Arc<str>, Source>;
 
 impl Cluster {
@@ -64,8 +65,8 @@ impl Cluster {
         !self.is_syncing() && (self.is_ready || !self.awaits_contact())
     }
 
-    /// Whether the store or the targets may be incomplete, such as entries without their manifest. This
-    /// happens during the first sync, when two clusters merge, and while a revision is being applied.
+    /// Whether the store or the target list may be incomplete. For example, targets may have arrived without
+    /// their revision. True during the first sync, while two clusters merge, and while a revision is applied.
     pub(crate) fn is_store_partial(&self) -> bool {
         self.is_syncing() || self.is_merging()
     }
@@ -75,14 +76,15 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
-    /// Whether this node may rewrite the missing entries of a revision, because no newer revision can still
-    /// be in transit. This cannot wait for the first sync to end, which itself waits for a complete revision.
+    /// Whether this node may rewrite the missing entries of a revision. That is safe once no newer revision
+    /// can be in transit. It is allowed during the first sync, because the sync waits for a complete
+    /// revision.
     pub(crate) fn may_repair(&self) -> bool {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
 
-    /// Whether this node may delete the store entries of targets that no longer exist. It must be the first
-    /// member by name, and know all targets.
+    /// Whether this node may delete the store entries of targets that no longer exist. Only the live member
+    /// whose name sorts first may do so, and only while it knows all targets.
     pub(crate) fn may_sweep(&self) -> bool {
         self.is_first() && !self.is_store_partial() && !self.revisions.is_pending()
     }
@@ -144,7 +146,8 @@ impl Cluster {
             self.set_first_sync(FirstSync::Done);
             self.set_ready();
         } else if is_alone && self.has_own_config() {
-            // The peer left without delivering a config, and this node had already published its own.
+            // All peers have gone without delivering a config, and this node had published its own before.
+            // Return to the state before the first contact.
             self.set_first_sync(FirstSync::NoContact);
         } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
             // Start checking the targets that have already arrived, while the sync continues.
@@ -158,7 +161,8 @@ impl Cluster {
 
     /// Whether this node has synced with every peer that it needs.
     fn has_all_sources(&self) -> bool {
-        // Wait for all join addresses, because two new nodes may find each other before the cluster responds.
+        // Two new nodes may find each other before the existing cluster responds. A node without a config
+        // therefore waits until all join addresses have responded, or until a timeout.
         let has_met_all = self.unmet.is_empty() || self.has_waited();
         self.pending_source().is_none()
             && self.sources.values().any(|it| *it == Source::Synced)
@@ -182,15 +186,15 @@ impl Cluster {
     /// The next peer to sync with, among the [`SOURCES_MAX`] live ones that are most likely to have a config.
     fn pending_source(&self) -> Option<NodeId> {
         let mut peers = Vec::from_iter(self.living_members().filter(|it| it.id != self.me));
-        // Incarnations start at the boot time, so this prefers the longest-running peers.
+        // Prefer peers that accept targets, then the oldest. An incarnation starts as the boot time.
         peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
         let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
         let pending = peers.into_iter().take(SOURCES_MAX).find(is_pending);
         pending.map(|peer| peer.id)
     }
 
-    /// Whether a peer went away before this node had synced with it, although it may have had a config or the
-    /// entries that the current revision lacks.
+    /// Whether a peer that is still needed went away before this node had synced with it. A peer is needed if
+    /// it may have a config, or may have entries that are missing from the current revision.
     fn lacks_source(&self) -> bool {
         self.sources.iter().any(|(name, source)| {
             let is_needed = match source {
@@ -212,8 +216,9 @@ impl Cluster {
                 || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
 
-    /// Whether this node has received a config from a peer that accepts targets, in a cluster whose recorded
-    /// size is more than one. No other peer is needed then, so an unreachable peer does not delay this node.
+    /// Whether this node has the config of an established cluster: one with more than one recorded member,
+    /// and synced from a peer that accepts targets. The first sync can then end without any unreachable
+    /// peers.
     fn has_established_config(&self) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable

@@ -9,10 +9,10 @@ use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
 use crate::cluster_view::{Basis, Dated};
 use crate::defect::Defect;
 
-/// In a large cluster, each node relays a watermark to `FAN_OUT` peers, `COPIES` times.
+/// In a large cluster, each node relays a watermark `COPIES` times, each time to `FAN_OUT` random peers.
 const FAN_OUT: usize = 2;
 const COPIES: u8 = 3;
-/// The maximum number of watermarks per relay step and peer: two or three datagrams.
+/// In a large cluster, the most watermarks to send to a peer at once. They fill two or three datagrams.
 const WATERMARKS_AT_ONCE: usize = 64;
 /// The fields of a [`Watermark`] that the scheduler computes. [`Cluster::publish_watermarks`] adds the rest.
 #[derive(Clone, Debug)]
@@ -30,7 +30,8 @@ pub(crate) struct OwnWatermark {
 impl Cluster {
     pub(super) fn accept_watermarks(&mut self, scan: Scan) {
         let (store, assignments, membership) = (&self.store, &self.assignments, &self.membership);
-        // Only writes on disk count, because readers do not see the others yet.
+        // A watermark is accepted only once this node has the owner's writes up to its `version`. The writes
+        // must be on disk, because the API and the web UI do not show them before that.
         let defect = Defect::of(self.defect);
         let is_here = |version: Version| match defect {
             _ if version.seq == 0 => true,
@@ -86,8 +87,8 @@ impl Cluster {
         }
     }
 
-    /// Sends this node's watermarks to a member that may have lost them in a restart. An unchanged watermark
-    /// is resent only every few seconds, and the member would otherwise have to wait for that.
+    /// Sends this node's watermarks at once to a member that may have lost them in a restart. The member
+    /// would otherwise wait for the periodic resend, which for an unchanged watermark takes a few seconds.
     pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
         for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
             self.send_section(to, &section);
@@ -114,7 +115,8 @@ impl Cluster {
         {
             let (count, sum) = self.assignments.of(&self.name, interval);
             if count != total {
-                // The two counts of owned targets differ while targets are moving. Skip this watermark.
+                // The scheduler's count (`total`) and that of `assignments` differ while targets change
+                // owners. The checksum would not describe the checked targets, so skip this watermark.
                 continue;
             }
             let watermark = Watermark {

@@ -1,9 +1,10 @@
 //! Keeps separate clusters from merging by accident.
 //!
-//! Membership messages to an address without a live member carry a *greeting* with the cluster's id. At a
-//! configured address where no member has ever responded, any cluster is accepted, so that groups of nodes
-//! that started apart can merge. The address of a former member may have been reused, so only the same
-//! cluster is accepted there. A single node without an established config accepts any cluster.
+//! A membership message carries a *greeting* with the cluster's id, unless a live member is known at its
+//! destination. If no member has ever responded at a configured join address, any cluster is accepted there,
+//! so that groups of nodes that started separately can merge. At a former member's address, only the same
+//! cluster is accepted, because the address may have been reused. A node that is alone and has no established
+//! config accepts any cluster.
 
 use std::net::SocketAddr;
 
@@ -12,7 +13,7 @@ use base::{Duration, NodeId};
 use super::{Cluster, Greeting, LogEvent, Section};
 use crate::cluster::Effect;
 
-/// A node that once had peers and is alone this long after boot accepts any cluster.
+/// If a node once had peers but is alone this long after boot, it is willing to join any cluster.
 const LONG_ALONE: Duration = Duration::from_secs(10);
 /// The minimum time between two join requests that [`Cluster::rejoin_through`] sends.
 const GREETED_EVERY: Duration = Duration::from_secs(1);
@@ -79,7 +80,7 @@ impl Cluster {
         false
     }
 
-    /// Joins through an unknown sender that belongs to this cluster.
+    /// Sends a join request to `from`, which belongs to this cluster but is not a known member.
     fn rejoin_through(&mut self, from: SocketAddr) {
         if self.now.since(self.greeted_at) >= GREETED_EVERY && !self.is_leaving {
             self.greeted_at = self.now;

@@ -16,7 +16,7 @@
 //! | `p`, selector | a pause that an operator has set (`pause.rs`) |
 //! | `n` … | alert state (`alerts/key.rs`) |
 //!
-//! A status never keeps a definition alive: they are separate keys.
+//! A target's status and definition have separate keys, so writing a status cannot restore a deleted target.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub(crate) enum Kind {
     Manifest(Arc<str>),
     /// A piece of an encoded config section: the hash of the whole section, and the piece's index.
     Chunk(u64, u16),
-    /// An update of the status page notice with this ID.
+    /// An update of a status page notice: (notice id, update id).
     Update(Arc<str>, u64),
     Reading(NodeId),
     Pause(Selector),
@@ -59,7 +59,7 @@ pub(crate) fn status_key(name: &str) -> Vec<u8> {
     [b"s", name.as_bytes()].concat()
 }
 
-/// The name in the key of the targets' manifest, unchanged since the first release.
+/// The targets' manifest is stored under `m` plus this name, as it has been since the first release.
 const TARGETS_KEY: &str = "file";
 
 pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
@@ -100,8 +100,8 @@ pub(crate) struct NodeOrigins {
     pub(crate) found: Vec<Version>,
     /// The node ids that the node's data directory had before.
     pub(crate) former: Vec<NodeId>,
-    /// The node's release; empty before 0.2.0. Each process rewrites the entry, so it is correct after a
-    /// downgrade.
+    /// The node's software version; empty for versions before 0.2.0. Each process rewrites the entry, so the
+    /// value is also correct after a downgrade.
     pub(crate) release: Arc<str>,
 }
 

@@ -20,9 +20,10 @@ pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// Replaces [`SEEK_EVERY`] in a cluster of more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
-/// How long after boot the members that had left are remembered; membership keeps them as long.
+/// Members that left before this node booted are remembered this long after the boot. The `membership` crate
+/// keeps members that have left for the same time.
 const DEPARTED_FOR: Duration = Duration::from_hours(24);
-/// The maximum number of join addresses kept for retries; others are only passed to membership.
+/// The most join addresses that are kept for retries. Any further ones are only passed on to `membership`.
 const JOIN_MAX: usize = 1_024;
 /// The maximum number of reports kept in which one member says that another is unresponsive.
 const ACCUSATIONS_MAX: usize = 64;
@@ -30,8 +31,9 @@ const ACCUSATIONS_MAX: usize = 64;
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
 /// How often unresponsive members are pinged while a vote round waits for a quorum.
 const PING_EVERY: Duration = Duration::from_millis(200);
-/// The members of a new cluster wait for each other for up to `START_PER_ENTRY` per store entry. If that is
-/// below `START_WAIT_MIN`, moving the targets is cheap and they do not wait.
+/// The ready members of a new cluster wait for the others, so that targets do not have to move. The longest
+/// wait is `START_PER_ENTRY` times the number of store entries. If that is below `START_WAIT_MIN`, they do
+/// not wait, because moving so few targets is cheap.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
@@ -62,14 +64,14 @@ impl Cluster {
     /// Replaces the addresses that the join list resolves to, and contacts those without a live member.
     pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
         let before = std::mem::replace(&mut self.resolved, addresses.iter().copied().collect());
-        // A removed DNS record must stop counting as a member that has yet to respond.
+        // An address that never responded may count as a member. Stop counting it once it leaves DNS.
         for gone in before.difference(&self.resolved) {
             self.join.retain(|address| address != gone);
             self.needs_recount |= self.unmet.remove(gone);
         }
         let mine = self.membership.me().address;
         addresses.retain(|address| *address != mine && !self.live_addresses.contains_key(address));
-        // This runs after every DNS lookup of every name, so unchanged results are retried rarely.
+        // This function runs after every DNS lookup. If the addresses are unchanged, wait until `rejoin_at`.
         let is_due = before != self.resolved || now >= self.rejoin_at;
         if addresses.is_empty() || self.is_leaving || !is_due {
             return;
@@ -167,8 +169,8 @@ impl Cluster {
         ids
     }
 
-    /// Forgets a member that is only remembered from the disk, because another node has forgotten it. The
-    /// membership protocol does this only for members that it knows.
+    /// Another node has forgotten the member `id`, so remove it from the members remembered on disk. The
+    /// membership protocol cannot do this for a member that it has not seen since this node started.
     pub(crate) fn forget_remembered(&mut self, id: NodeId) {
         if self.peers.forget_remembered(id) {
             self.needs_recount = true;
@@ -288,7 +290,7 @@ impl Cluster {
             self.live_addresses.remove(&before);
         }
         self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
-        // Several node ids may have had this name. Only the current one's wire versions are relevant.
+        // Several node ids may have used this name. Record the wire versions only for the id that has it now.
         if change.holder == Some(member.id) {
             let members = self.membership.known();
             let (peers, membership) = (&self.peers, &self.membership);
@@ -322,14 +324,14 @@ impl Cluster {
         }
     }
 
-    /// Makes all members of a new cluster count as draining until all are ready. Runs once a second. The
-    /// author of the first revision is ready long before the others. It would otherwise take all targets and
-    /// hand most back a moment later, which costs a large cluster much time and memory.
+    /// Treats all members of a new cluster as draining until all are ready, so that none is preferred as an
+    /// owner. Runs once a second. The node that writes the first revision is ready long before the others. It
+    /// would otherwise take all targets and soon return most, which is slow and takes much memory.
     pub(super) fn review_joint_start(&mut self) {
         let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
         let is_first = self.revisions.manifest().revision == 0
             && (self.revisions.announced()).is_some_and(|it| it.past.is_empty())
-            // A node that has run alone must go on checking all its targets.
+            // If statuses exist, a node has already run alone. It must keep checking, so do not wait.
             && self.names_with_status().next().is_none();
         let until = (is_first && wait >= START_WAIT_MIN).then(|| self.now + wait);
         let is_starting = |it: &Member| it.meta.standing == Standing::Draining;
@@ -352,7 +354,7 @@ impl Cluster {
     pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
         let member = holder.and_then(|id| self.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
-        // Emit this even if the member is not suspected: an earlier node with this name may have been.
+        // Emit this even if `is_suspect` is false, to clear a suspicion of an earlier node with this name.
         let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
         self.suspicions.push_back(suspicion);
         if member.is_some() {
@@ -409,8 +411,8 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
-    /// Whether it is unknown what happened while this node was down: some members are missing, and none of
-    /// the live ones was running then.
+    /// Whether no live member can tell what happened while this node was down: some members are missing, and
+    /// no live member was running at that time.
     pub(crate) fn lacks_cover(&self) -> bool {
         self.missing().next().is_some() && !self.living_members().any(|it| self.is_senior(it))
     }
@@ -424,7 +426,7 @@ impl Cluster {
 
     /// Whether a member started more than 10 s before this node.
     fn is_senior(&self, member: &Member) -> bool {
-        // An incarnation begins as the wall time of the start, in milliseconds.
+        // An incarnation number starts as the member's boot time, in wall-clock milliseconds.
         member.incarnation.0 + 10_000 < self.membership.me().incarnation.0
     }
 
@@ -453,7 +455,8 @@ impl Cluster {
         self.total = known.len() + unseen.len();
         self.count_zones(known.iter().chain(&unseen).copied());
         let is_alone = known.iter().all(|id| *id == self.me);
-        // A node on a fresh disk counts its join addresses, or it would be a quorum by itself.
+        // A node that has never had peers counts each unanswered join address as a member. Otherwise it would
+        // form a quorum by itself.
         let unmet = if self.peers.has_never_had_peers(is_alone) {
             self.unmet.len()
         } else {

@@ -1,9 +1,9 @@
 //! The packet format between nodes: one packet holds several sections.
 //!
-//! A packet is a version byte, the sender's id and tagged sections; membership and store encode
-//! their own. Unknown sections are skipped, and a newer version byte is rejected (`wire.rs`
-//! negotiates versions). The transport authenticates packets. Every decoded length is bounded by
-//! the size of the input.
+//! A packet is a version byte, the sender's id and tagged sections. The `membership` and `store` crates
+//! encode the contents of their own sections. Unknown sections are skipped, and a newer version is rejected
+//! (`wire.rs` negotiates versions). The transport authenticates packets. No decoded length can exceed the
+//! input's size.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
 use crate::cluster_view::Basis;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 
-/// The maximum size of a datagram in bytes, before the transport seals it.
+/// The maximum size of a datagram in bytes, not counting what `transport` adds to authenticate it.
 pub(crate) const DATAGRAM_MAX: usize = 1_300;
 /// The size of the version byte and the sender's id.
 const HEADER_LEN: usize = 9;
@@ -23,9 +23,9 @@ const HEADER_LEN: usize = 9;
 const GROUPS: u64 = 16;
 /// The section tag of history messages.
 const HISTORY: u64 = 17;
-/// Like [`GROUPS`], for watermarks with [`Basis::Progress`]. Older releases skip this tag.
+/// The section tag of watermarks with [`Basis::Progress`], encoded like [`GROUPS`]. Older releases skip it.
 const PROGRESS: u64 = 18;
-/// The most targets that a watermark can list as not covered. With more, no watermark is sent.
+/// A watermark can list up to this many targets as exceptions. If more are needed, no watermark is sent.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
 
 /// One part of a packet.
@@ -39,7 +39,7 @@ pub(crate) enum Section {
     VoteRequest(VoteRequest),
     /// The response to a vote request.
     VoteReply(VoteReply),
-    /// A ping, to establish a quorum.
+    /// Asks for a `Pong`, so that the sender can count the members that it reaches towards a quorum.
     Ping,
     /// The response to a ping.
     Pong,
@@ -51,7 +51,7 @@ pub(crate) enum Section {
     StatsRequest(StatsRequest),
     /// The response to a statistics request.
     StatsResponse(StatsResponse),
-    /// The sender's cluster, sent to addresses without a known live member.
+    /// The id of the sender's cluster. Sent only to addresses at which no live member is known.
     Greeting(Greeting),
     /// An encoded [`crate::history::Message`].
     History(Vec<u8>),
@@ -60,7 +60,7 @@ pub(crate) enum Section {
 /// Identifies the sender's cluster to an address that has no known live member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Greeting {
-    /// The sender's cluster; 0 if it has none yet.
+    /// The id of the sender's cluster; 0 if it has none yet.
     pub(crate) cluster: u64,
     /// The sender is willing to merge with any cluster at this address.
     pub(crate) is_open: bool,
@@ -98,7 +98,7 @@ pub(crate) struct VoteRequest {
 pub(crate) struct VoteReply {
     pub(crate) vote_round: u64,
     pub(crate) result: CheckResult,
-    /// The voter's member count, itself included; 0 from older releases.
+    /// The number of cluster members that the voter knows, including itself; 0 from older releases.
     pub(crate) members: u16,
 }
 
@@ -128,7 +128,7 @@ pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// The time since then, including delays at the nodes that forwarded the watermark.
+    /// How long ago the watermark's time was, including delays at the nodes that forwarded the watermark.
     pub(crate) age: Duration,
     /// A checksum of the owner's targets with this interval. The receiver must compute the same value.
     pub(crate) sum: u64,
@@ -261,9 +261,9 @@ pub(crate) fn unpack(newest: u8, bytes: &[u8]) -> Result<(NodeId, Vec<Section>),
 
 /// The kind and size of each section in a packet, for traffic accounting.
 ///
-/// Kinds are `membership`, `store`, `votes` (including quorum calls), `streaks`, `marks`
-/// (watermarks), `accounts`, `history` and `other` (from a newer version). Stops at undecodable
-/// bytes.
+/// The kinds are `membership`, `store`, `votes` (including quorum pings), `streaks`, `marks` (watermarks),
+/// `accounts` (statistics requests and responses), `history` and `other` (from a newer version). The iterator
+/// ends at the first bytes that cannot be decoded.
 pub fn contents(packet: &[u8]) -> impl Iterator<Item = (&'static str, usize)> {
     let mut r = Reader::new(packet.get(HEADER_LEN..).unwrap_or_default());
     std::iter::from_fn(move || {
@@ -394,7 +394,7 @@ pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Sect
     for watermark in watermarks {
         let mut w = Writer::new();
         put_watermark(&mut w, &watermark);
-        // The extra byte covers the worst case of the grouped encoding, a group with a single watermark.
+        // Add one byte: the encoding that groups watermarks by owner can be that much longer per watermark.
         let size = w.finish().len() + 1;
         let previous = sections.last().and_then(|it| it.last());
         if size > left || previous.is_some_and(|it| it.basis != watermark.basis) {
@@ -434,7 +434,7 @@ fn get_watermark(r: &mut Reader<'_>) -> Result<Watermark, DecodeError> {
     })
 }
 
-/// Decoded ages are clamped to this.
+/// The age of a decoded watermark is clamped to this many milliseconds (30 days).
 pub(super) const AGE_MAX_MS: u64 = 30 * 24 * 3_600_000;
 
 #[cfg(test)]

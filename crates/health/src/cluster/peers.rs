@@ -15,14 +15,15 @@ use super::zones::zone_of;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub(crate) me: NodeId,
-    /// The name and address that this id was last used with; `None` from older releases.
+    /// The name and address under which this node last ran; `None` if an older release wrote the list.
     pub(crate) home: Option<StoredMember>,
     pub(crate) others: BTreeMap<NodeId, StoredMember>,
     /// Ids that this data directory had before its node changed name or address.
     pub(crate) former: BTreeMap<NodeId, StoredMember>,
-    /// Members from before the node ran alone. They stay on disk but are not counted or contacted.
+    /// Former peers of a node that now runs alone. They stay on disk but are not counted or contacted.
     pub(crate) aside: BTreeMap<NodeId, StoredMember>,
-    /// Members that have left. They are kept only because `each: all` still includes their zones.
+    /// Members that have left. They are kept only so that targets with `each: all` (one check from every
+    /// zone) still include these members' zones.
     pub(crate) departed: BTreeMap<NodeId, StoredMember>,
     /// Join addresses at which a member has responded.
     pub(crate) met: BTreeSet<SocketAddr>,
@@ -36,7 +37,7 @@ pub(crate) struct Known {
 pub(crate) struct StoredMember {
     pub(crate) name: Arc<str>,
     pub(crate) address: SocketAddr,
-    /// The member's zone; `None` if its release cannot restrict targets to zones with `from`.
+    /// The member's zone; `None` if the member runs a release without the `from` (zones) setting of targets.
     pub(crate) zone: Option<Arc<str>>,
 }
 
@@ -56,8 +57,8 @@ impl Known {
         }
     }
 
-    /// Switches to the id `fresh` if the disk was written under another name or address. Also returns that
-    /// previous name and address.
+    /// If this node's name or address differs from the stored one, switches to the node id `fresh` and also
+    /// returns the stored name and address.
     ///
     /// A copied data directory must not produce two nodes with one id. A node that merely moved
     /// keeps its data but looks like a new member. The former address is still contacted, in case
@@ -121,7 +122,7 @@ impl Known {
                         zone,
                     });
                 }
-                // Older releases write only tag 4. Newer ones may follow it with 7 or 8 to set `first_sync`.
+                // Tag 4 implies `NoContact`, because older releases do not write tags 7 and 8.
                 4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
@@ -197,7 +198,7 @@ pub(super) struct Peers {
     former: BTreeMap<NodeId, StoredMember>,
     former_ids_by_node: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, StoredMember>,
-    /// Members that had left before this process started, and that membership does not know.
+    /// Members that left before this process started and that the `Membership` protocol does not list.
     departed: BTreeMap<NodeId, StoredMember>,
     met: BTreeSet<SocketAddr>,
     never_had_peers: bool,
@@ -242,10 +243,10 @@ impl Peers {
         ids.insert(id);
         self.remembered.remove(&id);
         if is_living(member.state) {
-            // If a former id of this node is alive, this disk is a copy and the original node still runs.
+            // If this id is in `former`, this disk is a copy and the original node still runs under the id.
             self.former.remove(&id);
         }
-        // A node that lost its disk comes back with another id under its name.
+        // A node that lost its disk returns with a new id but the same name, so drop older entries by name.
         self.remembered.retain(|_, other| other.name != member.name);
         self.departed
             .retain(|of, other| *of != id && other.name != member.name);
@@ -274,8 +275,8 @@ impl Peers {
         self.met.contains(&address)
     }
 
-    /// Replaces the join addresses at which members have responded, which would otherwise
-    /// accumulate as pods are replaced. Returns whether they have changed.
+    /// Replaces the set of join addresses at which members have responded, and returns whether it changed.
+    /// Without this, the set would keep growing as Kubernetes pods are replaced.
     pub(super) fn replace_met(&mut self, met: BTreeSet<SocketAddr>) -> bool {
         std::mem::replace(&mut self.met, met) != self.met
     }
@@ -363,8 +364,8 @@ impl Peers {
         self.ids_by_name.contains_key(name) || remembered.any(|other| *other.name == *name)
     }
 
-    /// Removes a forgotten member. If its name referred to it, returns the name and the live node id, if any,
-    /// that the name refers to now.
+    /// Removes a forgotten member. If this changes which node id holds the member's name, returns the name
+    /// and its new live holder, if any.
     pub(super) fn gone(&mut self, id: NodeId) -> Option<(Arc<str>, Option<NodeId>)> {
         self.states.remove(&id);
         self.addresses.remove(&id);
@@ -411,7 +412,7 @@ impl Peers {
         ids.filter(|id| membership.member(*id).is_none()).collect()
     }
 
-    /// The addresses of the remembered members and of this node's former ids, if not seen since boot.
+    /// The addresses of the remembered members and former ids that this node has not seen since boot.
     pub(super) fn unseen_at(&self, membership: &Membership) -> Vec<SocketAddr> {
         let unseen = self.remembered.iter();
         let unseen = unseen.chain(&self.former);
@@ -503,7 +504,6 @@ impl Peers {
         true
     }
 
-    /// Encodes the member list for the disk.
     pub(super) fn encode<'a>(
         &self,
         me: NodeId,

@@ -1,7 +1,7 @@
 //! Keeps failure detection independent of bulk work.
 //!
-//! A node's driver handles [urgent](is_urgent) packets before all other inputs, and lets a
-//! [`Responder`] acknowledge pings while one input takes long.
+//! The event loop handles [urgent](is_urgent) packets before all other inputs. While the node is busy with
+//! one slow input, a [`Responder`] acknowledges pings on its behalf.
 
 use base::{Duration, NodeId};
 

@@ -1,9 +1,9 @@
 //! Revisions of the shared config file, which take effect only when they are complete.
 //!
-//! A revision is a manifest (a timestamp and the sum of its definitions' hashes) plus one store
-//! entry per definition. Entries arrive in any order and take effect together once they add up to
-//! the manifest's sum. The later revision wins; when two clusters merge, the larger cluster's does.
-//! `choice.rs` decides when a revision is made.
+//! A revision consists of one store *entry* per target definition, and a *manifest* with a timestamp and a
+//! checksum (the sum of the entries' hashes). Entries arrive in any order, and take effect together once
+//! their hashes add up to the checksum. The later revision wins, but when two clusters merge, the larger
+//! cluster's revision wins. `choice.rs` decides when a revision is made.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -35,14 +35,14 @@ pub(crate) struct Manifest {
     pub(crate) count: u64,
     /// The node that wrote the revision.
     pub(crate) by: Arc<str>,
-    /// The sums of earlier revisions, newest last; kept for older releases.
+    /// The checksums of earlier revisions, newest last; kept for older releases.
     pub(crate) past: VecDeque<u64>,
     /// The hash of the config text as written; 0 from older releases.
     pub(crate) written: u64,
     /// The cluster that created the revision.
     pub(crate) root: Root,
-    /// For sections other than the targets: maps each outdated version's checksum to its newest successor's,
-    /// newest last. If the nodes' files differ on purpose, each has its own successor.
+    /// Pairs of checksums, newest last: (an outdated version of a config section, the newest version that
+    /// replaces it). Not used for the targets. Files that differ on purpose have separate replacements.
     pub(crate) replaced: Vec<(u64, u64)>,
 }
 
@@ -58,8 +58,9 @@ pub(crate) struct Root {
 }
 
 impl Root {
-    /// A bit that is set in `since` while the cluster is one node that has never reached its peers. The
-    /// cluster then looks newer than any established one and loses a merge, also in older releases.
+    /// This bit is set in `since` while the cluster is a single node that has never reached its peers. The
+    /// cluster then looks newer than any established one, so it loses a merge, even on nodes that run older
+    /// releases.
     pub(crate) const PROVISIONAL: u64 = 1 << 62;
 
     /// Whether the cluster is too new to have an established config.
@@ -160,7 +161,8 @@ impl Manifest {
         for other in all {
             let edited = other.replaced.iter().filter(|(_, by)| *by == other.sum);
             let mut edited: Vec<u64> = edited.map(|(old, _)| *old).collect();
-            // Of two edits of the same file, the later one replaces the earlier.
+            // If `other` and the winner replaced the same section version, they are concurrent edits of one
+            // file. The winner's edit is the later one, so record that it also replaces `other`.
             let later = edited
                 .iter()
                 .map(|old| winner.latest(*old))
@@ -193,7 +195,7 @@ impl Manifest {
             .drain(..self.replaced.len().saturating_sub(REPLACED_MAX));
     }
 
-    /// Whether `sum` is the checksum of this revision or of one of the last hundred.
+    /// Whether `sum` is the checksum of this revision or of one of the `PAST` revisions before it.
     fn knows(&self, sum: u64) -> bool {
         self.revision > 0 && (self.sum == sum || self.past.contains(&sum))
     }
@@ -228,8 +230,8 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
     })
 }
 
-/// A changed entry: its interval and phase, and its name. Deleted entries sort first and the others
-/// in schedule order, so that consecutive checks get adjacent slots.
+/// A changed entry: ((check interval, offset within the interval), target name). Deleted entries sort first.
+/// The others sort in schedule order, so that consecutive checks get adjacent slots.
 type Entry = ((Duration, u64), Arc<str>);
 
 /// Compares the stored target definitions with the newest manifest, to find when a revision is complete.
@@ -238,8 +240,9 @@ pub(crate) struct RevisionTracker {
     manifest: Manifest,
     /// The newest revision whose entries a live member is still writing.
     announced: Option<Manifest>,
-    /// The hashes of the stored definitions that differ from those in effect, because they are not applied
-    /// yet or are unreadable; `None` if deleted. All other hashes are computed from the targets' rows.
+    /// By target name, the hash of each stored definition that is unreadable or not applied yet; `None` for a
+    /// deletion. Applied definitions are omitted, because their hashes can be computed from the targets'
+    /// rows.
     unapplied: BTreeMap<Arc<str>, Option<u64>>,
     /// The number of stored entries, and the sum of their hashes.
     count: u64,
@@ -253,7 +256,7 @@ pub(crate) struct RevisionTracker {
     waiting_since: Option<Time>,
 }
 
-/// A revision that has just taken effect. `complete` is false if it did so with entries missing.
+/// A revision that has just taken effect. `complete` is false if some of its entries are still missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Effective {
     pub(crate) manifest: Manifest,
@@ -311,7 +314,7 @@ impl RevisionTracker {
         self.waiting_since = Some(now);
     }
 
-    /// Records that a target's stored definition was applied. `row` is the hash of the one now in effect.
+    /// Records that a target's stored definition was applied. `row` is the hash of the definition in effect.
     pub(crate) fn settle(&mut self, name: &str, row: Option<u64>) {
         if self.unapplied.get(name) == Some(&row) {
             self.unapplied.remove(name);
@@ -337,12 +340,12 @@ impl RevisionTracker {
         !self.applying.is_empty()
     }
 
-    /// Whether targets may be missing only because their revision is not applied yet.
+    /// Whether a revision is still being written, received or applied, so that targets may be missing.
     pub(crate) fn is_pending(&self) -> bool {
         self.has_news() || self.is_applying() || self.announced().is_some()
     }
 
-    /// Whether no revision is in effect, because the node has started while one was being written.
+    /// Whether this node has no revision in effect yet, because it started while one was being written.
     pub(crate) fn lacks_targets(&self) -> bool {
         self.effective == (0, 0) && self.has_news()
     }
@@ -358,8 +361,8 @@ impl RevisionTracker {
         has_changed && self.manifest.revision > 0
     }
 
-    /// The revision that takes effect now, if any. A revision that matches no live node's file (`is_vouched`
-    /// is false) waits for a timeout, because its author may already have reverted it.
+    /// Returns the revision that takes effect now, if any. `is_vouched` is false if the revision matches no
+    /// live node's config file. Its author may then have reverted it, so it waits for `INCOMPLETE_TIMEOUT`.
     pub(crate) fn take(&mut self, now: Time, is_vouched: bool) -> Option<Effective> {
         if !self.has_news() {
             return None;
@@ -399,7 +402,6 @@ impl RevisionTracker {
         self.unapplied.get(name).copied().unwrap_or(row)
     }
 
-    /// The number of stored entries.
     #[cfg(test)]
     pub(crate) const fn count(&self) -> u64 {
         self.count
@@ -460,7 +462,7 @@ mod tests {
         assert!(!tracker.is_in_effect());
         while tracker.next_entry().is_some() {}
         tracker.settle("a", hash("A1"));
-        // This entry cannot be decoded, so its row differs from it.
+        // Simulate a stored definition that cannot be decoded: no definition of "b" takes effect.
         tracker.settle("b", None);
         assert_eq!(tracker.unapplied.len(), 1);
         assert_eq!(tracker.hash("a", hash("A1")), hash("A1"));

@@ -1,7 +1,7 @@
 //! Forgets dead members that the join list no longer resolves to (`cluster.forget_unlisted_after`).
 //!
-//! Silence cannot distinguish a removed node from a partitioned one, but an orchestrator's DNS name
-//! can. The rules are in docs/internals/votes.md.
+//! A removed node and a partitioned node are both silent. An orchestrator's DNS name in the join list tells
+//! them apart, because it stops resolving to a removed node. The rules are in docs/internals/votes.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ pub(super) struct Roster {
     /// How long a member must be unlisted; `None` disables forgetting.
     after: Option<Duration>,
     unlisted_since: BTreeMap<NodeId, Time>,
-    /// Members that were alive without ever being in the join list, so their absence from it means nothing.
+    /// Members seen alive but never in the join list. The list cannot show whether they have been removed.
     external: BTreeSet<NodeId>,
 }
 
@@ -41,8 +41,8 @@ struct Counted {
 }
 
 impl Cluster {
-    /// Handles a fresh lookup of the whole join list: the other nodes' addresses, or `None` if it is
-    /// incomplete.
+    /// Handles a new DNS lookup of the join list. `listed` holds the other nodes' addresses, or is `None` if
+    /// the lookup was incomplete.
     pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
         self.now = now;
         let before = std::mem::take(&mut self.roster.unlisted_since);
@@ -66,8 +66,8 @@ impl Cluster {
             self.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
-            // This node cannot know whether a member that died before its start was ever in the join list.
-            // Assume that it was if it is in this node's zone.
+            // Only a member that was once in the join list may be forgotten. If the member died before this
+            // node started, that is unknown. Assume that the member was listed if it is in this node's zone.
             let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
             if self.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);
@@ -79,8 +79,8 @@ impl Cluster {
         if self.peers.replace_met(listed_once) {
             self.effects.push_back(Effect::Members);
         }
-        // A listed address without a member may be a replacement node beyond a partition. Keep one dead
-        // member for each such address, so that a minority cannot become a quorum.
+        // A listed address without a known member may be a replacement node on the other side of a partition.
+        // Keep one dead member per such address, so that a minority cannot become a quorum.
         for (member, is_due) in gone.into_iter().skip(vacant.len()) {
             if is_due {
                 self.forget_unlisted(member);
@@ -89,8 +89,9 @@ impl Cluster {
         self.drain();
     }
 
-    /// The peers that count towards the quorum. Live ones come first, because a dead member's address may
-    /// have been reused. All nodes order the dead alike, except those that only this node's disk knows.
+    /// The peers that count towards the quorum. Live peers come first, because one may have reused a dead
+    /// peer's address. Dead peers follow by id, so that all nodes agree on their order. Peers that this node
+    /// knows only from its disk come last.
     fn counted(&self) -> Vec<Counted> {
         let zone = &self.membership.me().meta.zone;
         let members = self.membership.members();

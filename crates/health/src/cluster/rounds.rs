@@ -1,9 +1,9 @@
 //! Computes an owner's watermarks, one per interval.
 //!
-//! The targets of an interval go through rounds. A target is done once a check that started within
-//! the round leaves it *settled*: passed or failed, with no verdict pending. When all are done, the
-//! round's start becomes the watermark. O(1) per outcome. A few hanging targets are listed as
-//! exceptions; with too many the watermark stops advancing.
+//! The targets that share a check interval are tracked in *rounds*. A target completes a round when a check
+//! that started within the round passes or fails with no verdict pending. When all targets have completed the
+//! round, its start time becomes the watermark. Each result costs O(1). A few targets with hanging checks can
+//! be excluded from the watermark as *exceptions*; with too many, the watermark stops advancing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +28,8 @@ struct Class {
     remaining: usize,
     /// The start of the last completed round.
     watermark: Option<Time>,
-    /// The targets that the watermark lists as exceptions: since its time, they have had no check that left
-    /// no verdict pending.
+    /// The targets that the watermark does not cover (its exceptions). They have not been checked since the
+    /// watermark's time, or each such check left a verdict pending.
     behind: BTreeSet<Slot>,
 }
 
@@ -74,8 +74,8 @@ impl Rounds {
         }
     }
 
-    /// Records that a check that started at `began` left a target with no verdict pending. Returns the new
-    /// [`Stamp`] to store with the target.
+    /// Records that a target's check has ended with no verdict pending. `began` is the start of the check.
+    /// Returns the new [`Stamp`] to store with the target.
     pub(crate) fn rested(
         &mut self,
         now: Time,
@@ -122,7 +122,8 @@ impl Rounds {
             .collect()
     }
 
-    /// Intervals whose watermark will soon be stale although every target has been due once.
+    /// The intervals whose watermark will soon be stale and whose round is unfinished after a full interval,
+    /// each with the round's number.
     pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, Stamp)> {
         let is_expiring = |(interval, class): &(&Duration, &Class)| {
             let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
@@ -136,7 +137,8 @@ impl Rounds {
             .collect()
     }
 
-    /// Advances the watermarks whose targets are all exceptions, so that their owner does not look late.
+    /// If all targets of an interval are exceptions, no round can complete. This advances such watermarks
+    /// anyway, so that peers do not consider this node late.
     pub(crate) fn advance_idle(&mut self, now: Time) {
         for (interval, class) in &mut self.classes {
             let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;
@@ -186,7 +188,8 @@ impl Rounds {
         let lags = move |(interval, class): &(&Duration, &Class)| {
             let at = class.watermark.unwrap_or(class.began);
             let age_max = Self::age_max(**interval);
-            // The previous owner's watermark for targets that were just taken over is about to expire.
+            // Targets that were just taken over still rely on their previous owner's watermark, which is
+            // about to expire.
             let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
             class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
         };

@@ -6,8 +6,8 @@ use super::{Cluster, status_key};
 use crate::status_entry::StatusEntry;
 
 impl Cluster {
-    /// A target's stored status, and how many concurrent writes of it the store holds. If there are several,
-    /// every node picks the same one.
+    /// A target's stored status, and the number of concurrent writes that the store holds for it. Among
+    /// concurrent writes, every node picks the same status.
     pub(crate) fn held_status(&self, name: &str) -> (Option<StatusEntry>, usize) {
         let (best, siblings) = self.held_write(name);
         (best.map(|(entry, _)| entry), siblings)

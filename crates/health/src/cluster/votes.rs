@@ -1,6 +1,6 @@
 //! Vote rounds and the quorum that must precede a `down`.
 //!
-//! A round opens at the failure that would make a target down. Its decision is:
+//! The owner opens a round when a failed check would mark a target as down. The possible decisions are:
 //!
 //! - *Down* if a strict majority of the voters and the owner saw a failure, and more than half
 //!   of all members have sent a packet since the first failure.
@@ -20,7 +20,7 @@ use crate::cluster_view::Vote;
 use crate::definition::Zones;
 use crate::outcome::{CheckResult, Reason};
 
-/// The maximum number of open rounds. Beyond it, the target's next failure tries again.
+/// The maximum number of open rounds. At this limit, a target must wait for its next failure to open a round.
 const VOTE_ROUNDS_MAX: usize = 100_000;
 
 /// The decision of a vote round.
@@ -81,8 +81,8 @@ pub(crate) struct VoteRound {
     pub(crate) voters_wanted: usize,
     /// The highest member count that a voter has reported.
     pub(crate) members: usize,
-    /// At least half of the members were dead when the voters were chosen. Their return must not complete the
-    /// quorum, because whatever brought them back may also have ended the target's failure.
+    /// At least half of the members were dead when the voters were chosen. The round then cannot decide
+    /// `Down` even if they return, because whatever brought them back may also have fixed the target.
     pub(crate) is_minority: bool,
     pub(crate) stage: Stage,
 }
@@ -94,8 +94,8 @@ pub(crate) enum Stage {
     Requested,
     /// The request was repeated to voters that had not responded.
     Reminded,
-    /// The deadline has passed. Late votes still count, because in a mass outage confirmation
-    /// probes queue for longer than the deadline.
+    /// The deadline has passed. Late votes still count, because in a mass outage the voters' checks can be
+    /// queued for longer than the deadline.
     Overdue,
 }
 
@@ -110,7 +110,7 @@ pub(crate) struct VoteRounds {
     since: BTreeSet<(Time, u64)>,
     /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
-    /// Rounds with enough failures that wait for a quorum, by their zones and first failure.
+    /// Rounds that have enough failure votes but no quorum yet: (first failure, round id), grouped by zones.
     awaiting_quorum: BTreeMap<Option<Zones>, BTreeSet<(Time, u64)>>,
     /// Votes received during the current input, including those for rounds that have ended.
     pub(crate) received: Vec<(NodeId, VoteReply)>,
@@ -204,8 +204,8 @@ impl VoteRounds {
         };
         if let Some(vote) = vote_round.voters.get_mut(&from) {
             vote.get_or_insert((reply.result, now));
-            // If the target is restricted to zones, ignore the member count from a voter that abstains: it
-            // may have counted the whole cluster instead of those zones.
+            // For a target that is restricted to zones, ignore the member count of a voter that abstains.
+            // That voter may have counted the whole cluster instead of those zones.
             if vote_round.zones.is_none() || !matches!(reply.result, CheckResult::Inconclusive(_)) {
                 vote_round.members = vote_round.members.max(usize::from(reply.members));
             }
@@ -226,7 +226,7 @@ impl VoteRounds {
         let mut candidates = std::mem::take(&mut self.fresh);
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
-        // A quorum since time T also holds for earlier times, so stop at the first round that lacks it.
+        // Rounds are sorted by first failure. If one lacks a quorum, all later ones do too, so stop there.
         for (zones, rounds) in &self.awaiting_quorum {
             let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
             candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
@@ -250,8 +250,8 @@ impl VoteRounds {
                     let vote_round = self.drop(slot).expect("the round is open");
                     decided.push((vote_round, decision));
                 }
-                // An overdue round needs a new vote, not just a regained quorum: its voters may
-                // have been partitioned together with this node.
+                // The round lacks only a quorum, so queue it until there is one. An overdue round must wait
+                // for a new vote instead: its voters may have been partitioned together with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
                     let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
                     rounds.or_default().insert((vote_round.since, id));
@@ -297,8 +297,8 @@ impl VoteRounds {
 }
 
 impl VoteRound {
-    /// When the reminder or the expiry is due. Computed in whole microseconds like [`Time`], so
-    /// that a tick at the deadline finds it due.
+    /// When to repeat the vote requests or, after that, when the round expires. The result is in whole
+    /// microseconds like [`Time`], so that a tick at exactly this time finds the round due.
     const fn due(&self) -> Time {
         match self.stage {
             Stage::Requested => {
@@ -407,15 +407,15 @@ impl Quorum {
         self.others() + 1
     }
 
-    /// Whether a majority has sent a packet after `since`. `members` is the count that voters
-    /// report, which may be higher if this node has lost its disk.
+    /// Whether a majority has sent a packet after `since`. `members` is the cluster size that voters report.
+    /// It can exceed this node's own count if this node has lost its disk.
     pub(crate) fn is_met(&self, since: Time, members: usize) -> bool {
         let last_packet = self.last_packet.values().filter(|at| **at > since).count();
         (last_packet + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
     }
 
-    /// In a cluster of exactly two known members, the other one if it has been silent long enough
-    /// to count as gone. `stall_ended_at` is the end of this node's last stall.
+    /// In a two-node cluster, returns the peer if it has been silent for `GONE_AFTER`. `stall_ended_at` is
+    /// when this node's own process last resumed after a stall.
     pub(crate) fn lost(&self, now: Time, stall_ended_at: Time) -> Option<NodeId> {
         let other = *self.known.first()?;
         let last_packet = self.last_packet.get(&other).copied().unwrap_or_default();

@@ -1,8 +1,9 @@
 //! The newest watermark of each owner and interval.
 //!
-//! A watermark is accepted once this node has the owner's writes up to the watermark's version, and the same
-//! checksum of the owner's targets. Until then it is pending, and the previous watermark stays valid. Each
-//! hop adds to its age, so clocks are never compared (docs/internals/freshness.md).
+//! A received watermark is *pending* until two conditions hold: this node has the owner's store writes up to
+//! the watermark's version, and both nodes compute the same checksum of the owner's targets. The watermark is
+//! then *accepted*, and replaces the previous one. It carries an age, which each relaying node increases, so
+//! clocks are never compared (docs/internals/freshness.md).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,8 +19,8 @@ const WATERMARKS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// The value of the local counter of ownership changes when this node's checksum matched the watermark's.
-    /// Targets that have changed later are not covered.
+    /// This node numbers its changes of target ownership. This is the number at which its checksum of the
+    /// owner's targets matched the watermark's. Targets that changed later are not covered.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -61,7 +62,7 @@ pub(crate) enum Scan {
     New,
 }
 
-/// Identifies a watermark by its owner, interval and basis.
+/// Identifies a watermark: its owner, its check interval, and what it guarantees (`Basis`).
 pub(crate) type WatermarkKey = (NodeId, Duration, Basis);
 
 /// The received and accepted watermarks of all owners, and the queue of those to send.
@@ -88,9 +89,9 @@ impl Watermarks {
         self.dropped
     }
 
-    /// The time between an owner's watermarks, which bounds traffic in large clusters: 125 ms per
-    /// direct listener or, when relaying (`None`), 300 ms times the square root of the number of
-    /// watermarks. Zero if that is at most a second.
+    /// The minimum time between an owner's watermarks, which limits traffic in large clusters. If they are
+    /// sent directly to `listeners` peers, it is 125 ms per peer. If they are relayed (`None`), it is 300 ms
+    /// times the square root of the number of known watermarks. A result of at most a second becomes zero.
     pub(crate) fn spacing(&self, listeners: Option<usize>) -> Duration {
         let (each, count) = match listeners {
             Some(listeners) => (SPACING_PER_PEER, listeners),
@@ -151,13 +152,13 @@ impl Watermarks {
         };
         let is_newer =
             |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
-                // With the same time and checksum, a watermark is newer only if it excludes fewer targets.
-                // Accept it, or a newly checked target might wait an hour for the time to advance.
+                // The time and checksum are unchanged. Keep the watermark only if it has fewer exceptions.
+                // Otherwise a newly checked target could stay uncovered for an hour, until the time advances.
                 true => {
                     at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
                 }
-                // The owner's targets may change while the watermark's time stays the same, and jitter can
-                // make the second watermark look older than the first. The store version then decides.
+                // The owner's targets can change while the watermark's time stays the same. Network jitter
+                // can then make the newer watermark look slightly older, so also compare the store versions.
                 false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
             };
         if !known.is_none_or(is_newer) {
@@ -197,8 +198,9 @@ impl Watermarks {
         self.pending.retain(|key| newest.contains_key(key));
     }
 
-    /// Accepts each pending watermark whose checksum this node has computed too (`epoch_of` returns when),
-    /// and whose owner's writes have arrived (`is_seen`). Returns whether it accepted any.
+    /// Accepts pending watermarks, and returns whether it accepted any. `is_seen` must confirm that the
+    /// owner's writes have arrived. `epoch_of` must return the `Held::epoch` at which this node computed the
+    /// same checksum of the owner's targets.
     pub(crate) fn settle(
         &mut self,
         scan: Scan,
@@ -219,8 +221,8 @@ impl Watermarks {
             let Some(epoch) = epoch_of(key.0, key.1, received.sum) else {
                 continue;
             };
-            // The owner has returned to an earlier set of targets, and this node has not seen that change
-            // yet. If it accepted the watermark now, no target that has moved in between would be covered.
+            // A lower epoch means that the owner is back to an earlier set of targets, and this node has not
+            // seen that change yet. Wait, or the watermark would not cover the targets that moved in between.
             let is_behind = self.held.get(key).is_some_and(|held| epoch < held.epoch);
             if is_behind || !is_seen(key.0, received.version) {
                 continue;
@@ -302,22 +304,22 @@ impl Watermarks {
     }
 }
 
-/// Whether `except` is a strict subset of `before`. This orders watermarks with the same time, so that they
-/// cannot replace each other and be relayed for ever.
+/// Whether `except` is a strict subset of `before`. This breaks ties between watermarks with the same time.
+/// Without it, two such watermarks could keep replacing each other and be relayed for ever.
 fn is_strict_subset(except: &[u64], before: &[u64]) -> bool {
     except.len() < before.len() && except.iter().all(|hash| before.contains(hash))
 }
 
-/// Watermarks whose times differ by less than this count as equal. Transit time is not counted, so a copy
-/// that took another path looks slightly newer and would otherwise circulate for ever. An owner advances a
-/// watermark by at least half a second at a time.
+/// Watermarks whose times differ by less than this count as equal. A watermark's age omits network transit
+/// time, so a copy that took a slower path looks slightly newer and would be relayed for ever. Real updates
+/// are not affected: an owner advances a watermark by at least half a second.
 const SLACK: Duration = Duration::from_millis(400);
 /// A watermark older than this plus four intervals may be evicted.
 const EVICT_AFTER: Duration = Duration::from_mins(10);
-/// An unchanged watermark is sent again after this. It may not advance for an hour, and a node that
-/// has missed it would report its owner as overdue.
+/// How often an unchanged watermark is sent again. A watermark can stay unchanged for an hour, and a node
+/// that missed it would report the owner as overdue.
 const REPEAT_AFTER: Duration = Duration::from_secs(8);
-/// Up to this many pending watermarks are all evaluated on every packet.
+/// If at most this many watermarks are pending, all of them are evaluated on every packet.
 const FEW: usize = 32;
 /// The two factors in the formulas of [`Watermarks::spacing`].
 const SPACING_PER_SQRT: Duration = Duration::from_millis(300);
@@ -352,7 +354,8 @@ mod tests {
             .map(|(_, held)| (held.at.time().unwrap_or_default(), held.epoch))
     }
 
-    /// A stub for `Watermarks::settle` that knows the checksums below 10, and returns the checksum itself.
+    /// A stub for the `epoch_of` argument of `settle`. It knows only checksums below 10, and uses them as
+    /// epochs.
     fn epoch_of_sum(_: NodeId, _: Duration, sum: u64) -> Option<u32> {
         u32::try_from(sum).ok().filter(|sum| *sum < 10)
     }

@@ -47,7 +47,7 @@ pub(super) struct PeerVersions {
     newest: u8,
     /// The member last seen at each address, and the version to use for it.
     others: BTreeMap<SocketAddr, (NodeId, u8)>,
-    /// The senders of packets in an unsupported version: when the first arrived, and when it was last logged.
+    /// For each sender of an unsupported version: the time of its first such packet, and of the last warning.
     refused: BTreeMap<SocketAddr, (Time, Option<Time>)>,
 }
 
@@ -75,9 +75,9 @@ impl PeerVersions {
         known.map_or(WIRE_OLDEST, |(_, common)| *common)
     }
 
-    /// Records the versions that the member at an address reads. If another live member claims the
-    /// same address, it is unclear which is there, so a version that both read is used. The table
-    /// is cleared when it reaches twice the member count plus 64.
+    /// Records the (oldest, newest) versions that the member at an address `reads`. If another live member
+    /// claims the same address, either may receive the packets, so a version that both read is used. The
+    /// table is cleared when its size reaches `2 * members + 64`.
     pub(super) fn learn(
         &mut self,
         (address, id): (SocketAddr, NodeId),
@@ -88,7 +88,7 @@ impl PeerVersions {
         if self.others.len() >= members * 2 + 64 {
             self.others.clear();
         }
-        // Without a common version every choice fails, and the peer logs a warning.
+        // If the nodes share no version, any choice fails: the peer rejects the packets and logs a warning.
         let mut common = self.newest.min(reads.1).clamp(WIRE_OLDEST, PACKETS);
         let other = self.others.get(&address);
         if let Some((_, theirs)) = other.filter(|(of, _)| *of != id && is_live_there(*of)) {

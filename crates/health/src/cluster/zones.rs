@@ -20,7 +20,7 @@ const PINGED_MAX: usize = 3;
 /// members have all left stays in the table, empty, until they are forgotten.
 pub(crate) type ZoneTable = BTreeMap<Arc<str>, Vec<NodeId>>;
 
-/// A member's zone; `None` if its release cannot restrict targets to zones with the `from` setting.
+/// A member's zone; `None` if the member runs a release without the `from` (zones) setting of targets.
 pub(super) fn zone_of(member: &Member) -> Option<&Arc<str>> {
     (member.meta.wire.1 >= Locations::WIRE).then_some(&member.meta.zone)
 }
@@ -29,7 +29,7 @@ impl Cluster {
     /// Rebuilds the [`ZoneTable`] from the members that count for the quorum of the whole cluster.
     pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
         let left = self.membership.members().filter(|m| m.state == State::Left);
-        // Skip a node that has rejoined, so that its former zone is dropped if it has moved.
+        // Skip a member that has left and rejoined. If it rejoined in another zone, its old zone must go.
         let left = left.filter(|member| self.peers.living(&member.name).is_none());
         let left = left.filter_map(zone_of).chain(self.peers.departed_zones());
         self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();
@@ -80,7 +80,7 @@ impl Cluster {
         others.chain(self.quorum.known().filter(move |_| is_any))
     }
 
-    /// Whether the members that form this kind of uplink witness have responded since `since`.
+    /// Whether enough peers have sent a packet since `since` to prove the uplink for this `kind` of witness.
     pub(crate) fn has_packet_from(&self, kind: &Witness, since: Time) -> bool {
         if *kind == Witness::Quorum {
             return self.quorum.is_met(since, 0);
@@ -89,7 +89,7 @@ impl Cluster {
         members.any(|id| self.peers.last_packet_from(id) >= Some(since))
     }
 
-    /// Tests the uplink by pinging members of this kind of witness, those with the most recent packet first.
+    /// Tests the uplink by pinging peers that count as this `kind` of witness, most recently heard first.
     pub(crate) fn call(&mut self, kind: &Witness) {
         let mut members: Vec<NodeId> = self.witnesses(kind).collect();
         members.sort_by_key(|id| Reverse(self.peers.last_packet_from(*id)));

@@ -1,4 +1,4 @@
-//! Writes the targets of the API to the store. They take effect when the store reports the change.
+//! Writes targets defined through the API to the store. They take effect when the store reports the change.
 
 use std::sync::Arc;
 

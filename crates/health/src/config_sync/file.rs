@@ -1,9 +1,9 @@
 //! Loads this node's config file, and publishes its checksums.
 //!
-//! A file has parts: the targets, and each other shared section. A reload writes changed parts at once. At
-//! boot they wait for the choice between files (`publish.rs`). A new node writes nothing before its first
-//! sync (`cluster/first_sync.rs`). The checksums are committed together with the revision or its announcement
-//! (`update.rs`), so a crash leaves both or neither.
+//! A file has *parts*: the targets, and each other cluster-wide section. A reload publishes the changed parts
+//! at once. At boot, the parts wait until the cluster chooses among the members' files (`publish.rs`). A new
+//! node writes nothing before its first sync with its peers (`cluster/first_sync.rs`). The checksums are
+//! committed together with the revision or its announcement (`update.rs`), so a crash leaves both or neither.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::file::{Cause, File, TARGETS, Targets};
 
-/// How many checksums of earlier versions are published for each part of the file. An edit that is applied by
-/// a restart writes no revision, so only they show that the file is an edit of the revision in effect.
+/// How many checksums of earlier versions are published for each part of the file. A restart with an edited
+/// file writes no revision, so only these checksums show that the file is an edit of the revision in effect.
 const EDITS_KEPT: usize = 16;
 
 /// For each part of the file: the hash of its text, and the checksum of its parsed content.
@@ -118,7 +118,9 @@ impl ConfigSync {
         }
     }
 
-    /// Records the file's checksums, and returns the parts of the file to publish as new revisions.
+    /// Records the file's checksums, and returns the parts to publish as new revisions. A reload caused by a
+    /// change on disk skips the parts that were already out of date, as this node may be getting its files
+    /// late.
     fn parts_to_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -160,8 +162,8 @@ impl ConfigSync {
             ..Reading::default()
         };
         for (part, &(written, sum)) in checksums {
-            // `since` must exceed the current revision number even if this node's clock is behind, or the
-            // edit would look older than that revision and never be chosen.
+            // Revision numbers are timestamps. Keep the edit's time (`since`) above the current number even
+            // if this node's clock is behind, or the edit would look older and never be chosen.
             let now = PartChecksums {
                 written,
                 sum,
@@ -169,8 +171,8 @@ impl ConfigSync {
             };
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
-            // The previous release did not share sections. Record an earlier version, so that this section
-            // counts as an edit of this node's own file and does not replace another node's section.
+            // This node was upgraded from a release that did not share sections. List the section as its own
+            // earlier version. It then counts as an edit, and does not replace another node's section.
             previous.extend(is_upgrade.then_some(sum));
             previous.truncate(EDITS_KEPT);
             if !previous.is_empty() {
@@ -220,7 +222,7 @@ impl ConfigSync {
         own.is_some_and(|own| own.is_in(&self.manifest(cx, part)))
     }
 
-    /// Whether the revision in effect differs, or may differ, from this part of the node's previous file.
+    /// Whether this part of the file, as it was before the reload, may differ from the revision in effect.
     fn is_behind(&self, cx: &Context<'_>, part: &str) -> bool {
         if !cx.cluster.may_publish() && !self.is_in_effect(cx, part) {
             return true;

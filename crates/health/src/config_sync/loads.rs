@@ -1,7 +1,7 @@
 //! Computes the diff of each load in slices, and reports it once the load is in effect.
 //!
-//! Every load is reported once, in the order of arrival. A superseded load is reported when the newer load is
-//! in effect.
+//! A *load* is one reading of the config file. Every load is reported once, in the order of arrival. A
+//! superseded load is reported when the newer load is in effect.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(super) struct Load {
     diff: Option<Diff>,
     /// The report waits until the newest targets are in effect.
     awaits_targets: bool,
-    /// The store's last write when the targets took effect. The report waits until it is on disk.
+    /// The store's latest write at the time the targets took effect. The report waits until it is on disk.
     last_write: Option<Version>,
 }
 
@@ -57,7 +57,7 @@ impl Load {
     }
 }
 
-/// Computes a diff in two passes: over the rows for removed targets, then over the file for all others.
+/// Computes a diff in two passes: the rows yield the removed targets, then the file yields all others.
 #[derive(Debug, Default)]
 struct Comparison {
     targets: Targets,

@@ -1,4 +1,4 @@
-//! Creates and receives manifests, and keeps the cluster's identity in them current.
+//! Creates and receives manifests (the headers of revisions), and updates the cluster id and size in them.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::file::TARGETS;
 
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// The shorter wait before concurrent manifests are merged, or a cluster's id or first size is recorded.
+/// Replaces `SETTLED` when merging concurrent manifests, or recording a cluster's id or first member count.
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
@@ -37,8 +37,8 @@ impl ConfigSync {
         is_reload: bool,
     ) -> Manifest {
         let wall = wall_ms(cx);
-        // Read the store first: a peer's manifest may be there but not yet on disk. This write supersedes
-        // that manifest, so it needs a higher revision number.
+        // A peer's manifest is normally reported only once it is on disk, so look for one in the store now.
+        // The new manifest will overwrite it, and must get a higher revision number.
         self.manifest_stored(cx, part, &manifest_key(part));
         let before = self.manifest(cx, part);
         let by = Arc::clone(&cx.cluster.name);
@@ -53,7 +53,7 @@ impl ConfigSync {
             };
         }
         if is_reload && next.root.size == 0 {
-            // Until a new cluster has a size, the most common file wins and could override this reload.
+            // While `size` is 0, the config file that most nodes have wins, and could override this reload.
             next.root.size = cx.cluster.membership.living() as u64;
         }
         self.mark_provisional(cx, before.root, &mut next.root);
@@ -106,7 +106,8 @@ impl ConfigSync {
         let siblings = held.len();
         let manifest = cx.cluster.revisions.manifest();
         let mut next = manifest.clone();
-        // Use the highest revision number, because older releases choose by it, whichever cluster wrote it.
+        // Keep the highest revision number: older releases pick a manifest by number and ignore the cluster
+        // id.
         next.revision = next.revision.max(last);
         if next.root.id == 0 && next.revision == 0 {
             (next.root.id, next.root.since) = (cx.cluster.me.0 | 1, wall);
@@ -135,7 +136,7 @@ impl ConfigSync {
             return;
         }
         self.identity = None;
-        // A peer's manifest may be in the store but not yet on disk; this write would supersede it.
+        // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         let described = manifest.clone();
         self.manifest_stored(cx, TARGETS, &key);
         let newest = cx.cluster.revisions.manifest();
@@ -146,8 +147,8 @@ impl ConfigSync {
         cx.cluster.revisions.record(now, next);
     }
 
-    /// Copies the cluster's size and age into the manifests of the sections, so that the cluster
-    /// that keeps its targets in a merge keeps its sections too.
+    /// Copies the cluster's size and age into the manifests of the sections. When two clusters merge, the
+    /// same cluster then wins for both the targets and the sections.
     fn update_section_identities(&mut self, cx: &mut Context<'_>, cluster: Root) {
         if cluster.size == 0 || cx.cluster.is_store_partial() {
             return;

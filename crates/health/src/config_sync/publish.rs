@@ -19,7 +19,7 @@ const RANK_PER_BYTE: Duration = Duration::from_micros(10);
 const RANK_MAX: Duration = Duration::from_secs(30);
 /// How often files are compared when nothing happens.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-/// A difference between files is logged only after this long, to keep rollouts quiet.
+/// How long this node's file must differ from the revision before that is logged, to keep rollouts quiet.
 const LOG_AFTER: Duration = Duration::from_secs(5);
 /// How soon an unanswered [`Output::ReadFile`] is repeated.
 const REQUEST_AGAIN: Duration = Duration::from_secs(5);
@@ -31,13 +31,13 @@ pub(super) struct Publisher {
     due: BTreeMap<Arc<str>, Time>,
     /// Parts that were reloaded before this node could publish them.
     deferred: BTreeMap<Arc<str>, Cause>,
-    /// A revision that a peer is still writing, with the same targets that this node has just reloaded. This
-    /// node waits for it instead of writing its own.
+    /// A peer's unfinished revision that has the same targets as the file that this node has just reloaded.
+    /// This node waits for that revision instead of writing its own.
     pub(super) awaited: Option<Manifest>,
     compare_at: Time,
     /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// Per part of the file: whether it was last logged as in effect, and since when that has been untrue.
+    /// Per part of the file: whether the log last reported it as in effect, and since when that is outdated.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 
@@ -84,8 +84,8 @@ impl ConfigSync {
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
         if self.update.is_none() && cx.cluster.readings.contains_key(&cx.cluster.me) {
-            // The store may hold the checksums of an earlier process, which failed to save them on a full
-            // disk and which peers have sent back.
+            // Before a restart, this node may have published checksums that a full disk failed to save. Peers
+            // can send those outdated checksums back, so publish the current ones again.
             self.publish_checksums(cx);
         }
         if let Some(awaited) = self.publisher.awaited.take() {

@@ -17,10 +17,10 @@ use crate::file::{TARGETS, Targets};
 use crate::row::Row;
 use crate::slice::Slice;
 
-/// How long entries of a revision may be missing before a node that has its file rewrites them.
+/// How long a revision's entries may be missing before a node with the same targets rewrites them.
 const REPAIR_AFTER: Duration = Duration::from_secs(2);
 
-/// The previous values of overwritten file entries; `None` if the name was not in the file.
+/// By target name, the definition that a store write has replaced; `None` if the name was not in the file.
 pub(super) type Overwritten = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 
 /// The content of a revision, kept to repair it if a concurrent or abandoned revision overwrites
@@ -29,7 +29,8 @@ pub(super) type Overwritten = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 enum Held {
     /// A full copy of the targets, needed until the revision has taken effect completely.
     Whole(Targets),
-    /// The checksum of a revision that has taken effect, and its overwritten entries. The store has the rest.
+    /// A revision that has taken effect: its checksum, and the original values of the entries that have been
+    /// overwritten since. All other entries are still in the store.
     Stored(u64, Overwritten),
 }
 
@@ -39,7 +40,7 @@ pub(super) struct Revisions {
     held: Option<Held>,
     /// Saved values that are no longer needed. They are freed in slices, as there may be a million.
     garbage: Vec<Overwritten>,
-    /// When to rewrite missing entries, and the entries' checksum when that timer was set.
+    /// When to rewrite missing entries, and the checksum of the stored entries when that timer was set.
     repair_at: Option<(Time, u64)>,
     /// The revision last logged, so that late entries do not log it again.
     logged: Option<LogEvent>,
@@ -155,8 +156,8 @@ impl ConfigSync {
         self.update_announced(cx);
     }
 
-    /// Continues the revision that the previous process was writing, if the file is unchanged. It
-    /// keeps its manifest, so it still loses to any revision that was made in the meantime.
+    /// Resumes the revision that this node was writing before a restart, if the file is unchanged. The
+    /// revision keeps its original manifest, so it still loses to any revision made in the meantime.
     pub(super) fn resume_revision(
         &mut self,
         cx: &mut Context<'_>,
@@ -178,7 +179,7 @@ impl ConfigSync {
         targets: Targets,
     ) {
         let key = manifest_key(TARGETS);
-        // A peer's manifest may be in the store but not yet on disk; this write would supersede it.
+        // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         self.manifest_stored(cx, TARGETS, &key);
         if cx.cluster.revisions.manifest().outranks(&manifest) {
             return;

@@ -1,8 +1,9 @@
 //! Replicates the cluster-wide sections and determines which of their items apply.
 //!
-//! Sections are the shared parts of the config other than the targets. One file becomes the revision, as for
-//! the targets. Files may also differ on purpose, so a revision lists the contents that it replaces, and the
-//! items of every other member's file are kept. Contents are stored in chunks under their hash.
+//! Sections are the shared parts of the config other than the targets. An *item* is one element of a section,
+//! such as a sink. As with the targets, one node's version of a section becomes the revision. Files may also
+//! differ on purpose, so the items in other members' files apply too, unless the revision lists their version
+//! as replaced. Each version is stored in chunks under its hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +21,7 @@ use crate::section::{self, Item, MAINTENANCE, Section};
 const CHUNK: usize = 48 << 10;
 /// How often the sections are merged again from the members' files, even if nothing has changed.
 const EVALUATE_EVERY: Duration = Duration::from_secs(1);
-/// How long a section's revision is not applied while it is incomplete or matches no live node's file.
+/// How long a section's revision is held back if it is incomplete or matches no live node's config file.
 const HOLD_BACK: Duration = Duration::from_secs(10);
 /// How long chunks that no revision refers to are kept, because they may arrive before their manifest.
 const UNUSED_KEPT: Duration = Duration::from_mins(1);
@@ -62,7 +63,7 @@ impl Sections {
         part.map(|part| part.newest.clone()).unwrap_or_default()
     }
 
-    /// Keeps a section of this node's file and returns its hash.
+    /// Caches the items of a section of this node's file, and returns their hash.
     pub(super) fn keep(&mut self, part: &Arc<str>, mut items: Vec<Item>) -> u64 {
         items.sort();
         let sum = hash64(&section::encode(&items));
@@ -118,13 +119,13 @@ impl ConfigSync {
         {
             replaced.push(last.sum);
         }
-        // `replace` drops the first entries when the list is full, so put last the versions of this section
-        // that are still in some node's file.
+        // `replace` drops entries from the front when the list is full. Move the versions that are still in
+        // some node's file to the back, so that they are kept.
         next.replaced.sort_by_key(|(old, _)| files.contains(old));
         next.replace(&replaced, sum);
         if reload.is_some() {
-            // Also replace the edited versions that other nodes have loaded by restarting. A restart writes
-            // no revision, so `next.replaced` does not list them yet.
+            // Other nodes may have restarted with their own edit of a version that this revision replaces. A
+            // restart writes no revision, so `next.replaced` does not list those edits yet. Add them.
             let is_edit = |file: &&Reading| {
                 file.previous(part)
                     .iter()
@@ -142,7 +143,8 @@ impl ConfigSync {
         self.sections.receive(cx.now, part, next);
     }
 
-    /// Writes an empty revision for each section that was deleted here and that no other member's file has.
+    /// Writes an empty revision for each section that was deleted from this node's file and is in no other
+    /// file.
     fn end_deleted_sections(&mut self, cx: &mut Context<'_>) {
         let is_in_no_file = |name: &str| {
             let mut peers = cx.cluster.peers_with_files().into_iter();
@@ -299,7 +301,8 @@ impl ConfigSync {
         if files.is_empty() && (revision.count == 0 || part == MAINTENANCE) {
             return None;
         }
-        // Drop outdated versions only if the revision's content is available: old sinks are better than none.
+        // Ignore the versions that the revision replaces, but only once the revision's own content has
+        // arrived. Until then, outdated items, such as sinks, are better than none.
         if self.has_content(cx, revision.sum) {
             files.retain(|sum| *sum != revision.sum && revision.latest(*sum) == *sum);
             section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);

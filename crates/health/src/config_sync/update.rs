@@ -1,11 +1,12 @@
-//! The job that makes the rows or the store match a list of targets, a slice per tick.
+//! Updates the targets in effect, or those in the store, to match a list of targets, one slice per tick.
 //!
-//! Each step compares one name with the current state, so a newer job can replace a running one at
+//! Each step compares one target with its current definition, so a newer update can replace a running one at
 //! any point.
 //!
-//! A revision's manifest is written last, which commits it. Until then its author *announces* the manifest in
-//! the entry with its file checksums, and other nodes leave the new entries alone. If the author dies, they
-//! repair the previous revision. If it restarts with the same file, it resumes.
+//! A revision is committed by writing its manifest, after all its entries. Until then, the author *announces*
+//! the manifest along with its file checksums, so that other nodes do not undo the new entries. If the author
+//! dies, the other nodes restore the previous revision. If the author restarts with the same file, it
+//! resumes.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -37,11 +38,11 @@ pub(super) enum Goal {
 enum Cursor {
     /// At this index in the list of targets.
     Target(usize),
-    /// Looking for removed targets among the stored definitions that are not applied yet. This comes before
-    /// `Row`, because such a definition may get a row in the meantime.
+    /// Looking for removed targets among the stored definitions that are not applied yet. This phase precedes
+    /// `Row`, which scans the rows, because such a definition may get a row in the meantime.
     Unsettled(Bound<Arc<str>>),
     Row(usize),
-    /// Among the entries that were overwritten since the newest revision took effect.
+    /// Restoring the entries that were overwritten since the newest revision took effect.
     Overwritten(Bound<Arc<str>>),
     End,
 }
@@ -49,7 +50,7 @@ enum Cursor {
 /// A target's name and its new encoded definition, or `None` to remove the target.
 type Change = (Arc<str>, Option<Vec<u8>>);
 
-/// A job that makes the targets in effect, or those in the store, match a list of targets.
+/// A task that makes the targets in effect, or those in the store, match a list of targets.
 #[derive(Debug)]
 pub(super) struct Update {
     pub(super) goal: Goal,
@@ -187,8 +188,8 @@ impl ConfigSync {
                 self.effects
                     .push(Effect::Define(name, Source::File, definition));
             } else {
-                // The status of a removed target stays, because another revision may still win. The
-                // owner deletes it once the removal takes effect.
+                // Do not delete a removed target's status here, because another revision may still win. The
+                // target's owner deletes the status once the removal takes effect.
                 let key = definition_key(Source::File, &name);
                 last_write = Some(cx.cluster.write(cx.now, key, content));
             }

@@ -16,7 +16,7 @@ use crate::status::{State, Status};
 const TOLERANCE: Duration = Duration::from_secs(3);
 /// A wall clock step up to this size does not cause the due time to be recomputed.
 const STEP_MIN: Duration = Duration::from_millis(100);
-/// The longest extra wait for a heartbeat that could not be received.
+/// The longest extension of a deadline, granted when a heartbeat was due while no node could receive it.
 const EXTENSION_MAX: Duration = Duration::from_hours(1);
 /// How much earlier than it is due a job may send its heartbeat.
 const JITTER: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ impl Job {
     /// Replaces the record. The age is kept unless the record is about another heartbeat.
     pub(crate) fn update(&mut self, record: Record, now: Now, is_live: bool) {
         if record.rank() != self.record.rank() {
-            // Of two records that wait for a first heartbeat, the older wins a merge, so this is not new.
+            // A record without a heartbeat never counts as just written: if two merge, the older one wins.
             let is_live = is_live && record.last.is_some();
             *self = Self {
                 down_since: self.down_since,
@@ -99,8 +99,9 @@ impl Job {
 
     /// The record of a heartbeat that arrives now.
     pub(crate) fn next(&self, heartbeat: Heartbeat, now: Now) -> Record {
-        // Order the heartbeat by the time elapsed since the previous one, on which all nodes agree. Prefer
-        // the wall clock if it matches: it is more precise, because it excludes the replication delay.
+        // The heartbeat's logical timestamp is the previous one's plus the time elapsed since, so a wrong
+        // wall clock cannot reorder heartbeats. If the wall clock is within `TOLERANCE` of that sum, use it
+        // instead: the sum can be too low by the previous heartbeat's replication delay.
         let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
         let elapsed = self.record.order.saturating_add(age);
         let agrees = Duration::from_millis(elapsed.abs_diff(now.wall.0)) <= TOLERANCE;
@@ -111,8 +112,9 @@ impl Job {
         }
     }
 
-    /// Whether `record` was written a while ago, rather than just now. A timestamp from before the last known
-    /// heartbeat does not count: it indicates a wrong clock, not a delay.
+    /// Whether `record` reached this node late: all its timestamps are more than `TOLERANCE` in the past.
+    /// Returns false if a timestamp precedes the last known heartbeat, which indicates a wrong clock, not a
+    /// delay.
     pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
         let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
         record.stamps.iter().all(is_past)
@@ -120,8 +122,8 @@ impl Job {
 
     /// Recomputes the heartbeat's age from the record's timestamps, unless this node saw it arrive.
     pub(crate) fn recompute(&mut self, now: Now) {
-        // Skip timestamps in the future, which are certainly wrong. Use the latest of the others: if any of
-        // them is right, the age is then not overestimated, so there is no false alert.
+        // Timestamps in the future are certainly wrong, so use the latest one that is not. If any timestamp
+        // is right, this choice cannot overestimate the age, and so cannot cause a false alert.
         let mut stamps = self.record.stamps.iter();
         let Some(stamp) = stamps.rfind(|at| between(now.wall, **at) <= TOLERANCE) else {
             return;
@@ -148,8 +150,8 @@ impl Job {
         Wall(now.wall.0.saturating_sub(age))
     }
 
-    /// Adds the heartbeat's arrival time by this node's clock, unless a stored timestamp agrees with it, so
-    /// that the heartbeat's age survives a restart. Returns whether the record changed.
+    /// Adds the heartbeat's arrival time on this node's wall clock to the record, so that the age survives a
+    /// restart. Does nothing if a stored timestamp is within `TOLERANCE`. Returns whether the record changed.
     pub(crate) fn add_own_stamp(&mut self, now: Now) -> bool {
         let (own, stamps) = (self.arrival(now), &self.record.stamps);
         let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > TOLERANCE;
@@ -194,8 +196,9 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
-    /// The time until the next heartbeat is unusually late, allowing for a run twice as long as the previous
-    /// one. `None` if there was no run yet, or if the record is already marked as late or extended.
+    /// The time until the next heartbeat counts as later than usual. This allows twice the delay that the
+    /// last heartbeat had after its scheduled time. `None` if the job has never reported, is already marked
+    /// as late, or has an extended deadline.
     pub(crate) fn until_late(&mut self, push: &Push, now: Now) -> Option<Duration> {
         let record = &self.record;
         if record.last.is_none() || record.is_late || !record.extension.is_zero() {
@@ -232,12 +235,14 @@ impl Job {
         is_needed
     }
 
-    /// Whether the deadline was extended to a later run, that run is now due, and no owner has noted it yet.
+    /// Whether `extend` moved the deadline to a later run that is now due. Returns false once an owner has
+    /// recorded that it was running at that time (`is_extension_used`).
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
-        // Expect the run a whole number of periods after the last heartbeat. Counted from the restart
-        // instead, the run would fall into every downtime of a node that restarts at regular intervals.
+        // Round the run's due time down to a whole number of periods after the last heartbeat. If it counted
+        // from the restart, a node that restarts at regular intervals could be down every time the run is
+        // due.
         let latest = extension.saturating_sub(push.grace).as_millis();
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
         // With a cron schedule, the extended deadline is already aligned to a scheduled run.

@@ -1,7 +1,7 @@
 //! The replicated state of a job.
 //!
-//! Any node writes heartbeats and the owner adds its check results, so concurrent writes are normal.
-//! [`Record::merge`] combines them in any order. Older releases read and write only fields 1 to 4.
+//! Any node may record a heartbeat, and the target's owner adds its check results, so concurrent writes are
+//! normal. [`Record::merge`] combines them in any order. Older releases use only the encoded fields 1 to 4.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
@@ -24,7 +24,8 @@ pub(crate) struct Record {
     pub(crate) last: Option<Heartbeat>,
     /// The `order` of a deleted job of the same name, whose record this one replaces.
     pub(super) replaces: Option<i64>,
-    /// When the heartbeat arrived, by each node whose clock disagrees with the others. Sorted, never empty.
+    /// The heartbeat's arrival time by different nodes' wall clocks. A node adds its own time only if that
+    /// disagrees with all stored ones. Sorted, never empty.
     pub(crate) stamps: Vec<Wall>,
     /// A hash of the name of the node that received the heartbeat.
     pub(crate) receiver: Option<u64>,
@@ -32,14 +33,15 @@ pub(crate) struct Record {
     pub(super) receipts: Option<u8>,
     /// An owner saw the deadline for the next heartbeat pass.
     pub(crate) is_missed: bool,
-    /// An owner saw the next heartbeat miss its usual time, although nodes were able to receive it.
+    /// An owner saw that the next heartbeat was later than usual, although nodes were able to receive it.
     pub(crate) is_late: bool,
-    /// An extended deadline, as an age of this heartbeat. It is set if the next heartbeat was due while no
-    /// node could receive it.
+    /// The extended deadline for the next heartbeat, measured from this one. Zero unless the next heartbeat
+    /// was due while no node could receive it.
     pub(crate) extension: Duration,
-    /// An owner was running when the run for which the deadline was extended became due.
+    /// `extension` waits for a later run of the job. This is set if an owner was running when that run was
+    /// due.
     pub(crate) is_extension_used: bool,
-    /// The latest failed run. It is kept after successful runs, so that it still causes an outage.
+    /// The latest failed run. Later successful runs do not clear it, so that it still causes an outage.
     pub(crate) failure: Option<Failure>,
 }
 
@@ -62,8 +64,8 @@ impl Record {
         }
     }
 
-    /// The first record of a new job that reuses this deleted job's name. In a merge, only a later heartbeat
-    /// wins over it.
+    /// Creates the first record of a new job with the same name as the deleted job `self`. In a merge, the
+    /// new record beats the deleted job's record, and loses to a later heartbeat.
     pub(crate) fn of_namesake(&self, now: Wall) -> Self {
         let mut record = Self {
             order: now.0.max(self.order.saturating_add(1)),
@@ -94,8 +96,8 @@ impl Record {
         }
     }
 
-    /// Records which node received the heartbeat. The count of receipts grows only while all members are
-    /// reachable (`is_whole`), because a missing member may be receiving heartbeats too.
+    /// Records which node received the heartbeat. `receipts` grows only while all members are reachable
+    /// (`is_whole`), because an unreachable member may be receiving heartbeats too.
     pub(crate) fn received_by(&mut self, node: u64, previous: Option<&Self>, is_whole: bool) {
         self.receiver = Some(node);
         self.receipts = match previous.and_then(|it| Some((it.receiver?, it.receipts))) {
@@ -159,8 +161,8 @@ impl Record {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        // An older release reads the last timestamp, and mistakes a record without a heartbeat for a
-        // successful run at that time. It still computes the same deadline.
+        // Older releases read only the last of these timestamps. If the job has never reported, they mistake
+        // that timestamp for a successful run, but still compute the same deadline.
         for at in &self.stamps {
             w.field(1, |w| w.signed(at.0));
         }

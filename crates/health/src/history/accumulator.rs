@@ -1,8 +1,8 @@
 //! Accumulates the period in progress for one target that this node owns.
 //!
-//! A state counts until it changes, but only while checks confirm it: time after the last result
-//! has expired is unobserved. A pause, a dead checker or a partition therefore counts neither as up
-//! nor as down.
+//! Time counts as up or down only while a recent check result confirms the state. After the last result
+//! expires, time is *unobserved*. A pause, a dead checker or a partition therefore counts neither as up nor
+//! as down.
 
 use base::{Duration, Wall};
 
@@ -50,9 +50,11 @@ pub(super) struct Accumulator {
     checked: Option<Wall>,
     /// No result was expected at the last check.
     is_excused: bool,
-    /// A period's number and its observed milliseconds, as last saved and replicated before a result expired.
+    /// (period number, observed milliseconds) of the last cell that was saved and replicated while the last
+    /// check result was still valid.
     shared: Option<(u32, u64)>,
-    /// Until when the previous owner's state may be counted. Set until that state is known to be recent.
+    /// When the state taken over from the previous owner expires. `trust` moves this time to `until` once
+    /// that state is known to be recent.
     inherited: Option<Wall>,
     /// The durations and flags of this period. `saved` is the part of them that is already stored.
     counted: Cell,
@@ -128,7 +130,7 @@ impl Accumulator {
 
     pub(super) fn seen(&mut self, seen: &Seen) {
         if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
-            // Mark the period partial once inconclusive checks have left out 1.5 times `good_for`.
+            // Inconclusive checks leave time uncounted. Mark the period partial above 1.5 times `good_for`.
             let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
             self.omitted_ms = self
                 .omitted_ms
@@ -186,7 +188,7 @@ impl Accumulator {
         self.checked = self.checked.map(|checked| checked.max(now));
     }
 
-    /// Expects results again after maintenance or a job's first heartbeat, so an expired one causes a gap.
+    /// Ends `is_excused`, after maintenance or a job's first heartbeat. An expired result then causes a gap.
     pub(super) const fn expect_results(&mut self) {
         self.is_excused = false;
     }
@@ -269,7 +271,7 @@ impl Accumulator {
         self.durations() != self.saved
     }
 
-    /// Whether to save now: the state has changed, or an outage has doubled in length.
+    /// Whether to save now: since the last save, the state has changed or the outage has doubled in length.
     pub(super) fn is_urgent(&self) -> bool {
         self.saved_at.is_none_or(|saved| {
             self.state == State::Down && self.at.0 - saved.0 >= saved.0 - self.since.0
@@ -324,7 +326,6 @@ impl Accumulator {
         }
     }
 
-    /// A copy of the accumulator, advanced to `now`.
     pub(super) fn as_of(&self, now: Wall) -> Self {
         let mut ahead = self.clone();
         ahead.advance(now.max(self.at));

@@ -18,18 +18,18 @@ pub(super) const GROUP: usize = 83;
 pub(super) type Entries = [[u8; BYTES]; GROUP];
 pub(super) const EMPTY: Entries = [[0; BYTES]; GROUP];
 
-/// What a block holds. Names sort first, so they are written before the cells that need them.
+/// What a block holds. A *cell* is one target's observations in one period. `Names` blocks sort before
+/// `Cells` blocks, so a target's name is written before its cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     /// An unused block. These are written too, so that a block of zeros always means damage.
     Free,
-    /// The name hashes of a group's targets: the group's number, and which of the two copies this is.
+    /// The name hashes of a group's targets, which are stored twice: (group number, copy number).
     Names(u32, u32),
-    /// The cells of a group's targets for one period: the group's number, the ring and the period.
+    /// The cells of a group's targets for one period: (group number, resolution, period number).
     Cells(u32, Ring, u32),
 }
 
-/// The file offset of a block.
 pub(super) const fn offset(position: u32) -> u64 {
     4_096 + position as u64 * BLOCK as u64
 }
@@ -42,7 +42,7 @@ pub(super) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
     };
     let mut block = [0; BLOCK];
     block[..12].copy_from_slice(numbers.map(u32::to_le_bytes).as_flattened());
-    // The key has its own checksum: if only the entries are damaged, it identifies the lost period.
+    // The key has its own checksum. If only the entries are damaged, the key still shows what was lost.
     seal(&mut block[..20]);
     block[20..BLOCK - 8].copy_from_slice(entries.as_flattened());
     seal(&mut block);
@@ -65,7 +65,7 @@ pub(super) fn entries(block: &[u8; BLOCK]) -> Option<&Entries> {
     unseal(block)?[20..].as_chunks().0.try_into().ok()
 }
 
-/// The file header. It records which data is missing, which the surviving blocks cannot show.
+/// The file header. It records which data has been lost, because the remaining blocks cannot show that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Header {
     /// How many blocks were written. A shorter file was truncated.
@@ -74,7 +74,7 @@ pub(super) struct Header {
     pub(super) gap: Option<(Wall, Wall)>,
     /// Since when some blocks exist only in memory, because the disk is full.
     pub(super) unsaved_since: Option<Wall>,
-    /// The file has been synchronized with peers at least once, so it holds the history that they held then.
+    /// This node has copied the history from its peers into this file at least once.
     pub(super) is_replica: bool,
 }
 
@@ -120,7 +120,7 @@ fn unseal(bytes: &[u8]) -> Option<&[u8]> {
     (hash64(content).to_le_bytes() == *sum).then_some(content)
 }
 
-/// Encodes a name's hash with a checksum, as an entry of a names block. Formats 1 and 2 agree on this.
+/// Encodes a name's hash and a checksum as an entry of a `Names` block, as in file formats 1 and 2.
 pub(super) fn entry_of(name: u64) -> [u8; BYTES] {
     let mut entry = [0; BYTES];
     entry[..8].copy_from_slice(&name.to_le_bytes());

@@ -1,7 +1,7 @@
 //! The observations of one target in one period, stored in twelve bytes.
 //!
-//! Two copies of a period are joined by taking the larger observed time and the larger downtime.
-//! The join can be repeated in any order, counts nothing twice and never drops an outage.
+//! Two nodes' copies of a cell are merged by taking the larger observed time and the larger downtime. Merges
+//! can be repeated in any order. They count nothing twice and never drop an outage.
 
 use super::ring::Ring;
 use super::step::Step;
@@ -70,13 +70,13 @@ impl Cell {
         }
     }
 
-    /// The cell with its durations rounded to the precision at which `ring` stores them.
+    /// The cell with its durations rounded as they are when stored at the resolution `ring`.
     pub(super) fn rounded(&self, ring: Ring) -> Self {
         Self::unpack(ring, &self.pack(ring))
     }
 
-    /// Encodes the cell for messages and file format 1. The first byte identifies the period instead of
-    /// holding flags.
+    /// Encodes the cell for messages and for file format 1. Unlike `pack`, this stores a tag of the period in
+    /// the first byte, and omits the flags.
     pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
         let mut bytes = self.pack(ring);
         bytes[0] = tag(ring, period);
@@ -199,8 +199,8 @@ impl Sum {
         (seen > 0).then(|| (score as f64 / seen as f64 - 1.0) / 254.0)
     }
 
-    /// Converts the sum to one cell of `ring`. If the durations exceed the ring's period, uptime is reduced
-    /// before downtime.
+    /// Converts the sum to one cell at the resolution `ring`. If the durations exceed the length of that
+    /// cell's period, uptime is reduced before downtime.
     pub(crate) fn within(&self, ring: Ring) -> Cell {
         let period = ring.period_ms().unsigned_abs();
         let down = self.down_ms.min(period);

@@ -1,5 +1,5 @@
-//! The stored cells of all targets: their locations in the file, their retention, and their *roll-up*, which
-//! sums short periods into longer ones.
+//! Stores the cells of all targets. A *cell* holds one target's observations in one period, and a *ring* is
+//! the cells of one resolution, such as hours. A *roll-up* sums short periods into longer ones.
 //!
 //! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a
 //! new one. A clock jump of any size therefore uses up one spare period per ring and deletes
@@ -21,7 +21,8 @@ const SPARE: usize = 6;
 /// The maximum number of targets in one file.
 const TARGETS_MAX: usize = 1 << 20;
 
-/// Where a target's cells are stored: the number of its group of [`GROUP`] targets, and its index in it.
+/// Where a target's cells (its observations, one per period) are in the file: (group number, index within the
+/// group). A group is [`GROUP`] targets that share blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location(u32, u8);
 
@@ -31,7 +32,7 @@ pub(super) struct CellStore {
     pub(super) locations: BTreeMap<u64, Location>,
     free: BTreeSet<Location>,
     groups: u32,
-    /// The blocks to sum again because a shorter period in them has changed, as (ring, period, group).
+    /// Blocks whose sums are outdated because a shorter period in them changed: (ring, period, group).
     stale: BTreeSet<(Ring, u32, u32)>,
     defect: Option<Defect>,
 }
@@ -59,7 +60,7 @@ impl CellStore {
         });
         let mut cell_store = Self {
             pager,
-            // A restored backup may hold a name twice; the later location has the newer copy.
+            // A restored backup may list a name twice. The later location has the newer copy, and wins here.
             locations: names
                 .iter()
                 .map(|(location, name)| (*name, *location))
@@ -71,7 +72,7 @@ impl CellStore {
         };
         for (group, used) in used {
             for location in locations_of(group).filter(|location| !names.contains_key(location)) {
-                // Clear cells whose name is lost, or the next target at this location would inherit them.
+                // This location has no name. Clear leftover cells, or the next target would inherit them.
                 if used >> location.1 & 1 == 1 {
                     cell_store.clear(location);
                     if cell_store.pager.damaged > 0 {
@@ -167,7 +168,7 @@ impl CellStore {
         let Some(first) = days.into_iter().nth_back(7) else {
             return;
         };
-        // On a full disk, clearing a location could stop halfway.
+        // Delete nothing while writes fail: on a full disk, a target could end up only partly deleted.
         if self.pager.is_failing() {
             return;
         }
@@ -187,7 +188,7 @@ impl CellStore {
         }
     }
 
-    /// The periods in a range for which the [`GROUP`] targets with this group number have a stored block.
+    /// The periods from `from` to `to` for which this group of targets has a stored block in `ring`.
     fn stored(&self, group: u32, (ring, from, to): Slice) -> Vec<u32> {
         let keys = self.pager.index.range(Key::Cells(group, ring, from)..);
         let period = |(key, _): (&Key, _)| match *key {
@@ -221,7 +222,8 @@ impl CellStore {
         is_changed
     }
 
-    /// Makes room for `period` if the ring is full. Returns `false` if `period` itself is the one to drop.
+    /// Drops one period if the ring is too full to add `period`. Returns `false` if `period` must not be
+    /// stored, because it is itself the period that would be dropped.
     fn evict_if_full(&mut self, group: u32, ring: Ring, period: u32) -> bool {
         if self
             .pager
@@ -240,7 +242,8 @@ impl CellStore {
                 self.pager.remove(Key::Cells(group, ring, *old));
             }
         }
-        // Future periods have a separate quota, because either they or the current clock may be wrong.
+        // Past periods get `capacity` places, and future periods get extra places. Either the future periods
+        // or the current clock may be wrong, so future periods must not evict past ones.
         let is_past = |period: &u32| period.saturating_sub(1) <= now;
         let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
             stored[0].min(period)
@@ -259,7 +262,7 @@ impl CellStore {
         true
     }
 
-    /// A target's non-empty cells in a range of periods. `in_progress` is merged with its period's cell.
+    /// A target's non-empty cells in a range of periods, including the unsaved cell `in_progress`.
     pub(super) fn cells(
         &mut self,
         location: Location,
@@ -305,7 +308,8 @@ impl CellStore {
         let Some(finer) = ring.finer() else {
             return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
-        // Sum the last hour from shorter periods: stored sums are rounded, so the resolutions would differ.
+        // Stored sums are rounded, so queries at different resolutions would disagree. For periods that
+        // overlap the last hour, therefore, always recompute the sum from the shorter periods.
         let now = self.pager.now;
         let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
         let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
@@ -316,7 +320,8 @@ impl CellStore {
         let parts = ring.parts(period);
         let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
         let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
-        // Prefer the sum, which is more precise, unless the stored cell exceeds it by more than rounding.
+        // Prefer the new sum, which is more precise. But if the stored cell has more time than rounding
+        // explains, the shorter periods lack some data, so merge the two.
         match stored.up_ms <= sum.up_ms
             && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
         {
@@ -325,7 +330,7 @@ impl CellStore {
         }
     }
 
-    /// The next block for [`Self::roll_up`]. Skips periods in progress, which change every minute.
+    /// The next block that needs [`Self::roll_up`]. Skips unfinished periods, which change every minute.
     pub(super) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
         Ring::ALL.into_iter().find_map(|ring| {
             let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);

@@ -1,4 +1,4 @@
-//! The time by which history is recorded: the local wall clock, unless most nodes disagree with it.
+//! The clock that history uses: the local wall clock, corrected if most nodes disagree with it.
 //!
 //! Each node's wall clock is stored as an offset from this node's monotonic time, so a jump of the local wall
 //! clock can be corrected at once.

@@ -1,9 +1,9 @@
 //! Marks the periods in which a target had no valid result.
 //!
-//! A *gap* begins when a target's last result expires. A queried window always ends now, so it is enough to
-//! mark the period in which the gap ends. An owner that was stopped, asleep or disconnected does not know yet
-//! whether another node checked the target meanwhile. Its gap is therefore *pending*: reads report the gap,
-//! but it is stored only after the other replicas have had time to send what they recorded.
+//! A *gap* begins when a target's last result expires. Only the period in which the gap ends is marked. That
+//! is enough, because every query covers the time up to now. An owner that was stopped, asleep or
+//! disconnected does not know yet whether another node checked the target meanwhile. Its gap is therefore
+//! *pending*: queries report the gap, but it is stored only after peers have had time to send their history.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use super::{Cell, History, LastRun, Record, Ring, Terms};
 /// How long to wait before a gap is stored, so that peers can send their history and this node can take over
 /// its targets.
 const SETTLE: Duration = Duration::from_secs(30);
-/// A node gets an input every second, so this long without an input means that it was not running.
+/// A running node gets an input every second. After this long without one, it counts as having slept.
 const ASLEEP: Duration = Duration::from_secs(5);
 /// The longest downtime that `History::keep_first_absence` records for a node whose file has no [`LastRun`].
 const FIRST_ABSENCE: Duration = Duration::from_hours(1);
-/// How many milliseconds of a takeover may be recorded by neither the old nor the new owner.
+/// How many milliseconds may go unrecorded when a target changes owners, without counting as a gap.
 const TAKEOVER: i64 = 5_000;
 
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct Gap {
     checked: Wall,
     good_for: Duration,
     until: Wall,
-    /// [`Cell::seen_ms`] of each cell that this node sent, to recognize the cell if a peer sends it back.
+    /// [`Cell::seen_ms`] of each cell sent to peers, to recognize this node's own cells if they come back.
     sent: Vec<u64>,
 }
 
@@ -36,7 +36,7 @@ struct Gap {
 #[derive(Clone, Copy, Debug)]
 struct Growth {
     period: u32,
-    /// The part of `total` that this node already knew of. It does not show that a peer checked during a gap.
+    /// The part of `total` that this node already knew. Only the rest shows that a peer checked during a gap.
     shared: u64,
     total: u64,
 }
@@ -49,9 +49,9 @@ pub(super) struct Gaps {
     /// The start and end of the last time that this node was stopped or asleep. Kept until `settled_at`.
     absence: Option<(Wall, Wall)>,
     settled_at: Time,
-    /// When this node or a peer last came back. Peers' history can only fill a gap that began before then.
+    /// When this node or a peer last returned from an absence. Peers can only fill gaps that began earlier.
     returned_at: Wall,
-    /// The period in which this node, with a new file, began to record without any peer.
+    /// Set if this node started with a new history file and no peers: the period of its first result.
     began_alone: Option<u32>,
     /// The history file is new, and this node has not yet seen a peer or a check result.
     is_new: bool,
@@ -75,7 +75,7 @@ impl Gaps {
         (self.returned_at, self.is_new) = (at, false);
     }
 
-    /// Restarts the wait for peers' history, because the peers have changed.
+    /// Restarts the wait for peers to send their history. Until the wait ends, peers may still fill gaps.
     pub(super) fn unsettle(&mut self, now: Time) {
         self.settled_at = now + SETTLE;
     }
@@ -84,7 +84,8 @@ impl Gaps {
     /// takeover, and `good_for` how long a result is valid.
     pub(super) fn estimate_last_check(&self, at: Wall, good_for: Duration) -> Wall {
         let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
-        // After a long absence, assume that the last check was a whole interval before the absence began.
+        // The last check may have been up to an interval before the absence began. After a long absence,
+        // assume this worst case, and estimate the interval as a third of `good_for`.
         let interval_ms = if absent_ms > TAKEOVER {
             good_for.as_millis() as i64 / 3
         } else {
@@ -93,9 +94,9 @@ impl Gaps {
         Wall(at.0 - absent_ms.max(0) - interval_ms)
     }
 
-    /// Removes a target's gap if peers have recorded that time, and returns whether it did. Only periods from
-    /// `first` on are compared, because a peer that was recording then has marked its own earlier gaps. `now`
-    /// is set if another node owns the target: the peers' records must then reach up to `now`.
+    /// Removes a target's gap if peers checked the target during the gap. Returns whether it was removed.
+    /// Periods before `first` are ignored, because a peer that was recording then has marked its own gaps.
+    /// Pass `now` if another node owns the target: the peers' records must then reach up to `now`.
     fn close_if_covered(&mut self, name: u64, first: u32, now: Option<Wall>) -> bool {
         let (Some(gap), Some(periods)) = (self.pending.get(&name), self.elsewhere.get(&name))
         else {
@@ -126,7 +127,8 @@ impl Gaps {
         }
     }
 
-    /// Records a valid result. Only time that peers record from now on can fill a later gap of this target.
+    /// Notes a valid result. Unless a gap is pending, forgets what peers have recorded so far, because those
+    /// records must not count towards filling a later gap.
     pub(super) fn checked(&mut self, name: u64, period: u32) {
         if std::mem::take(&mut self.is_new) {
             self.began_alone = Some(period);
@@ -200,7 +202,8 @@ impl History {
     /// Counts the time that a peer has observed towards filling a gap. Call this before storing `record`.
     pub(super) fn note_recorded_elsewhere(&mut self, location: Location, record: &Record) {
         let (name, period) = (record.name, record.period);
-        // This node started alone, unaware of this earlier history, so the gap after it is not marked yet.
+        // This node began to record alone, and a peer now sends older history. The time between that history
+        // and this node's first result is a gap that this node could not know of, so mark it now.
         let began = self.gaps.began_alone;
         if let Some(began) = began.filter(|it| record.ring == Ring::Minutes && period < *it) {
             self.mark_gap(name, began);
@@ -213,7 +216,8 @@ impl History {
         if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
             return;
         }
-        // Subtract what this node had sent to peers, not the stored cell, which grows while disconnected.
+        // The baseline for the peer's cell is what this node had sent to peers. The locally stored cell is
+        // only a fallback, because it keeps growing while this node is disconnected.
         let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
         let shared =
             shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
@@ -227,7 +231,7 @@ impl History {
         self.close_gap_if_covered(name);
     }
 
-    /// Whether the last time that this node was stopped or asleep may have left a gap that is not stored yet.
+    /// Whether this node's last downtime or sleep may have caused a gap that is not stored yet.
     pub(super) fn has_unstored_absence(&self) -> bool {
         let is_long = |(from, until): (Wall, Wall)| until.0 - from.0 > TAKEOVER;
         self.gaps.absence.is_some_and(is_long)
@@ -236,8 +240,8 @@ impl History {
                 || self.by_name.is_empty())
     }
 
-    /// Stores a [`LastRun`] if the file has none, so that the next process finds the pending gaps again.
-    /// Otherwise it would infer its stop time from this process's cells, and miss the earlier downtime.
+    /// If gaps are pending and the file has no [`LastRun`], stores the start of the downtime as one.
+    /// Otherwise a restarted node would infer its stop time from the newest cells and miss the gaps.
     pub(super) fn keep_first_absence(&mut self) {
         if self.last_run.is_none() && !self.gaps.pending.is_empty() {
             let until = Wall(self.wall.0 - FIRST_ABSENCE.as_millis() as i64);
@@ -262,7 +266,7 @@ impl History {
         self.now >= self.gaps.settled_at && !self.replication.layout.lacks_members
     }
 
-    /// Stores the gaps that peers' history can no longer fill; before a shutdown (`is_final`), all of them.
+    /// Stores the gaps that peers can no longer fill. At shutdown (`is_final`), does not wait for peers.
     pub(super) fn store_gaps(&mut self, is_final: bool) {
         let (layout, is_settled) = (&self.replication.layout, self.is_settled());
         if is_settled {
@@ -277,8 +281,8 @@ impl History {
         let is_due =
             |_: &u64, gap: &mut Gap| is_final || is_alone || is_settled || gap.until < long_ago;
         let due = self.gaps.pending.extract_if(.., is_due);
-        // Store gaps only for targets whose history this node keeps. An isolated node takes over all other
-        // targets too, but never learns whether peers checked them meanwhile.
+        // Store gaps only for targets of which this node is a replica. An isolated node also takes over all
+        // other targets, but it never receives their history, so it cannot tell whether they had a gap.
         let due = due.filter(|(name, _)| is_alone || layout.is_mine(*name));
         for (name, gap) in due.collect::<Vec<_>>() {
             let period = Ring::Minutes.period_at(gap.until).min(self.period);

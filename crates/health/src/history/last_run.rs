@@ -1,8 +1,8 @@
-//! Remembers until when a node was running, so that it knows after a crash how long it was stopped.
+//! Stores the last time at which the node was running, so that it can compute its downtime after a crash.
 //!
-//! The time is stored as the history of a reserved target name: its uptime in a period is the time from the
-//! period's start to the last update. The value therefore shares a disk page with the cells that are saved
-//! anyway, is part of backups, and is ignored by older releases. It is not replicated.
+//! The time is stored like the history of a target, under a reserved name: the latest period's start plus
+//! that period's "uptime" gives the time. This way it shares a disk page with cells that are saved anyway, is
+//! part of backups, and is ignored by older releases. It is not replicated.
 
 use base::Wall;
 
@@ -13,7 +13,7 @@ use super::{Cell, Ring};
 /// The reserved name hash under which the time is stored.
 pub(super) const NAME: u64 = u64::MAX;
 
-/// The end of the previous process that used a history file.
+/// What a history file records about the end of the previous process that used it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastRun {
     /// The process was running until at least this time.
@@ -45,8 +45,8 @@ impl LastRun {
     }
 }
 
-/// The latest time at which the previous process can have stopped. For a file from an older release, that is
-/// the end of the last recorded five-minute period. For a new file, it is the Unix epoch.
+/// When the previous process stopped, according to `last_run`. A file from an older release has none, so the
+/// end of its last five-minute period is used. For a new file, returns the Unix epoch.
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),

@@ -1,4 +1,4 @@
-//! The nodes that keep the history of each target.
+//! A lookup table of each target's *replicas*: the nodes that keep its history.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub struct Layout {
     targets: Vec<(u64, [u16; 3])>,
 }
 
-/// How many entries on each side of a name's estimated position are searched before the whole list.
+/// A lookup first searches this many entries on each side of the estimated position, then the whole list.
 const NEAR: usize = 32;
 const NO_NODE: u16 = u16::MAX;
 const ME: u16 = u16::MAX - 1;

@@ -1,7 +1,7 @@
 //! History messages between nodes.
 //!
-//! A message is one field, optionally followed by an [`Extension`]. Older releases ignore the extension, so
-//! they treat an offer (a list of checksums to compare) as a read of no targets. Unknown kinds are skipped.
+//! A message is one tagged field, optionally followed by an [`Extension`]. Unknown tags are skipped. Older
+//! releases ignore the extension, so they treat a request to compare checksums as a query for no targets.
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
@@ -48,13 +48,14 @@ pub enum Message {
     Cells(Vec<Record>),
     /// Requests all history of these targets from the given hour on. Used only with older releases.
     Pull(Vec<(u64, u32)>),
-    /// A numbered request to read these periods of these targets, or to compare checksums sent along with it.
+    /// A request number, ranges of periods, and the name hashes of the targets to read. If the extension
+    /// carries checksums, the receiver compares those with its own instead.
     Request(u64, Vec<Slice>, Vec<u64>),
     /// The response to the request with this number.
     Response(u64, Vec<Record>),
 }
 
-/// The sender's state, and the parts of replication that older releases lack.
+/// An appendix to a message, which older releases ignore. It holds the sender's replication state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Extension {
     /// The request number, which the response repeats.
@@ -63,7 +64,8 @@ pub(super) struct Extension {
     /// The sender's wall clock. `offset` is the correction that the sender adds to it, in milliseconds.
     pub(super) wall: Wall,
     pub(super) offset: i64,
-    /// Set once the sender has sent all its history of the receiver's targets: a checksum of their names.
+    /// Set once the sender has no more history to copy to the receiver. The value is a checksum of the names
+    /// of the targets that the sender believes the receiver keeps.
     pub(super) copied: Option<u64>,
     /// The time span in which the sender has lost data.
     pub(super) gap: Option<(Wall, Wall)>,
@@ -158,7 +160,7 @@ const WALL_MAX: i64 = 1 << 48;
 pub(super) const RECORDS_MAX: usize = 20_000;
 /// The most targets in one message.
 pub(super) const NAMES_MAX: usize = 1_000;
-/// The most ranges of periods in one query. A query needs at most one for each of the four rings.
+/// The most ranges of periods that a query may have. Real queries need at most four, one per ring.
 const SLICES_MAX: usize = 8;
 
 impl Message {
@@ -250,7 +252,8 @@ impl Message {
             Self::Pull(_) | Self::Request(..) => &mut [],
         };
         let Some((EXTENSION, r)) = fields.field()? else {
-            // Older releases do not flag outages that maintenance excluded, so any cell may have one.
+            // Only older releases send no extension. They do not flag cells from which an outage was left out
+            // because of maintenance, so assume that this applies to every cell.
             records
                 .iter_mut()
                 .for_each(|record| record.cell.has_exclusion = true);

@@ -1,7 +1,8 @@
 //! Recognises the format of a history file and imports format 1.
 //!
-//! Format 1 has a header page, then 1 MiB for each 256 targets: a page of names and one page for each
-//! slot of each ring. A cell's period follows from its slot, a one-byte tag and the time in the header.
+//! Format 1 has a header page, then 1 MiB for each 256 targets: a page of names, then the rings. A ring is a
+//! circular buffer with one page per slot. A cell does not store its period number. That number is derived
+//! from the cell's slot, a one-byte tag in the cell, and the time in the header.
 
 use base::Wall;
 
@@ -91,15 +92,15 @@ impl History {
         let Some(location) = self.cell_store.location(name) else {
             return;
         };
-        // The node stopped some time in the hour before `written`.
+        // Estimate when the old process stopped: `written` is up to an hour too late, or in the future.
         let stopped = if self.wall <= written {
             self.wall
         } else {
             Wall(written.0 - Ring::Hours.period_ms())
         };
         for ring in Ring::ALL {
-            // Look for periods around both the file's time and the current time, as either may be wrong. For
-            // minutes, use only the file's: the byte that identifies their period repeats every 3 weeks.
+            // Try the periods near the file's time and near the current time, as either may be wrong. For
+            // `Minutes`, try only the file's time: the cells' one-byte period tag repeats every 3 weeks.
             let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
             for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
                 let mut has_begun = false;
@@ -107,7 +108,8 @@ impl History {
                     let mut cell =
                         Cell::decode(ring, period, slots[(period % ring.count()) as usize]);
                     has_begun |= !cell.is_empty();
-                    // Format 1 does not flag outages that maintenance excluded, so assume there was one.
+                    // Format 1 does not record whether an outage was left out because of maintenance. Assume
+                    // so for every period in which the old process was recording.
                     cell.has_exclusion =
                         has_begun && (!cell.is_empty() || ring.start(period) <= stopped);
                     self.cell_store.put(location, ring, period, cell);

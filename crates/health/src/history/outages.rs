@@ -1,7 +1,7 @@
 //! Compares a target's history with the transitions in its status.
 //!
-//! Statuses are synced to disk before they become visible and are held by every node, so they
-//! survive losses that history does not.
+//! A status is synced to disk before it becomes visible, and every node has a copy. It may therefore still
+//! list an outage that the history has lost.
 
 use base::Wall;
 
@@ -10,7 +10,7 @@ use super::{Slice, TargetHistory};
 use crate::outcome::Reason;
 use crate::status::{State, Transition};
 
-/// How many milliseconds of an outage may be missing, as after a restart, before history is marked partial.
+/// History may lack this many milliseconds of an outage, as after a restart, without being marked partial.
 const SLACK: i64 = 5_000;
 
 /// Compares `history` with `transitions`: marks incomplete outages as partial, and adds missing outages.
@@ -21,7 +21,7 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
             continue;
         }
         let end = transitions.get(index + 1).map_or(now, |next| next.at);
-        // An end in the future comes from a wrong clock, so the outage's length is unknown.
+        // An end in the future comes from a wrong clock. The real length is unknown, so assume the minimum.
         let end = if end.0 > now.0.saturating_add_unsigned(TOLERANCE) {
             begin.at
         } else {

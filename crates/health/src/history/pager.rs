@@ -1,7 +1,7 @@
 //! Finds, verifies, caches and writes the blocks of the history file.
 //!
-//! A block whose write fails stays in memory until it can be written. A damaged block is counted
-//! and dropped, and its time span is remembered as a gap.
+//! A block whose write fails stays in memory until it can be written. A damaged block is counted and dropped.
+//! The header then records the block's time span as lost, in its `gap` field.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -98,7 +98,7 @@ impl Pager {
                     }
                 }
                 (key, _) => {
-                    // A crash may leave unfinished blocks beyond those that the header counts.
+                    // Only blocks that the header counts were complete. Later ones may be left by a crash.
                     if position < pager.header.blocks {
                         pager.damage(key);
                     }
@@ -113,7 +113,8 @@ impl Pager {
         self.header_on_disk = self.read_header();
         let Some(header) = self.header_on_disk else {
             self.header.blocks = self.end;
-            // The header holds no history, so its loss counts as data loss only if all blocks are gone too.
+            // The header is unreadable, but holds no history. If blocks remain, pass `Key::Free`, which
+            // counts the damage without marking any time as lost. Otherwise mark all history as lost.
             return self.damage((self.end > 0).then_some(Key::Free));
         };
         self.header = header;
@@ -231,7 +232,7 @@ impl Pager {
 
     fn allocate(&mut self, key: Key) {
         let reused = match key {
-            // Keep both copies of the target names on different disk pages, so one bad page cannot lose both.
+            // The names are stored twice. Skip 8 blocks, so that one bad disk page cannot hold both copies.
             Key::Names(group, copy) if self.index.contains_key(&Key::Names(group, copy ^ 1)) => {
                 (self.end..self.end + 8).for_each(|position| self.release(position));
                 self.end += 8;
@@ -298,7 +299,7 @@ impl Pager {
         is_written
     }
 
-    /// Verifies the header and the next batch of blocks, so that damage is found while peers have copies.
+    /// Checks the header and the next batch of blocks, to find damage while peers can still repair it.
     pub(super) fn verify(&mut self) {
         if self.header_on_disk.is_some() && self.read_header() != self.header_on_disk {
             self.damaged += 1;
@@ -338,7 +339,8 @@ impl Pager {
             if let Key::Names(group, _) | Key::Cells(group, ..) = key {
                 export.groups = export.groups.max(group.saturating_add(1));
             }
-            // Skip the backup copy of the target names. Opening the export recreates it on another page.
+            // The names are stored twice. Skip the second copy: opening the export recreates it, on a
+            // different disk page than the first.
             if let Some(entries) = self.get(key).filter(|_| !matches!(key, Key::Names(_, 1))) {
                 bytes.extend(block::encode(key, entries));
                 export.blocks += 1;
@@ -364,11 +366,11 @@ impl Export {
         groups: 0,
     };
 
-    /// How many targets share a block, and therefore the best number to pass to [`Self::append`].
+    /// How many targets share a block. Pass this many per call to [`Self::append`] to fill the blocks.
     pub const TARGETS: usize = GROUP;
 
-    /// Encodes more targets for a finished export, and returns the file offset and the bytes. They replace
-    /// any history that the export holds for the same names.
+    /// Adds targets to a finished export. Returns a file offset and the bytes to write there. The added
+    /// history replaces any that the export already holds for the same names.
     pub fn append(
         &mut self,
         targets: impl Iterator<Item = (u64, TargetHistory)>,

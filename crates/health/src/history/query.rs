@@ -43,7 +43,7 @@ impl Question {
 pub(super) struct PendingQuery {
     query: Question,
     histories: Vec<TargetHistory>,
-    /// By target: whether any copy so far was complete.
+    /// For each target of the query: whether any replica so far had a complete copy of its history.
     complete: Vec<bool>,
     silent: BTreeSet<Arc<str>>,
     until: Time,
@@ -156,7 +156,7 @@ impl History {
         self.send(peer, &Message::Response(number, records), &extension);
     }
 
-    /// Joins a peer's response with the results so far.
+    /// Merges a peer's response into the results of the pending query `number`.
     pub(super) fn collect(
         &mut self,
         peer: &Arc<str>,
@@ -191,7 +191,7 @@ impl History {
         self.finish_or_wait(number, pending);
     }
 
-    /// When the oldest query times out. All have the same timeout, and their numbers increase.
+    /// When the next query times out. That is the first in the map: numbers increase, and timeouts are equal.
     pub(super) fn query_deadline(&self) -> Option<Time> {
         self.pending_queries.values().next().map(|it| it.until)
     }
@@ -216,7 +216,7 @@ impl History {
     fn finish_query(&mut self, pending: PendingQuery) {
         let (query, mut histories, silent) = (pending.query, pending.histories, pending.silent);
         for (at, (_, replicas)) in query.targets.iter().enumerate() {
-            // A clock offset means that the local clock, by which the caller chose the periods, is wrong.
+            // With a nonzero offset, the local clock is wrong, so the caller asked for the wrong periods.
             if !pending.complete[at]
                 || self.clock.offset != 0
                 || replicas.iter().any(|peer| silent.contains(peer))

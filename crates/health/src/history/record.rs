@@ -1,4 +1,4 @@
-//! Turns the check results of owned targets into stored cells.
+//! Turns the check results of this node's targets into stored cells (one summary per target and period).
 //!
 //! The period in progress is saved and replicated every minute, at each change of state and when
 //! the target moves, so a crash cannot lose an outage.
@@ -9,15 +9,15 @@ use super::accumulator::{Accumulator, Seen, Terms, is_set_back};
 use super::{Defect, History, Ring};
 use crate::status::State;
 
-/// An event of a target on this node that the history must record.
+/// Something that happened to a target on this node, and that the history must record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Note {
     /// The slot now holds the target with these settings.
     Terms(Slot, Terms),
     /// This node has checked a target that it owns.
     Seen(Slot, Seen),
-    /// This node has become the owner at this time. If the previous owner was still recording, the target
-    /// counts as being in this state until its first check here, at most for this duration.
+    /// This node became the owner at the given time. If the previous owner recorded until recently, assume
+    /// the given state until this node's first check, but for no longer than the given duration.
     Trusted(Slot, Wall, State, Duration),
     /// This node has become the owner of a target that has been checked before.
     Resumed {
@@ -30,7 +30,7 @@ pub enum Note {
         /// No result is expected; see [`Seen::is_excused`].
         is_excused: bool,
     },
-    /// The previous owners of the target have had no valid result for some time.
+    /// The target keeps being yielded from node to node, and has had no valid result for some time.
     Unchecked(Slot),
     /// The target with this name hash changed its state.
     StateChanged(u64, Wall, State),
@@ -129,8 +129,8 @@ impl History {
         }
     }
 
-    /// Applies the clock correction to a note's timestamp. Right after a clock jump, the timestamp may
-    /// predate the jump, so the current time is used instead.
+    /// Applies the clock correction to a note's timestamp. For 2 s after a clock jump, returns the current
+    /// time instead, because the note may have been stamped before the jump.
     fn corrected_time(&self, local: Wall) -> Wall {
         match self
             .jumped_at
@@ -141,7 +141,7 @@ impl History {
         }
     }
 
-    /// Continues at the current time after the clock jumped from `from`. Nothing in between is counted.
+    /// Handles a jump of the clock from `from` to `self.wall`. The skipped time is not recorded.
     pub(super) fn jump(&mut self, from: Wall) {
         self.close_ended_periods(from);
         self.close(from);
@@ -192,7 +192,7 @@ impl History {
         self.by_name.insert(terms.name, slot);
     }
 
-    /// Starts counting the state inherited from the previous owner, if that owner recorded recently.
+    /// After a takeover, assumes that the target's state still holds, if its history has recent data.
     pub(super) fn trust(&mut self, slot: Slot) {
         let name = self
             .at(slot)
@@ -240,8 +240,8 @@ impl History {
         self.save_all(at, |_, _| true);
     }
 
-    /// Like [`Self::checkpoint`], but skips targets that a peer may have checked during a gap here. A merge
-    /// keeps the copy with more observed time, so saving now could hide the peer's record.
+    /// Like [`Self::checkpoint`], but skips targets with a gap that a peer may still fill. Of two copies of a
+    /// cell, a merge keeps the one with more observed time, so saving now could override the peer's copy.
     pub(super) fn checkpoint_unless_waiting(&mut self, at: Wall) {
         self.save_all(at, |this, name| !this.awaits_cover(name));
     }

@@ -1,7 +1,7 @@
 //! Chooses the nodes that keep a target's history.
 //!
-//! These replicas are the target's owner and standbys. A target with `from` also has a replica outside its
-//! zones, so that its history survives the loss of a site and stays readable while the site is disconnected.
+//! These *replicas* are the target's owner and standbys. A target that `from` restricts to some zones also
+//! has a replica outside them, so that its history stays readable if those zones are lost or disconnected.
 
 use std::sync::Arc;
 
@@ -95,8 +95,8 @@ impl<'a> Replicas<'a> {
         layout
     }
 
-    /// Marks the history that node `me` has read as partial if data may be missing, and compares it with the
-    /// outages in the target's status. `silent` lists the nodes that did not respond.
+    /// Post-processes a query result on node `me`: marks `history` as partial if data may be missing, and
+    /// adds missing outages from the target's status. `silent` lists the nodes that did not respond.
     pub fn complete(
         &self,
         (row, history): (&Row, &mut TargetHistory),
@@ -104,7 +104,7 @@ impl<'a> Replicas<'a> {
         (me, silent): (&Arc<str>, &[Arc<str>]),
         now: Option<Wall>,
     ) {
-        // A disconnected site may be recording results that have not arrived yet.
+        // If the target's zones are unreachable, their nodes may be recording results that this node lacks.
         let is_unreachable = row.has_no_live_node()
             || self.view.cluster_view().is_some()
                 && row.locations().is_some()
@@ -113,7 +113,7 @@ impl<'a> Replicas<'a> {
         if self.may_be_lost || is_unreachable || queried.any(|node| silent.contains(node)) {
             mark_partial(history, slices);
         }
-        // Add the status's outages only if the history could be read: alone, they would show as 0 % uptime.
+        // Add outages only if the history could be read. Without any uptime beside them, they would show 0 %.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
             let status = row.status();
             for slice in slices {

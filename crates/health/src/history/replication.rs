@@ -1,10 +1,10 @@
 //! Keeps the history of each target on its owner and standbys.
 //!
-//! Each node that holds history pushes it. When a target's replicas change or one of them restarts, each
-//! holder sends an *offer* with a checksum per ring, and then the rings that the replica requests. New cells
-//! are sent without an offer. One request per peer is in flight and is repeated until it is acknowledged,
-//! which also paces a large copy. Each response reports whether its sender has more to send, so a new replica
-//! knows when its copy is complete.
+//! Replication is push-based. When a target's replicas change or one restarts, each node that holds the
+//! target's history sends an *offer*: one checksum per ring (resolution). The replica requests the rings that
+//! differ. New cells are sent without an offer. Only one request per peer is in flight, and it is repeated
+//! until it is acknowledged, which also paces a large copy. Each response says whether its sender has more to
+//! send, so a new replica knows when its copy is complete.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How often a replica with an incomplete copy asks its peers whether they have more to send.
 const POLL: Duration = Duration::from_millis(150);
-/// A starting node reports that it is ready once the copy of its history has stalled for this long.
+/// A starting node stops waiting for history from peers, and reports ready, after this long without progress.
 pub const STALLED: Duration = Duration::from_secs(10);
 /// A starting node reports that it is ready after this time, even if its history is still being copied.
 const READY_WITHIN: Duration = Duration::from_mins(5);
@@ -46,8 +46,8 @@ pub(super) struct Replication {
 /// The state of replication with one peer.
 #[derive(Debug, Default)]
 struct Link {
-    /// The peer's `Replication::session`, once known; `Some(None)` if its release predates sessions,
-    /// checksums and acknowledgements.
+    /// The peer's `Replication::session`. `None` until it is known. `Some(None)` if the peer runs an older
+    /// release, which has no sessions, checksums or acknowledgements.
     session: Option<Option<u64>>,
     /// A checksum of the targets of which the peer is a replica.
     share: u64,
@@ -63,7 +63,7 @@ struct Link {
     gap: Option<(Wall, Wall)>,
     can_repair: bool,
     poll_at: Time,
-    /// The next name hash to request if the peer runs an older release, which does not push its history.
+    /// The next name hash to request from a peer with an older release, which does not push its history.
     pull_from: u64,
 }
 
@@ -73,7 +73,7 @@ struct Request {
     bytes: Vec<u8>,
     offered: Vec<u64>,
     is_poll: bool,
-    /// The request is part of a copy of older history, rather than just new cells.
+    /// The request belongs to a bulk copy of existing history, not to the routine sending of new cells.
     is_copy: bool,
     sent_at: Time,
     retry_at: Time,
@@ -157,7 +157,7 @@ impl History {
             self.gaps.unsettle(self.now);
         }
         if this.layout.peers.len() > old.peers.len() {
-            // Save now: a returning peer needs the period in progress to see that its targets were checked.
+            // A peer has returned. Save and send the current period now, to show it that checks went on.
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
@@ -168,8 +168,8 @@ impl History {
             this.links.entry(Arc::clone(peer)).or_default().share = 0;
         }
         let mut has_gained = this.layout.is_joined && !old.is_joined;
-        // A starting node takes the targets in its config before it has met the peers that hold their
-        // history, so all its targets count as incoming when it first meets them.
+        // A starting node takes its config's targets before it meets the peers that hold their history. When
+        // it first meets peers, it must therefore wait for the history of all its targets.
         let was_apart = old.peers.is_empty() || this.joined_at.is_none();
         this.share = 0;
         this.incoming.retain(|name| this.layout.is_mine(*name));
@@ -228,7 +228,7 @@ impl History {
         self.replication.for_replicas(name, |_, link| {
             let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
-            // The oldest unsent cells are no longer kept at this resolution, so compare all checksums.
+            // Unsent cells have already expired from the five-minute ring, so fall back to a full comparison.
             if period - *first >= Ring::Minutes.count() {
                 link.offers.insert((location, name));
             }
@@ -271,7 +271,8 @@ impl History {
                 if this.links.values().any(|link| link.can_repair) {
                     pager.header.gap = None;
                 } else if !pager.header.is_replica {
-                    // A new replica lacks the data that its peers have lost, so it marks that time as lost.
+                    // This node has just finished its first copy. Whatever its peers had lost is missing here
+                    // too, so record the same time spans as lost.
                     for (from, until) in this.links.values().filter_map(|link| link.gap) {
                         pager.widen_gap(from, until);
                     }
@@ -291,8 +292,8 @@ impl History {
     ) -> Request {
         let number = self.next_number();
         let is_poll = link.backlog() == 0;
-        // Alternate between offering checksums and sending new cells. The first request offers checksums,
-        // because the response shows whether the peer runs an older release.
+        // Alternate between offers (checksums) and cells. Always start with an offer, because the response to
+        // it shows whether the peer runs an older release.
         let is_offer = link.session.is_none()
             || link.wanted.is_empty()
                 && (link.recent.is_empty() || !link.offers.is_empty() && !link.has_just_offered);
@@ -316,7 +317,8 @@ impl History {
             }
             message = Message::Request(number, windows.to_vec(), Vec::new());
         } else if link.session == Some(None) {
-            // An older release acknowledges no cells, so follow them with an empty query, which it answers.
+            // An older release does not acknowledge cells. Send them separately, followed by the empty query
+            // in `message`. The response to that query serves as the acknowledgement.
             let cells = Message::Response(UNNUMBERED, self.next_records(link));
             self.outputs
                 .push_back(Output::Send(Arc::clone(peer), cells.encode()));
@@ -500,7 +502,7 @@ impl History {
                 .extend(response.wanted.into_iter().take(4 * GROUP).rev());
             link.is_settled |= response.copied == Some(this.share);
             (link.gap, link.can_repair) = (response.gap, response.can_repair);
-            // Use the peer's clock reading only if the response was prompt, or it would be outdated.
+            // A late response carries an outdated clock reading, so use only prompt ones.
             if now.since(request.sent_at) < RETRY_MAX
                 && !Defect::TrustsLocalClock.is_in(self.defect)
             {

@@ -1,4 +1,4 @@
-//! The four resolutions (rings) of uptime history: their period lengths and retention.
+//! The four resolutions of uptime history, called *rings*, with their period lengths and retention.
 
 use base::{Duration, Wall};
 
@@ -41,7 +41,7 @@ impl Ring {
         }
     }
 
-    /// The precision of stored durations, in milliseconds. A whole period must fit in 20 bits.
+    /// The unit of stored durations, in milliseconds. A period's length in this unit must fit in 20 bits.
     pub(crate) const fn unit_ms(self) -> u32 {
         match self {
             Self::Minutes => 1,
@@ -85,7 +85,8 @@ impl Ring {
         Wall(i64::from(period) * self.period_ms())
     }
 
-    /// The finest ring that covers the window of length `over` that ends now, and the window's first period.
+    /// For a query of the time from `now - over` to `now`: the finest ring that covers that time, and the
+    /// first period to read.
     #[must_use]
     pub fn for_the_last(over: Duration, now: Wall) -> (Self, u32) {
         let millis = i64::try_from(over.as_millis()).unwrap_or(i64::MAX);

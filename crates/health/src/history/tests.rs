@@ -8,7 +8,7 @@ use super::*;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
 
-/// A time on the hour.
+/// The start time of the tests, in Unix milliseconds. It is a full hour.
 const BEGIN: i64 = 1_760_000_400_000;
 const DAY: i64 = 86_400_000;
 
@@ -102,7 +102,7 @@ impl Keeper {
         node
     }
 
-    /// A new node that opens the same file as after `kill -9`, with the clock moved by `by` milliseconds.
+    /// Simulates `kill -9` and a restart from the same file, with the clock moved by `by` milliseconds.
     fn restarted(&self, by: i64) -> Self {
         Self::open(self.file.clone(), Wall(self.wall.0 + by))
     }
@@ -152,7 +152,7 @@ impl Keeper {
         }
     }
 
-    /// Joins `nodes` and takes over target 0, which has been up since `BEGIN`. Its results last 10 s.
+    /// Joins `nodes` and takes over target 0, which has been up since `BEGIN`. A result is valid for 10 s.
     fn take_over(mut self, me: &str, nodes: &[&str]) -> Self {
         self.set_layout(me, nodes, 0..1);
         let terms = Terms {
@@ -638,8 +638,8 @@ fn standalone_node() -> Keeper {
 
 #[test]
 fn a_crash_or_sleep_marks_history_partial_only_if_a_result_may_have_expired() {
-    // A result lasts 10 s. After a crash, the time of the last check is unknown: it may have been
-    // a whole interval earlier, so an absence of 8 s may have outlasted the result.
+    // A result is valid for 10 s. After a crash, the node does not know when it last checked, and assumes a
+    // whole interval before the crash. The result may then have expired after only 8 s of downtime.
     for (seconds, after_sleep, after_crash) in [
         (0, false, false),
         (5, false, false),

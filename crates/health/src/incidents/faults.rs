@@ -1,5 +1,5 @@
-//! Connects the warnings about the checker itself (`alerts/faults.rs` and `alerts/long_pauses.rs`)
-//! to the store and the rows.
+//! Stores and applies the warnings about the checker itself: faults of nodes (`alerts/faults.rs`), and
+//! targets that have been paused for too long (`alerts/long_pauses.rs`).
 
 use std::sync::Arc;
 
@@ -33,7 +33,8 @@ impl Incidents {
                 .filter(|(_, row)| row.is_suspended());
             self.touched.extend(paused.map(|(slot, _)| slot));
         }
-        // Wait for the first sync: peers may hold an entry that this node failed to save before its restart.
+        // Write nothing before the store has synced with peers. They may hold a fault entry from this node
+        // that did not reach its own disk before a restart.
         if !cx.cluster.is_ready() {
             return;
         }

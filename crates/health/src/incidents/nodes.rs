@@ -1,4 +1,4 @@
-//! Finds the nodes and zones that are absent, and publishes the sinks that this node knows.
+//! Finds the nodes and zones that are absent, and tells peers which sinks this node can notify.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const UNSTEADY_FOR: Duration = Duration::from_mins(1);
 pub(super) struct Unsteady {
     until: Time,
     is_absent: bool,
-    /// How often the member has gone missing, each time within [`UNSTEADY_FOR`] of its return.
+    /// How often the member has gone missing. The count restarts once it stays for [`UNSTEADY_FOR`].
     absences: u32,
 }
 
@@ -32,7 +32,7 @@ impl Unsteady {
     }
 }
 
-/// What other components know of nodes and zones.
+/// The state of nodes and zones, as collected from other components.
 #[derive(Debug)]
 pub(crate) struct Presence {
     /// The members under suspicion.
@@ -88,7 +88,8 @@ impl Incidents {
             let lacks_watermark = |id| id != cx.cluster.me && !cx.cluster.watermarks.holds_any(id);
             let subject = match is_back {
                 true if self.woke_at.is_some_and(is_recent) => continue,
-                // Keep the incident until the member sends a watermark: its checks may still be overdue.
+                // The member is back but has sent no watermark, so its checks may be overdue. Keep the
+                // incident open until a watermark arrives.
                 true if has_just_started
                     && cx.cluster.living(&name).is_some_and(lacks_watermark) =>
                 {
@@ -103,9 +104,9 @@ impl Incidents {
         }
     }
 
-    /// While this node's uplink loses packets, does not let recently suspected members send alerts. Such a
-    /// member may seem alive while the news that it cannot reach a sink is lost, and would then block a sink
-    /// that only this node reaches.
+    /// While this node's uplink loses packets, excludes recently suspected members from sending alerts. Such
+    /// a member may look alive here, while its report that it cannot reach a sink gets lost. It would then
+    /// remain that sink's sender, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
         let missing = cx.cluster.missing().map(|(name, _)| name);
         let missing = BTreeSet::from_iter(missing.chain(&presence.suspects));
@@ -146,7 +147,7 @@ impl Incidents {
             let (text, zone) = (Some(text.into()), zone.cloned());
             absent.insert(Arc::clone(name), Why { text, zone });
         };
-        // Do not report a node's overdue checks if it is the only live node. They alert as gaps instead.
+        // If only one node is alive, do not alert about the node. Its overdue targets alert as gaps instead.
         let is_live_peer =
             |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
         for name in presence.late.iter().filter(|name| is_live_peer(name)) {
@@ -167,7 +168,8 @@ impl Incidents {
         }
         let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
         if verdicts.uplink().is_disconnected() && has_gaps() {
-            // This node itself is disconnected, and alerts about the resulting gaps, not about its peers.
+            // The peers only seem absent because this node is disconnected. Clear the texts to suppress their
+            // alerts. The targets' gaps alert instead.
             absent.values_mut().for_each(|why| why.text = None);
         }
         absent

@@ -1,4 +1,4 @@
-//! Turns rows into the subjects of alerts.
+//! Turns each target's row into a `Subject`, which describes the target to the alerts state machine.
 //!
 //! A gap in the results is an incident like an outage. An incident is *pending* while this node
 //! lacks the evidence to begin or end it, and is then examined again every second.
@@ -20,14 +20,15 @@ use crate::row::OpenRow;
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// An outage that is this old when a node learns of it predates a partition or restart, and may be over.
+/// If a node first learns of an outage when it is this old, a partition or restart delayed the news. The
+/// outage may already be over.
 const OLD: Duration = Duration::from_secs(10);
-/// The longest wait for a check result that confirms an [`OLD`] outage, before it is notified anyway.
+/// How long to wait for a check to confirm an [`OLD`] outage. After that, sinks are notified anyway.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);
 /// Over a lossy link, a gap's incident ends only after results have kept coming for this long plus two
 /// intervals. A single result may be luck, and the next gap would then cause another alert.
 const STEADY: Duration = Duration::from_secs(45);
-/// How long the start of a zone's absence stays stored after its end.
+/// After a lost zone returns, the time of its loss stays in the store for this long.
 const ZONE_LOSS_KEPT: Duration = Duration::from_secs(30);
 
 impl Incidents {
@@ -35,8 +36,8 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
-        // Store when nodes went absent only if this node is in a minority. In a majority, its peers remember
-        // that while it restarts.
+        // Store the times at which peers went absent only if the live nodes are no majority. Otherwise other
+        // live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
         let servers = verdicts.uplink().responded_servers();
@@ -78,8 +79,9 @@ impl Incidents {
             .extend(due.map(|(slot, _)| Effect::CheckSoon(*slot)));
     }
 
-    /// Schedules early checks of this node's down targets after a partition. The sender waits only
-    /// [`CONFIRM_MAX`] for a result that confirms such an outage, and the next regular check may be later.
+    /// After a partition, schedules early checks of this node's down targets. The node that notifies the
+    /// sinks waits only [`CONFIRM_MAX`] for a check to confirm an outage. That wait may end before the next
+    /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         let owned = cx.active.iter().filter(|(_, it)| it.role == Role::Owner);
         for (slot, _) in owned.filter(|(_, it)| it.counters.state == State::Down) {
@@ -90,7 +92,7 @@ impl Incidents {
         }
     }
 
-    /// Whether any target is failing without a verdict yet, after a long gap that no sink was notified of.
+    /// Whether some target is failing but has no verdict yet, and has a gap incident that no sink knows of.
     pub(super) fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
         self.gaps.incidents().any(|slot| {
             let mut sinks = self.core.has_outage_by_sink(cx.row(slot).name());
@@ -117,7 +119,7 @@ impl Incidents {
         pauses: &Pauses,
     ) {
         for name in std::mem::take(&mut self.gone) {
-            // The name may already have been defined again.
+            // Skip a removed target if a new one with the same name has been added since.
             if cx.known(&name).is_none() {
                 self.handle(cx, alerts::Input::Subject(name, None));
             }
@@ -126,7 +128,7 @@ impl Incidents {
             0 => std::mem::take(&mut self.touched),
             rest => self.touched.split_off(rest),
         };
-        // A per-zone check has no alerts of its own, so examine its target, which may now have a gap.
+        // A per-zone check has no alerts of its own. Examine its parent target, which may now have a gap.
         touched = Vec::from_iter(touched.into_iter().filter_map(|slot| {
             match split_zone(cx.targets.rows().get(slot)?.name()) {
                 (_, None) => Some(slot),
@@ -145,8 +147,9 @@ impl Incidents {
 
     /// Why a target has a gap, if it has one.
     ///
-    /// A target with `each` may be down in a zone while its owner has not reported that. This delay counts
-    /// towards the time until a gap alerts. It is a cause in itself if the owner keeps going missing.
+    /// A target that is checked from each zone may be down in one zone before its owner reports that. The
+    /// wait for the report counts towards the alert delay of a gap. If the owner keeps going missing, an
+    /// overdue report is itself a gap.
     fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
@@ -156,8 +159,8 @@ impl Incidents {
             return cause;
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
-        // An overdue report also keeps an open gap open, as over a lossy link its cause comes and goes. The
-        // zone's failure must then be current: a zone that was absent may show one that ended long ago.
+        // An overdue report also keeps an existing gap open, because over a lossy link the original cause
+        // comes and goes. This requires fresh data: a zone that was absent may show a long-ended failure.
         let is_current = verdicts.has_current_failure(cx, slot);
         let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
@@ -185,15 +188,15 @@ impl Incidents {
         let cause = self.cause_of_gap(cx, verdicts, slot);
         let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
-        // A target whose zones have no live node shows as `unknown`. Use its stored status instead, or its
-        // outage would alert twice.
+        // A target whose zones have no live node is shown as `unknown` ("masked"). Use its real status here.
+        // Otherwise its outage would alert a second time.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
         let steady_at = self.steady.remove(&slot);
         let was_recovering = self.recovering.remove(&slot);
-        // An outage may end when a partition heals, so only checks since this node learned of it confirm it.
+        // The outage may have ended with a partition. Only checks after this node learned of it confirm it.
         let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
         let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
         let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot, since)
@@ -206,7 +209,8 @@ impl Incidents {
                 self.gaps
                     .open((now, wall), (slot, floor), &row.definition, cause)
             }
-            // A cause that comes and goes, such as a node on a lossy link, must not restart the gap.
+            // The cause is gone, but there is no new result yet. Keep the gap open: over a lossy link the
+            // cause comes and goes, and must not restart the gap each time.
             (Some(row), None) if self.gaps.is_open(slot) && !is_confirmed && !row.is_outage() => {
                 self.pending.insert(slot, None);
                 None
@@ -222,12 +226,12 @@ impl Incidents {
         let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
         alerts::add_long_pause(&mut subject, pauses, &row, wall);
         if row.is_outage() {
-            // The target may have recovered while the uplink was lost.
+            // If the uplink has just returned, the target may have recovered meanwhile. Allow `rise` checks.
             let is_reconnected =
                 cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
             let rise = row.definition.interval * u32::from(row.definition.rule.rise);
             let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
-            // Measure from when the outage began, not from its confirmation by votes during a partition.
+            // Measure the outage's age from its start. A partition may have delayed the confirming votes.
             let outage = subject.incident(alerts::Kind::Outage);
             let began = outage.map_or(row.status.since, |it| it.began);
             let is_late = alerts::after(began, OLD) < wall
@@ -235,7 +239,7 @@ impl Incidents {
                     || !self.core.has_outage(row.name())
                     || self.core.has_gap(row.name())
                     || is_reconnected && cx.owns(slot));
-            // A passed check still counts after this node has handed the target over.
+            // Remember that the target passed a check here, even if this node has handed it over since.
             let active = &cx.active[slot.index()];
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;
@@ -256,11 +260,11 @@ impl Incidents {
         }
         let floor = gap_floor(&row);
         if let Some((since, cause)) = gap.zip(cause.clone()) {
-            // Keep the start from before a restart, so that the sinks' `after` delays do not start over.
+            // Keep the incident's start from before a restart, or the sinks' `after` delays would reset.
             let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
             let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
             let zones = zones.map_or(&[][..], |zones| zones);
-            // If the uplink or zone is back, hold the alert for another check, which may end the gap.
+            // If the uplink or zone has just returned, delay the alert. The next check may end the gap.
             let wait = OLD + row.definition.timeout;
             let restored = verdicts
                 .uplink()
@@ -285,7 +289,8 @@ impl Incidents {
         {
             return Some(subject.still_down(began, reason));
         }
-        // A gap changes no status, so its incident ends with a check result instead of a state change.
+        // The target has an open incident but is not down. A gap does not change the status, so no state
+        // change will end the incident. Wait for a check result instead.
         let is_lossy = verdicts.uplink().is_lossy() && self.core.lacks_uplink(row.name());
         let steady_at = steady_at.unwrap_or(now + STEADY + row.definition.interval * 2);
         if is_confirmed && (!is_lossy || steady_at <= now) || began < floor {
@@ -307,8 +312,8 @@ impl Incidents {
     }
 }
 
-/// Whether a target whose outage has been pending since `since` needs a check ahead of its schedule, because
-/// it has not been checked since then or has begun to recover.
+/// Whether to check a down target ahead of its schedule. Its alert has been on hold since `since`, and needs
+/// a check if none has run since then, or if the target has begun to recover.
 fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
     active.role != Role::None

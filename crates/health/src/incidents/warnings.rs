@@ -1,8 +1,7 @@
 //! Decides when a target is slow or its certificate expires soon.
 //!
-//! The stored warnings are the starting point of every decision, and only a passing check can end a warning.
-//! A restart, a takeover, an edit or an outage therefore neither ends nor repeats a warning. Notifying the
-//! sinks is outside this module.
+//! Every decision starts from the stored warnings, and only a passing check can end a warning. A restart,
+//! takeover, edit or outage therefore neither ends nor repeats a warning. Other modules notify the sinks.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +19,7 @@ use crate::outcome::{CheckResult, Probed};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
-/// The tag of the field that stores the `cert_valid_for` setting in effect when the warnings were written.
+/// The encoding tag under which the stored warnings record the `cert_valid_for` setting that produced them.
 const THRESHOLD_TAG: u64 = 3;
 
 /// The latency and certificate thresholds of the targets that configure any.
@@ -31,7 +30,8 @@ pub(super) struct Thresholds(BTreeMap<Slot, Threshold>);
 struct Threshold {
     latency: Option<Duration>,
     cert_valid_for: Option<Duration>,
-    /// Whether the last checks were slow, and how many in a row. Not stored: a loss only delays a warning.
+    /// Whether the latest checks were slow, and how many in a row. Kept only in memory, because losing the
+    /// count in a restart merely delays a warning.
     streak: (bool, u8),
 }
 
@@ -116,13 +116,14 @@ impl Incidents {
             return found;
         };
         let is_replaced = match found {
-            // A failed check may not have reached the expiring certificate, so it proves no renewal.
+            // The check saw another certificate, or none. Accept that if the check passed, or if the new one
+            // expires sooner. A failed check may not have reached the old one, so it proves no renewal.
             _ if seen != Some(ends) => {
                 probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen < ends)
             }
             Some(Warning::Certificate(_, now)) => now > steps,
-            // The same certificate seems fine again. Unless `cert_valid_for` has changed, this node's clock
-            // is just behind, so keep the warning.
+            // The same certificate no longer causes a warning. End the warning only if `cert_valid_for` has
+            // changed. Otherwise this node's clock is just behind the clock that raised the warning.
             _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for)),
         };
         if is_replaced { found } else { stored }

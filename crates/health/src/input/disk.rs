@@ -5,7 +5,7 @@ use std::sync::Arc;
 /// The key of a record.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Key {
-    /// The origin (id) and the last sequence number of the node's event log.
+    /// The ID of the node's event log, and the log's last sequence number.
     Origin,
     /// A target's streak counters, with the status that the target had when the streak began. In older
     /// releases, a standalone node kept all its statuses here.
@@ -23,10 +23,10 @@ pub enum Key {
 }
 
 impl Key {
-    /// Marks a store that was restored from a backup. Any release deletes the mark at its start.
+    /// Marks a store that was restored from a backup. Every release, old or new, deletes this key at startup.
     pub const RESTORED: Self = Self::Alert(Vec::new());
 
-    /// The key in the store file: a letter for the kind, then the name. These never change.
+    /// The key's bytes on disk: a letter for the kind, then the name. This encoding must never change.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let number;

@@ -1,4 +1,4 @@
-//! Passes the records of the disk to the components, and migrates those of older releases.
+//! Boots a node: passes the records from its disk to the components, and migrates those of older releases.
 
 use std::sync::Arc;
 
@@ -89,7 +89,7 @@ impl Node {
                     // Take back a target that this node had yielded: a restart may fix the cause.
                     self.verdicts(|it, cx| it.take_back_target(cx, &target));
                 }
-                // A status is read when its target is defined.
+                // Nothing to do yet: a status is read later, when its target is added.
                 Some(Kind::Status(_)) => {}
                 _ => self.stored(&key),
             }
@@ -108,7 +108,7 @@ impl Node {
                 api.push(definition);
             }
         }
-        // Slots are assigned in schedule order, so that consecutive checks touch adjacent memory.
+        // Sort by check time before slots are assigned, so that consecutive checks touch adjacent memory.
         api.sort_by_cached_key(|it| (it.interval, phase(&it.name, it.interval)));
         for definition in api {
             self.define(&Arc::clone(&definition.name), Source::Api, Some(definition));
@@ -148,8 +148,8 @@ impl Node {
         }
     }
 
-    /// Ends the boot, and pauses or resumes each target as its definition says. Doing so before all
-    /// definitions are known would let an API definition that the file overrides change a status.
+    /// Ends the boot, and pauses or resumes each target as its definition says. This must wait until the
+    /// config file is loaded. Otherwise an API definition could change a status before the file overrides it.
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.shared.is_booting) {
             for slot in self.shared.targets.slots() {

@@ -17,7 +17,7 @@ pub struct Config {
     pub in_flight_max: u32,
     /// The most targets, from all sources together. Default 1,000,000.
     pub targets_max: u32,
-    /// A random origin (id) for the event log, used if the disk holds none.
+    /// A random ID for the event log, used only if the disk holds none.
     pub fresh_origin: Origin,
     /// The minimum time between two published views, unless a request is waiting. Default 50 ms.
     pub view_every: Duration,
@@ -28,7 +28,7 @@ pub struct Config {
     pub cluster: ClusterConfig,
     /// How silences match regular expressions. Default: the text must equal the pattern.
     pub patterns: Patterns,
-    /// Evaluates the cron schedules of `push` targets. Default: no schedule has any run.
+    /// Evaluates the cron schedules of `push` targets. Default: schedules never fire.
     pub calendar: Calendar,
     /// Validates and describes probes. Default: every probe is valid.
     pub probes: ProbeKinds,
@@ -73,7 +73,7 @@ pub enum ConfigError {
 pub struct Totals {
     /// Checks started.
     pub started: u64,
-    /// Checks skipped: missed in a stall, or the target's last check was still queued or running.
+    /// Checks skipped because the process stalled, or the previous check was still queued or running.
     pub skipped: u64,
     /// Checks in flight.
     pub in_flight: u32,
@@ -83,6 +83,6 @@ pub struct Totals {
     pub dropped: u64,
     /// Stored records that could not be read. Their targets start without a status.
     pub unreadable: u64,
-    /// Confirmation probes that other nodes requested.
+    /// Probes that this node ran in order to vote at another node's request.
     pub confirmation_probes: u64,
 }

@@ -142,7 +142,8 @@ impl Node {
                     self.verdicts
                         .drop_vote_round(&mut self.shared.context(), slot);
                     self.verdicts.stop_checking(slot);
-                    // A probe for another node's vote needs the definition, and removes it at its end.
+                    // Tell the agent to drop the probe. If the probe is running for another node's vote, this
+                    // happens later, when that run ends.
                     if !self.verdicts.is_probed_for_others(slot) {
                         self.outputs.push_back(Output::Undefine(slot));
                     }
@@ -153,7 +154,7 @@ impl Node {
 
     fn acquired(&mut self, slot: Slot) {
         self.pause_or_resume(slot);
-        // Only an owner merges concurrent status writes, so some may be left from before the takeover.
+        // Merge any concurrent versions of the status. Only an owner does so, and the last one may not have.
         self.verdicts(|it, cx| it.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
         let (active, defect) = (&self.shared.active[slot.index()], self.shared.defect);
@@ -196,7 +197,7 @@ impl Node {
         }
     }
 
-    /// Requests a probe. A `push` target needs none, and its outcome is known at once.
+    /// Starts a check by emitting a probe. A `push` target has no probe, so its outcome is emitted at once.
     pub(super) fn probe(&mut self, check: Check) {
         let (cx, has_sinks) = (&mut self.shared.context(), self.incidents.is_watching());
         let Some(outcome) = self

@@ -31,8 +31,8 @@ impl Node {
         if before.is_none() && winner.is_none() {
             return;
         }
-        // The first standby of a push target also deletes the target's store entries, in case the owner has
-        // just died. A new job with the same name must not inherit them.
+        // The owner deletes a removed target's store entries. For a push target, so does the first standby,
+        // in case the owner has just died. Otherwise a new job with the same name could inherit the entries.
         let cleans_up = self.push_targets.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = cleans_up || self.owns(slot);
         self.push_targets.define(slot, winner);
@@ -58,8 +58,8 @@ impl Node {
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
             (_, None) => self.remove(slot, cleans_up),
         }
-        // Delete the store entries that the target no longer needs. Not during the boot, when an API
-        // definition that the file will override may be in effect.
+        // Delete the store entries that the target no longer needs. Skip this during the boot: the current
+        // definition may come from the API, and the config file may still override it.
         if deletes_orphans && !self.shared.is_booting {
             self.delete_orphans(name);
         }
@@ -125,16 +125,16 @@ impl Node {
         }
     }
 
-    /// Updates a row whose definition is unchanged. Its source, whether it overrides an API definition, or
-    /// the store's allocation that it shares may have changed.
+    /// Updates a row whose definition has the same content as before. Three things may still differ: the
+    /// source, whether it overrides an API definition, and the allocation that the row shares with the store.
     fn rebind(&mut self, slot: Slot, before: &Winner, after: Winner) {
         let key = definition_key(after.source, &after.definition.name);
         if *before == after && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
         let bytes = targets::encode(&mut self.shared.cluster, &after);
-        // The store may have rewritten the entry with equal content. The row must then share the new
-        // allocation, so that the old one is freed.
+        // Stop only if the row still points to the store's bytes. If the store has rewritten the entry with
+        // equal content, the row must switch to the new allocation, so that the old one is freed.
         if *before == after && self.row(slot).keeps(&bytes) {
             return;
         }
@@ -159,7 +159,7 @@ impl Node {
         if role == Role::Owner {
             self.scheduler(|it, cx| it.disown(cx, slot));
         }
-        // A vote round may still be open for the old definition.
+        // Discard any votes being collected, because they are about the old definition.
         self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
         let bytes = targets::encode(&mut self.shared.cluster, &after);
         let row = self.pauses.apply(
@@ -215,7 +215,7 @@ impl Node {
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        // Also on a former owner, which may still be collecting votes during a handover.
+        // Do this even if this node is no longer the owner: during a handover it may still collect votes.
         self.verdicts(|it, cx| it.remove(cx, slot));
         self.shared
             .cluster
@@ -281,8 +281,8 @@ impl Node {
         if is_changed {
             self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
         }
-        // The store may have rewritten the entry with equal content. The row must then share the new
-        // allocation, so that the old one is freed.
+        // Also update the row if the store has rewritten the entry with equal content. The row must switch to
+        // the new allocation, so that the old one is freed.
         if is_changed || !row.keeps_entry(&bytes.0) {
             self.put(row.with_entry(bytes, state));
         }
@@ -351,7 +351,7 @@ impl Node {
     /// Makes a target's status agree with whether it is paused.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
-        // Wait if a changed pause has yet to be applied to the row, which happens later in this turn.
+        // If a pause has changed but the row does not show it yet, wait. The row changes later in this turn.
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
@@ -442,8 +442,8 @@ impl Node {
             }
             self.apply_cluster_effects();
         }
-        // If the loops above did not finish, they used up the slice. This loop therefore never sees a
-        // half-applied change.
+        // The loops above stop early only when this tick's slice is used up, and then this loop does not run
+        // either. It therefore never sees a half-applied change of zones.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
@@ -483,7 +483,8 @@ impl Node {
     fn replace_row(&mut self, row: Row) {
         let slot = row.slot;
         self.put(row);
-        // The checksum of the owner's targets depends on who wrote the status, which a masked row omits.
+        // Update the checksum of the owner's targets. It includes the status's writer, which a masked row
+        // does not record.
         self.scheduler(|it, cx| it.count_assignment(cx, slot));
     }
 }

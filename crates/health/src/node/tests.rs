@@ -753,7 +753,7 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     let status = |harness: &Harness| harness.row("web").status();
     let since = status(&harness).since;
     harness.events.clear();
-    // The reason changes neither for a few failures of another kind, nor for another HTTP status code.
+    // Two cases must not change the reason: a brief failure of another kind, and 502 turning into 503.
     harness.set("web", REFUSED);
     harness.run_for(2 * SECOND);
     harness.set("web", CheckResult::Failed(Reason::CertExpired));
@@ -771,8 +771,8 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     assert_eq!(harness.events.last().unwrap(), "web 4 down>up");
 }
 
-/// Regression: a slot kept the count of failures whose reason differs from the status. The next target in
-/// that slot then changed its reason after a single such failure.
+/// Regression: a node counts failures whose reason differs from the stored one, and a slot kept this count
+/// when its target was removed. The next target in the slot changed its reason after one such failure.
 #[test]
 fn a_reused_slot_does_not_keep_the_count_of_failures_with_a_different_reason() {
     let mut harness = Harness::fresh();

@@ -120,8 +120,8 @@ impl Node {
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();
-        // A write that no peer confirmed in time succeeds on the local disk alone. But while the store is
-        // being resynchronized from a peer (a reset), writes do not reach the local disk either.
+        // If no peer confirms a write in time, the local disk suffices. The exception is a reset (a full
+        // resync of the store from a peer), during which writes do not reach the local disk either.
         if !self.shared.cluster.store.is_resetting() {
             for write in self.commits.timed_out(now) {
                 self.confirmed(write);
@@ -134,7 +134,8 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
-        // Publish this node's origins first, so that a peer that gets a watermark also waits for that write.
+        // Write this node's list of store origins before its watermarks. A peer that receives a watermark
+        // then also waits for that list.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);
         self.incidents
@@ -215,8 +216,9 @@ impl Node {
                 self.config_sync(ConfigSync::files_changed);
             }
             Effect::FirstSync => {
-                // Save that the first sync has begun no later than the entries that it brings, so that the
-                // node still waits for the rest after a restart.
+                // The state of the first sync is stored with the member list. Save it now, so that it reaches
+                // the disk no later than the first entries from peers. Otherwise a restarted node could
+                // mistake a partial store for a complete one.
                 self.commits.members_changed();
                 self.save_members();
                 self.config_sync(ConfigSync::files_changed);
@@ -230,7 +232,7 @@ impl Node {
                 self.config_sync(ConfigSync::files_changed);
                 self.alert(alerts::Input::Complete);
             }
-            // Whether an operator or a timeout removed the member, the first node by name cleans up.
+            // An operator or a timeout has removed a member. Only the node whose name sorts first cleans up.
             Effect::Forgotten(id, name) if cx.cluster.is_first() => {
                 origins::request_retirement(cx, id);
                 self.delete_entries_of(&name);
@@ -282,8 +284,8 @@ impl Node {
         }
     }
 
-    /// Deletes a forgotten node's store entries about yielded and unchecked targets, unless another member
-    /// has its name. Its fault warnings stay for a while, because the node may be back with a new id.
+    /// Deletes a removed node's store entries about its yields and gaps, unless a current member has the same
+    /// name. The node's fault warnings stay for a while, because it may have returned with a new ID.
     pub(super) fn delete_entries_of(&mut self, node: &str) {
         if !self.shared.cluster.knows(node) {
             self.incidents(|it, cx| it.delete_gaps_of(cx, node));
@@ -292,7 +294,7 @@ impl Node {
         }
     }
 
-    /// Does one slice of the remaining work of config loads and revision repairs.
+    /// Does one slice of the remaining work of loading a config file or repairing an incomplete revision.
     pub(super) fn continue_loads(&mut self) {
         if self.config_sync.is_busy() {
             self.config_sync(ConfigSync::advance);

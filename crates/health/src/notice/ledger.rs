@@ -19,7 +19,7 @@ pub const UPDATES_MAX: usize = 50;
 const TOTAL_MAX: usize = 100;
 /// How long a resolved notice is kept.
 const KEPT: Duration = Duration::from_hours(30 * 24);
-/// An expired notice is deleted only after this process has held it unchanged for this long.
+/// An expired notice is deleted only after this process has seen no change to it for this long.
 const HELD_MIN: Duration = Duration::from_hours(24);
 
 /// A key of the store with its new value, or `None` to delete it.
@@ -37,14 +37,14 @@ pub enum Change {
 /// All notice updates in the store, including this node's writes that are not on disk yet.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// The notices by ID, each with the time when this process last saw it change. Includes *orphans*:
-    /// notices whose first update is missing, and which are not shown.
+    /// The notices by ID, each with the time when this process last saw it change. Includes notices whose
+    /// first update is missing, although those are not shown.
     entries: BTreeMap<Arc<str>, (Notice, Time)>,
     is_changed: bool,
 }
 
 impl Ledger {
-    /// Applies a change and returns its store writes. The first write alone makes the change durable.
+    /// Applies a change and returns its store writes. The change is durable once the first write is on disk.
     ///
     /// # Errors
     /// [`Answer::NotFound`], or [`Answer::Full`] at a limit. Nothing was changed.
@@ -93,7 +93,7 @@ impl Ledger {
     fn delete(&mut self, id: &str) -> Vec<Write> {
         let removed = self.entries.remove(id).into_iter();
         let mut updates: Vec<u64> = removed.flat_map(|(a, _)| a.updates).map(|u| u.id).collect();
-        // Deleting the first update hides the rest, so that write comes first.
+        // Delete the first update before the others: without it, the whole notice is hidden at once.
         updates.sort_unstable();
         self.is_changed = true;
         let write = |update| (update_key(id, update), None);

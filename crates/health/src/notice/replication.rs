@@ -7,7 +7,7 @@ use crate::commits::Reply;
 use crate::context::Context;
 use crate::input::Answer;
 
-/// The oldest wire protocol version whose nodes delete expired notices.
+/// The first wire protocol version in which nodes delete expired notices.
 const WIRE_MIN: u8 = 4;
 
 impl Ledger {

@@ -17,9 +17,9 @@ use crate::verdicts::Verdicts;
 
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// How long a failed run keeps its target down. `HOLD_MIN` applies once an alert is being sent, and lets all
-/// nodes that send alerts see the outage. Until then `HOLD_MAX` applies, which outlasts the longest delay for
-/// batching alerts.
+/// How long a target stays down after its job reports a failed run, even if a successful run follows.
+/// `HOLD_MIN` applies once an alert is being sent, and gives all nodes that send alerts time to see the
+/// outage. Until then `HOLD_MAX` applies, which is longer than any delay for batching alerts.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
 /// How much later than requested the check of an [`Effect::Retry`] may run.
@@ -59,8 +59,8 @@ impl PushTargets {
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
-            // Stop reporting a failed run once voters have disagreed twice: older releases see only the
-            // successful run that followed it.
+            // Voters on older releases do not see a failed run if a successful run has followed it, so they
+            // vote against the outage. Stop reporting the failed run once they have done so twice.
             let is_outvoted = verdicts.times_outvoted(slot) > 1;
             self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
         }
@@ -117,16 +117,19 @@ impl PushTargets {
                 InconclusiveReason::NothingAnswers,
             ));
         } else if result == waiting.result && job.record.is_late && is_extended {
-            // The job is probably dead, but a late heartbeat may have been lost.
+            // The job was already late when its deadline was extended. It is probably dead, but its heartbeat
+            // may also have been lost.
             if status.state == State::Up {
-                // Make the target `unknown` first: once it has a gap, this node no longer owns it.
+                // Let `show_wait` below make the target `unknown`, and report the gap only on the retry. Once
+                // the target has a gap, this node no longer owns it and cannot write its status.
                 self.effects.push_back(Effect::Retry(slot, cx.now));
             } else {
                 outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 outcome.detail = Some(LATE.into());
             }
         } else if result == waiting.result && waited > push.every + push.grace && is_extended {
-            // The next run, for which the deadline was extended, could not be received either.
+            // The deadline was extended to wait for the next run, but that run's heartbeat could not be
+            // received either.
             outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
             return outcome;
         } else if result == CheckResult::Passed && writes && is_listening && !is_extended {
@@ -167,8 +170,8 @@ impl PushTargets {
         self.store_job(cx, name);
     }
 
-    /// Records that a job is late as soon as it is, so that a later restart does not extend its deadline.
-    /// Also schedules another check for the end of the grace period.
+    /// Marks a job as late as soon as its heartbeat is late, so that a later restart does not extend its
+    /// deadline. Also schedules another check for the end of the grace period.
     fn note_lateness(
         &mut self,
         cx: &mut Context<'_>,
@@ -195,7 +198,8 @@ impl PushTargets {
         }
     }
 
-    /// Whether the uplink works, so that a due heartbeat could arrive. If not, extends the deadline by a run.
+    /// Whether the uplink works, so that a due heartbeat could arrive. If not, extends the job's deadline
+    /// until its next run.
     fn prove_reachable(
         &mut self,
         cx: &mut Context<'_>,
@@ -229,12 +233,13 @@ impl PushTargets {
         proof
     }
 
-    /// Shows in the status whether a job has never reported, and makes the job `unknown` while its
-    /// deadline is extended.
+    /// Updates the status of a target that is up. The detail text says whether the job has yet to send its
+    /// first heartbeat, and the state becomes `unknown` while the deadline is extended.
     fn show_wait(&mut self, cx: &Context<'_>, slot: Slot, status: Status, outcome: &Outcome) {
         let is_first = |detail: &Option<Arc<str>>| detail.as_deref() == Some(FIRST_HEARTBEAT);
         let detail = outcome.detail.clone();
-        // Keep the status while a heartbeat may still be in a socket or on a peer, even if it turns stale.
+        // A heartbeat may still be waiting in a socket or on a peer. Until that is ruled out, do not make the
+        // target `unknown`, even if its status becomes stale.
         let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
         match outcome.result {
             _ if status.state != State::Up => {}
@@ -250,7 +255,8 @@ impl PushTargets {
         }
     }
 
-    /// Clears a failed run once it has caused an outage and an alert, so that later successes count again.
+    /// Clears a failed run from the job's record once it has caused an outage and an alert. Until then, later
+    /// successful runs do not make the check pass.
     fn settle_failure(
         &mut self,
         cx: &mut Context<'_>,

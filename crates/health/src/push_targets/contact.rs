@@ -16,11 +16,12 @@ use crate::status::State;
 const STALL: Duration = Duration::from_millis(2_500);
 /// After a stall this long, clients may have given up sending their heartbeats.
 const LONG_STALL: Duration = Duration::from_secs(10);
-/// After this node was stalled or disconnected, how long records from peers may be old instead of new.
+/// For this long after a stall or a disconnection, records that arrive from peers may be old.
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a missing member is assumed to be running behind a partition, where it may receive heartbeats.
 const PARTITION_MAX: Duration = Duration::from_mins(10);
-/// How long a member that went missing repeatedly is distrusted after its return, as its link may be lossy.
+/// A member that goes missing repeatedly may have a lossy link. It counts as absent for this long after it
+/// returns.
 const UNSTEADY_FOR: Duration = Duration::from_secs(30);
 
 /// A member that is or recently was unreachable.
@@ -37,12 +38,13 @@ pub(super) struct Missing {
 }
 
 impl PushTargets {
-    /// If the job's heartbeat may have gone to an unreachable node, a message that names the node.
+    /// Returns a message that names an unreachable node, if the job may have sent its heartbeat to that node.
     pub(super) fn obstacle(&self, cx: &Context<'_>, name: &str) -> Option<Arc<str>> {
         let missing = &self.missing;
         let job = self.jobs.get(name)?;
         let receiver = job.record.receiver;
-        // If a job always reports to one node, ignore members that went missing before the job last reported.
+        // A job that always reports to the same node cannot be using a member that was already missing at its
+        // last heartbeat. `arrived` is used below to ignore such members.
         let arrived = job
             .arrived(self.clocks(cx))
             .filter(|_| job.record.has_one_receiver());
@@ -78,7 +80,8 @@ impl PushTargets {
         // While the store is being resynchronized from a peer, it ignores newly replicated heartbeats.
         if idle > STALL || cx.cluster.store.is_resetting() {
             self.catching_up_until = cx.now + CATCH_UP;
-            // A cluster waits longer, to notice whether a peer that may hold the heartbeat is gone.
+            // In a cluster, wait longer: a peer may have received the heartbeat, and it takes time to notice
+            // that the peer is gone.
             let wait = if cx.is_alone { STALL } else { CATCH_UP };
             self.draining_until = cx.now + wait;
         }
@@ -95,7 +98,7 @@ impl PushTargets {
             self.catching_up_until = cx.now + CATCH_UP;
             return;
         }
-        // The API accepts a job's heartbeats only once the view shows the job.
+        // The API rejects a job's heartbeats until the job is in the view, so the downtime lasts until then.
         let is_hidden = |name: &Arc<str>| cx.known(name).is_some() && cx.view().get(name).is_none();
         if self.restored.first().is_some_and(is_hidden) {
             self.draining_until = cx.now + STALL;
@@ -120,7 +123,8 @@ impl PushTargets {
         };
         let (row, now, is_alone) = (cx.row(slot).clone(), self.clocks(cx), cx.is_alone);
         let is_watched = row.state() != State::Paused && !row.is_outage();
-        // An incarnation number starts as the boot time in ms, so it shows which members just started.
+        // A member's incarnation number starts as its boot time in ms. Use that to tell whether all members
+        // booted at about the same time as this node, or later.
         let booted = cx
             .cluster
             .membership
@@ -139,12 +143,13 @@ impl PushTargets {
         let me = hash64(cx.cluster.name.as_bytes());
         let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
         let may_be_lost = match is_restart {
-            // If the job is long overdue, all nodes were down: a running owner would have noticed.
+            // A running owner would have noticed a job that is long overdue. So in that case all nodes were
+            // down, and the heartbeat may be lost whichever node the job reports to.
             true if job.record.last.is_some() => {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
             true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
-            // In a cluster, nothing suggests that a job which has never reported would use this node.
+            // A job that has never reported may use any node of a cluster, so do not assume it uses this one.
             false => reports_here && (is_alone || job.record.last.is_some()),
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);

@@ -95,15 +95,16 @@ impl PushTargets {
         let is_marked_late = record.is_late && !has_new_stamps;
         self.set_job(cx, target, record, self.is_in_contact(cx));
         self.unstamped.insert(Arc::clone(target));
-        // Treat records that arrive during startup like those from disk: their timestamps may be wrong.
+        // A record that arrives during startup may be old, and its timestamps may be wrong. Like a record
+        // from disk, add it to `restored`, so that its deadline can be extended for the downtime.
         let is_starting = !cx.is_alone && cx.now.since(cx.cluster.began()) < REJOIN;
         if cx.is_booting || is_starting && !is_marked_late {
             self.restored.push(Arc::clone(target));
         }
     }
 
-    /// Merges in the job's records from peers, even if they are not on disk yet. Otherwise a stalled disk
-    /// would hide a heartbeat, and this node's next write would supersede it.
+    /// Merges the job's records from peers into `self.jobs`, even if they are not on disk yet. Otherwise a
+    /// stalled disk would hide a heartbeat, and this node's next write would overwrite that heartbeat.
     pub(super) fn refresh_job(&mut self, cx: &Context<'_>, target: &Arc<str>) {
         let known = self.jobs.get(target);
         if known.is_none() && self.pending.contains(target) {
@@ -137,7 +138,7 @@ impl PushTargets {
             let is_old = may_be_old && job.is_delayed(&record, now);
             let is_first = job.record.last.is_none() && record.last.is_some();
             job.update(record, now, is_live && !is_old);
-            // Check at once after the first heartbeat, so that the target stops showing that it waits.
+            // Check at once after the first heartbeat, so that the status stops saying that none has arrived.
             if is_first && let Some(entry) = cx.known(target) {
                 self.effects.push_back(Effect::CheckNow(entry.slot));
             }
@@ -160,14 +161,16 @@ impl PushTargets {
             let age = job.age(now);
             job.recompute(now);
             self.unstamped.insert(Arc::clone(name));
-            // The wrong clock may have hidden that a heartbeat was due while this node was down.
+            // The heartbeat is older than it seemed, so the next one may have been due while this node was
+            // down. Let `allow_for_restart` look at the job again.
             if job.age(now) > age {
                 self.restored.push(Arc::clone(name));
             }
         }
     }
 
-    /// Adds this node's timestamp to heartbeats whose timestamps disagree with its clock. Runs once a second.
+    /// If a heartbeat's timestamps disagree with this node's clock, adds a timestamp by that clock to the
+    /// record. Runs once a second.
     pub(crate) fn add_timestamps(&mut self, cx: &mut Context<'_>) {
         if cx.is_booting || !cx.cluster.is_ready() {
             return;

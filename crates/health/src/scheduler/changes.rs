@@ -13,7 +13,7 @@ use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 use crate::verdicts::Verdicts;
 
-/// Resets the counters, and changes the ticket so that the result of a running probe is discarded.
+/// Resets the counters, and changes the ticket (check ID) so that a running probe's result is dropped.
 fn restart(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
     active.ticket.0 = active.ticket.0.wrapping_add(1);
@@ -33,7 +33,7 @@ impl Scheduler {
         let (slot, old) = (row.slot, cx.row(row.slot));
         let active = &mut cx.active[slot.index()];
         (active.interval, active.rule, active.owed) = (definition.interval, definition.rule, false);
-        // A resumed target is `unknown` until its first check, which must not wait for a long interval.
+        // A resumed target is `unknown` until it is checked. Mark it as unchecked, so it is checked early.
         active.was_checked &= !old.is_suspended() || row.is_paused();
         if is_check_changed && !cx.is_booting {
             restart(active, active.counters.state);
@@ -48,7 +48,8 @@ impl Scheduler {
             // state also stops a queued check from starting.
             restart(active, State::Paused);
         } else if old.is_paused() && !verdicts.is_writing(slot) {
-            // The pause ended before its status was written, so no stored status will reset the counters.
+            // The pause ended before the `Paused` status was written. No status change will follow to reset
+            // the counters, so reset them here.
             active.counters = Counters::new(row.state());
         }
         if active.role != Role::None {
@@ -56,8 +57,8 @@ impl Scheduler {
         }
     }
 
-    /// Resets a target's counters if its stored `state` differs from theirs. `state` is `None` while a newer
-    /// local write is pending. `is_first` is whether the target had no status before.
+    /// Resets a target's counters if they are for a state other than the stored `state`. `state` is `None`
+    /// while a newer local write is pending. `is_first` is whether the target had no status before.
     pub(crate) fn status_stored(
         &mut self,
         cx: &mut Context<'_>,
@@ -70,14 +71,14 @@ impl Scheduler {
             (active.counters, active.has_result) = (Counters::new(state), false);
         }
         if is_first && !std::mem::replace(&mut active.was_checked, true) {
-            // Another node has checked this new target, so cancel its first check ahead of schedule.
+            // Another node has checked this new target, so cancel the early first check that is queued here.
             active.waits = false;
         }
     }
 
-    /// Stops existing watermarks from covering a target whose new status its owner may not know: a status
-    /// written by another node, chosen among concurrent writes, or written before the owner's restart.
-    /// Returns `true` in those cases. The owner must then check the target before its watermark covers it.
+    /// Handles a new status that the target's owner may not know: one written by another node, chosen among
+    /// concurrent writes, or written before the owner's restart. For such a status, returns `true` and stops
+    /// existing watermarks from covering the target. The owner must check the target again to cover it.
     pub(crate) fn uncover(
         &mut self,
         cx: &mut Context<'_>,

@@ -15,8 +15,8 @@ use crate::input::{Check, Probed};
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// An off-schedule check replaces the next scheduled check only if it started at most this long before. This
-/// bounds how far the time between two checks can exceed the interval.
+/// A scheduled check may be skipped if an extra check of the target started less than this long before. This
+/// limit bounds how far the time between two checks can exceed the interval.
 const REPLACES_FOR: Duration = Duration::from_secs(5);
 /// A new target whose interval is longer than this gets its first check ahead of the schedule.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(1);
@@ -163,7 +163,7 @@ impl Scheduler {
                 self.overload.skipped();
             }
         } else if active.was_checked && is_covered(now, active, self.jumped) {
-            // Skip: the last check is recent, as it was late or early, or the clock jumped.
+            // Skip this check. The previous one is too recent: it ran late or early, or the clock jumped.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.skipped();
@@ -226,9 +226,9 @@ impl Scheduler {
         is_current
     }
 
-    /// Starts or queues the check that became due while the target's previous check was running. Without
-    /// this, an unresponsive target would miss the scheduled check that follows an early check, and every
-    /// second check if its timeout equals its interval.
+    /// Starts or queues the check that became due while the target's previous check was still running.
+    /// Otherwise an unresponsive target would miss the scheduled check that follows an early check. If its
+    /// timeout equals its interval, it would even miss every second check.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -286,7 +286,8 @@ impl Scheduler {
         self.overload.skipped();
     }
 
-    /// Returns [`Overload::review`](super::Overload::review) for the current totals. Call it once a second.
+    /// Reports whether the node is overloaded; see [`Overload::review`](super::Overload::review). Call it
+    /// once a second.
     pub(crate) fn review_overload(&mut self, now: Time) -> Option<Option<String>> {
         let limit = self.pace.limit_reached();
         self.overload.review(now, self.totals.started, limit)
@@ -327,7 +328,8 @@ mod tests {
         }
     }
 
-    /// After a start with many targets, most get a scheduled check before their queued first check starts.
+    /// When a node starts with many targets, most get a scheduled check while their first check is still
+    /// queued. Those queue entries are then obsolete.
     #[test]
     fn one_turn_drops_a_limited_number_of_obsolete_queue_entries() {
         let (mut scheduler, checks) = (Scheduler::new(1, 1), &mut ActiveChecks::default());

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::row::Row;
 
-/// How long a node can have been down before its boot without being declared dead.
+/// The longest downtime after which a node can restart without having been declared dead.
 pub(super) const AWAY: Duration = Duration::from_secs(10);
 /// How soon after a node's boot its peers learn of the restart and stop regarding it as an owner.
 const BOOT_KNOWN_AFTER: Duration = Duration::from_secs(1);
@@ -21,21 +21,20 @@ pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 const TRANSIT: Duration = Duration::from_millis(250);
 /// A missed check is not made up for if the next one is due within this time.
 const SOON: Duration = Duration::from_secs(1);
-/// The longest delay of a verdict that a lost check result may cause. An alert is promised at most one minute
-/// late, and the rest of that minute is reserved for grouping alerts.
+/// The longest delay of a verdict that a lost check result may cause. Alerts are guaranteed to be at most one
+/// minute late, and the rest of that minute is reserved for grouping them.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(40);
 /// How long an owner may take to report a failure, apart from the timeouts of the check and the votes.
 const REPORT_TAKES: Duration = Duration::from_secs(3);
 
-/// A period in which a target may have had no checker: checks that were due after `from` and not
-/// after `until` were missed.
+/// A period in which no node may have been checking a target. Checks due in `(from, until]` count as missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Lapse {
     pub(super) from: NodeTime,
     pub(super) until: NodeTime,
 }
 
-/// Whether a streak that its owner sent `age` ago is still current: no check has been due since.
+/// Whether a streak that the target's owner sent `age` ago is still current: no check has been due since.
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
     let next = next_due(now, interval, phase(row.name(), interval));
@@ -55,8 +54,8 @@ impl Lapse {
         let (from, until) = match former.filter(|name| **name != cluster.name) {
             // No other node owned the targets, so they have not been checked since this node went down.
             None => (before(began, AWAY), now),
-            // A live owner keeps checking during the handover. The only possible gap is around this
-            // node's own restart, while peers still regarded it as the owner.
+            // A live former owner keeps checking during the handover. Checks can have been missed only around
+            // this node's own restart, while peers still regarded this node as the owner.
             Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => (
                 before(began, AWAY),
                 NodeTime(began.0 + micros(BOOT_KNOWN_AFTER)),
@@ -93,7 +92,8 @@ impl Lapse {
         // allows for small adjustments of the wall clock since then.
         let is_made =
             active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
-        // A check that was still running when its owner failed is lost too.
+        // A check that was due before `self.from` is lost too if the owner failed before it could report the
+        // result. Repeat such a check only if waiting for the next one would exceed `DELAY_MAX`.
         let is_reported = reported.is_some_and(|age| is_latest(cx, row, age));
         let is_lost = interval > DELAY_MAX
             && !is_reported

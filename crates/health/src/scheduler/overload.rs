@@ -1,13 +1,13 @@
 //! Finds out whether a node keeps up with its checks, and how much capacity it lacks.
 //!
 //! A scheduled check is skipped if the target's previous check is still queued, or has only just left the
-//! queue. A confirmation probe that starts too late for its vote also counts as skipped.
+//! queue. A probe for a peer's vote request also counts as skipped if it starts too late for the vote.
 
 use base::{Duration, Time};
 
 /// The period over which skipped checks are counted.
 const WINDOW: Duration = Duration::from_secs(10);
-/// How many windows in a row must agree to report or clear overload. Even a short burst can span two.
+/// How many windows in a row must agree to report or clear overload. Even a short burst can span two windows.
 const WINDOWS: u8 = 4;
 /// A capacity shortage below this percentage is not reported.
 const TOLERATED: u64 = 5;

@@ -1,9 +1,9 @@
 //! Limits how many checks are in flight, and how fast queued checks start.
 //!
-//! A check that is on time and within the concurrency limit starts at once. All others queue, the
-//! most overdue first. A token bucket releases them at 1.1 × the steady rate, so that no burst
-//! follows a stall, a lack of descriptors or a clock jump. The rate is 1.35 × while checks that a
-//! previous owner missed are queued.
+//! A check that is on time and within the concurrency limit starts at once. All others queue, the most
+//! overdue first. A token bucket releases them at 1.1 × the *steady rate*, which is the rate that the
+//! schedule needs. This avoids a burst after a stall, a lack of file descriptors or a clock jump. The factor
+//! is 1.35 while checks that a previous owner missed are queued.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -13,8 +13,8 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A busy node delays due checks so that it can start up to this many together. The longest allowed delay
-/// grows with the mean check interval, within the range `GROUPING_MAX`.
+/// A busy node delays due checks so that it can start up to `GROUP` of them together. The limit on that delay
+/// grows with the mean check interval, and is clamped to `GROUPING_MAX`.
 const GROUP: u64 = 64;
 const GROUPING_MAX: RangeInclusive<Duration> =
     Duration::from_millis(16)..=Duration::from_millis(50);
@@ -37,8 +37,8 @@ const LEAST: u64 = 2_000_000;
 /// with long intervals get a status soon.
 const FIRST: u64 = 20_000_000;
 
-/// At the concurrency limit, one in this many starts goes to a check from `Pace::missed` or `Pace::first`.
-/// The share is small enough that due checks still start faster than they become due.
+/// At the concurrency limit, one in this many started checks comes from `Pace::missed` or `Pace::first`. This
+/// share is small enough that the queue of due checks still shrinks.
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
 /// The concurrency limit, the token bucket, and the queues of checks that wait for them.
@@ -46,7 +46,7 @@ const OFF_SCHEDULE_EVERY: u8 = 16;
 pub(super) struct Pace {
     pub(super) in_flight: u32,
     in_flight_max: u32,
-    /// Checks that are due, with their scheduled times. The most overdue target comes first.
+    /// Checks that are due, as (overdue since, scheduled time, slot). The most overdue target comes first.
     due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
     /// How many due checks were released since the last check from `missed` or `first`.
     due_in_a_row: u8,
@@ -55,7 +55,7 @@ pub(super) struct Pace {
     /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
     /// reload does not delay other targets.
     first: VecDeque<Slot>,
-    /// The concurrency limit was hit and its queue is not drained, so new checks queue too.
+    /// The concurrency limit was reached and `due` has not emptied since, so new checks must queue too.
     is_crowded: bool,
     /// The steady rate: the checks per second that the schedule needs, in millionths.
     steady: u64,
@@ -120,8 +120,8 @@ impl Pace {
         self.bucket = (self.bucket - ONE).max(-self.depth());
     }
 
-    /// Counts a probe for another node as started. It takes no share of the rate, or a mass outage
-    /// would delay the checks of healthy targets.
+    /// Counts a probe for a peer's vote request as in flight. It costs no tokens, because the votes in a mass
+    /// outage would otherwise delay the checks of healthy targets.
     pub(super) const fn started_for_peer(&mut self) {
         self.in_flight += 1;
     }
@@ -208,9 +208,9 @@ impl Pace {
 
     /// Millionths of a check that the bucket gains per second.
     ///
-    /// Catching up adds a quarter of the steady rate, so that the checks that a dead owner missed are made
-    /// within the time that it takes to detect the death. The worst case is the survivor of a two-node
-    /// cluster, which must make up for 5 seconds of checks of half of its targets.
+    /// While there is a backlog, the rate rises by a quarter of the steady rate. Making up for a dead owner's
+    /// missed checks then takes no longer than detecting its death did. The worst case is a two-node cluster:
+    /// the survivor must make up for 5 seconds of checks, for half of all targets.
     fn gain(&self) -> u64 {
         let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
             0
@@ -224,7 +224,7 @@ impl Pace {
         self.steady + self.steady / 10 + more + least
     }
 
-    /// The bucket's capacity: a twentieth of a second's checks.
+    /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `LEAST`.
     fn depth(&self) -> i64 {
         i64::try_from(self.steady / 20 + LEAST).unwrap_or(i64::MAX)
     }

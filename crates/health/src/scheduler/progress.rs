@@ -1,8 +1,9 @@
-//! Computes progress watermarks. They keep an owner's targets from becoming stale on other nodes while many
-//! pending verdicts or new targets hold back its regular (*settled*) watermark.
+//! Computes progress watermarks. Many pending verdicts or new targets can hold back an owner's regular
+//! (*settled*) watermark. A progress watermark then keeps other nodes from showing its targets as stale.
 //!
-//! A progress watermark is the time of the oldest last result among the owner's targets of one interval.
-//! Computing it takes a pass over the owned targets, so it is done only while the settled watermark lags.
+//! Among an owner's targets of one interval, take the one whose last result is oldest. The time of that
+//! result is the progress watermark. Finding it takes a scan, so this is done only while the settled
+//! watermark lags.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -23,12 +24,13 @@ const RENEWALS: u32 = 4;
 pub(super) struct Progress {
     /// For each interval whose regular watermark is late, when to compute the next progress watermark.
     renewals: BTreeMap<Duration, Time>,
-    /// Finds the owned targets with the oldest results, over several turns. A target may get a newer result
-    /// meanwhile without harm, but none that the watermark will cover may be missed.
+    /// Finds the owned targets with the oldest results, over several turns. It is harmless if a target gets a
+    /// newer result meanwhile. But the scan must visit every target that the watermark will cover.
     pub(super) scan: Scan<Oldest>,
 }
 
-/// The targets with the oldest last results. It holds one more than a watermark can list as exceptions.
+/// The targets with the oldest last results. A watermark can list up to `EXCEPTIONS_MAX` targets that it does
+/// not cover. The heap holds one more, whose time can then become the watermark.
 type Oldest = BinaryHeap<(Dated, Slot)>;
 
 impl Progress {
@@ -89,7 +91,8 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     if row.is_paused() || owned.is_fallback {
         return;
     }
-    // The target's last status change also counts as a result: it dates from a check, or from its creation.
+    // The time of the last status change also counts as a result. It is the time of a check, or of the
+    // target's creation.
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
     let status = Dated::ago(cx.now, status_age);
     let at = own
@@ -101,8 +104,9 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     }
 }
 
-/// When this node last checked a target. For a target that is up, the time is capped at its last passed check
-/// plus the time that a verdict takes, so that failures without a verdict do not keep it fresh.
+/// When this node last checked a target. For a target that is up, the result is at most the time of the last
+/// passed check plus the time that a verdict takes. A target that keeps failing without a verdict thus
+/// becomes stale.
 fn own_evidence(active: &ActiveCheck) -> Option<Dated> {
     let checked = active.checked.get()?;
     if active.counters.state != State::Up {

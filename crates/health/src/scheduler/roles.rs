@@ -21,7 +21,8 @@ use crate::verdicts::Verdicts;
 /// A pass over all targets that updates this node's roles, a slice at a time.
 #[derive(Debug)]
 pub(super) struct Review {
-    /// Limits the pass to this suspected owner's targets whose first standby is this node; `None` for all.
+    /// If set, the pass visits only the targets that this suspected member owns and for which this node is
+    /// the first standby.
     suspect: Option<Arc<str>>,
     next: Slot,
 }
@@ -51,8 +52,8 @@ impl Scheduler {
         let mut lapse = Lapse::of(cx, &self.suspects, former);
         let (yields, row) = (verdicts.yields(), cx.row(slot));
         let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
-        // Also count a dead owner of a target that others have yielded. On a lossy link, it may have been
-        // declared dead before its own yield arrived.
+        // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy
+        // link, the owner may have been declared dead before its yield arrived.
         let has_given_up = |node: &Arc<str>| {
             has_yielded(node)
                 || cx.cluster.living(node).is_none() && yields.nodes(row.name()).next().is_some()
@@ -61,8 +62,9 @@ impl Scheduler {
             && !has_yielded(&cx.cluster.name)
             && (row.pace().0 > AWAY || yields.nodes(row.name()).count() > 2)
         {
-            // The previous owner's last check had no result, so check at once. The next due time may be far
-            // off, or many nodes may have to try the target before it is known that none can check it.
+            // The previous owner's last check had no result, so extend the lapse to force a check at once.
+            // Waiting for the due time would be too slow: either the interval is long, or many nodes may have
+            // to try the target in turn before it is known that none can check it.
             (lapse.from, lapse.until) = (NodeTime(0), cx.clock.node(cx.now));
         }
         Some(lapse)
@@ -93,8 +95,8 @@ impl Scheduler {
                 self.effects.push_back(Effect::Acquired(slot));
             }
             Role::Owner => {
-                // The new owner may learn of the change later, and a duplicate check is better than
-                // a missed one.
+                // Keep checking for a while, because the new owner may not know of the change yet. A
+                // duplicate check is better than a missed one.
                 let until = cx.now + interval + Duration::from_secs(1);
                 self.handovers.insert(slot, until);
                 let active = &mut cx.active[slot.index()];
@@ -113,7 +115,8 @@ impl Scheduler {
         let reported = self.streaks.age(cx.now, cx.row(slot).name());
         if cx.active[slot.index()].role != Role::None {
             cx.active[slot.index()].role = role;
-            // This node may have begun to check the target only after its last due time. If so, check it now.
+            // This node already checks the target, but may have started only after the last due time. If that
+            // check was missed and the interval is long, make up for it now.
             let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
             if missed.is_some() && cx.active[slot.index()].interval > AWAY {
                 self.catch_up(cx.active, slot);
@@ -133,8 +136,8 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // A target with a status waits for its due time, unless no peer checked it while this node was
-            // down.
+            // `false` causes an early first check. A target that has a status needs none, unless no peer
+            // checked it while this node was down.
             was_checked: row.transition() > 0 && !is_uncovered && !ignores_phase,
             ..ActiveCheck::default()
         };
@@ -169,7 +172,8 @@ impl Scheduler {
     /// Drops the state that only a target's owner has.
     pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.leave_round(cx, cx.row(slot));
-        // A draining node keeps its saved streak, because the new owner may be about to stop too.
+        // A node that is draining (handing over all its targets) keeps the streak on its disk, because the
+        // new owner may be about to stop too.
         if !cx.cluster.is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
             self.delete_streak(cx.row(slot).name());
         }
@@ -189,7 +193,7 @@ impl Scheduler {
         })
     }
 
-    /// Drops the entries of `stopped` older than [`SILENT_MAX`]; a takeover never looks further back.
+    /// Drops the entries of `stopped` older than [`SILENT_MAX`]. A takeover never needs older ones.
     pub(crate) fn forget_stopped(&mut self, now: Time) {
         let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
         expired.take(self.scan_max).for_each(drop);
@@ -220,7 +224,7 @@ impl Scheduler {
         !self.reviews.is_empty()
     }
 
-    /// The next target whose role must be updated. Returns `None` if this turn has done its share, or while
+    /// The next target whose role must be updated. Returns `None` if this turn's slice is used up, or while
     /// the owners are being recomputed.
     pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
         while !cx.cluster.ownership.has_moves()

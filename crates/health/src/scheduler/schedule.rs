@@ -1,10 +1,9 @@
 //! The due times of all targets.
 //!
-//! Due times are `k·interval + phase`, `phase = hash(name) mod interval`, on the node clock. The
-//! targets of one interval form a ring that is sorted by phase. A cursor points at the next one, and
-//! advancing it costs O(1). (A timer heap costs a cache miss per level; the ring is read in order.)
-//! A missed due time is skipped if the next is near. `pace.rs` applies the concurrency and rate
-//! limits.
+//! On the node clock, a target is due at `k·interval + phase`, where `phase = hash(name) mod interval`. The
+//! targets of one interval form a ring that is sorted by phase. A cursor points at the next due target, and
+//! advances in O(1). The ring is read in order, whereas a timer heap would cost a cache miss per level. A
+//! missed due time is skipped if the next is near. `pace.rs` applies the concurrency and rate limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +15,8 @@ pub(crate) use crate::definition::phase;
 
 /// A check that would start later than this is skipped, because the process must have stalled.
 pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
-/// A pass over all targets, as in a reload or a mass outage, keeps a large node busy for longer than
-/// `TOO_LATE`. The allowed delay is therefore at least this many microseconds per scheduled target.
+/// The delay before a check is skipped is at least this many microseconds per scheduled target. `TOO_LATE`
+/// alone is too short for a large node, which stays busy for longer during a reload or a mass outage.
 const LATE_PER_TARGET: u64 = 20;
 /// A late check is skipped only if the target's next check is due within this time.
 pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
@@ -45,9 +44,9 @@ struct Ring {
     cursor: (usize, usize),
     /// Start of the interval in which the entry at the cursor is due.
     lap: u64,
-    /// No due time at or before this is returned again.
+    /// Due times up to and including this time have been handled, and are not returned again.
     done: u64,
-    /// The time to which the clock last jumped. Checks that were due before it count as late only from then.
+    /// The clock's reading after its last jump. Checks that were due earlier count as late from here.
     jumped_to: u64,
 }
 
@@ -150,8 +149,9 @@ impl Schedule {
         self.order.first().map(|&(due, _)| due)
     }
 
-    /// Continues the schedule from `now` after a jump of the node clock. Checks that a short jump has passed
-    /// over stay due, because their targets would otherwise wait for almost two intervals.
+    /// Continues the schedule from `now` after a jump of the node clock. After a short jump forward, the
+    /// checks that were jumped over stay due. Their targets would otherwise go unchecked for almost two
+    /// intervals.
     pub(super) fn anchor(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
             ring.jumped_to = now.0;
@@ -242,7 +242,7 @@ impl Ring {
         }
     }
 
-    /// The number of due times before the cursor since time zero, assuming that the entries never changed.
+    /// The number of due times from time zero to the cursor, as if the ring's entries had never changed.
     fn position(&self) -> u64 {
         let before: usize = self.blocks[..self.cursor.0].iter().map(Vec::len).sum();
         (self.lap / self.interval)
@@ -273,7 +273,7 @@ impl Ring {
             (at + 1, 0)
         };
         self.wrap();
-        // Targets with equal phases have the same due time, so only the cursor shows which is next.
+        // Targets can share a due time, so the cursor is advanced above instead of derived from `done`.
         Some(Next::Due(slot, due))
     }
 

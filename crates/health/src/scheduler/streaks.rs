@@ -1,8 +1,8 @@
 //! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and restarts.
 //!
-//! An owner sends its streaks to its standbys and to the next owner. Each of these nodes saves the streaks
-//! that would take long to count again, because it may be the only node that returns from a restart. An
-//! inherited streak never makes a verdict without at least one new check.
+//! An owner sends its streaks to its standbys and to the next owner. Each of these nodes saves to disk the
+//! streaks that would take long to count again, because after a restart it may be the only node that returns.
+//! An inherited streak leads to a verdict only after at least one new check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -56,7 +56,7 @@ impl Held {
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     held: BTreeMap<Arc<str>, Held>,
-    /// The name in `held` after which the search for expired streaks continues.
+    /// The last name in `held` that was tested for expiry. The next search continues after it.
     tested: Arc<str>,
     /// The owned targets that have begun to fail. It may also contain targets that no longer do.
     pub(super) failing: BTreeSet<Slot>,
@@ -102,7 +102,7 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
 /// The streak to send for a target that this node checks.
 fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
     Streak {
-        // Only set for long intervals, where a new owner repeats a check whose result was lost.
+        // Only for long intervals does a new owner repeat a check whose result was lost, so set it only then.
         is_checking: active.in_flight && active.interval > DELAY_MAX,
         ..streak_of(row.title(), row.transition(), active.counters)
     }
@@ -117,8 +117,8 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     counters
 }
 
-/// Sends a target's streak to its owner and standbys after they have changed, if this node was the owner
-/// until now. They may never have had the streak, or may have lost it in a restart.
+/// Call this when a target's owner or standbys have changed. If this node was the owner until now, sends them
+/// the streak, which they may never have had or may have lost in a restart.
 pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
@@ -127,7 +127,7 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     }
 }
 
-/// Whether a streak of this age may still be used. An older streak has probably missed later checks.
+/// Whether a streak of this age may still be used. An older one probably lacks the results of later checks.
 fn is_valid(interval: Duration, age: Duration) -> bool {
     age < Duration::from_secs(60).max(interval * 2)
 }
@@ -147,7 +147,7 @@ fn is_failing(active: &ActiveCheck) -> bool {
 }
 
 impl Scheduler {
-    /// Restores a streak from the disk, and returns whether its record must stay there.
+    /// Restores a streak from the disk, and returns whether its record must be kept on disk.
     pub(crate) fn restore_streak(
         &mut self,
         cx: &Context<'_>,
@@ -175,7 +175,9 @@ impl Scheduler {
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
         if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
-            // This node already owns the target, but the previous owner may have made one more check.
+            // This node already owns the target, but the previous owner may have made one more check. Adopt
+            // the received streak if it has more failures or has ended, unless this node's own results
+            // contradict that.
             let is_current = streak.transition == cx.row(slot).transition();
             let active = &mut cx.active[slot.index()];
             let has_passed = active.passed.get().is_some();
@@ -207,7 +209,8 @@ impl Scheduler {
         }) else {
             return self.delete_streak(&streak.target);
         };
-        // On disk, the streak would seem to include the sender's running check. Wait for that check's result.
+        // The disk record has no `is_checking` flag, so it would seem to include the result of the sender's
+        // running check. Save the streak only once that check has ended.
         if !streak.is_checking {
             let counters = counters_of(streak, row.state(), row.scheduled().rule);
             self.write_streak(cx, row, &row.status(), &counters);
@@ -228,7 +231,8 @@ impl Scheduler {
         is_uncovered: bool,
     ) -> Counters {
         let interval = row.pace().0;
-        // A streak from the disk is outdated if another node may have checked the target during the restart.
+        // A streak from the disk is usable only if no other node can have checked the target since it was
+        // saved: no check was due, or no peer took the target over.
         let has_lasted = |it: &Held| {
             is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
         };
@@ -251,7 +255,8 @@ impl Scheduler {
         let held = held.filter(|it| it.transition == row.transition());
         let failures = held.map_or(0, |it| it.failures);
         let is_at_rest = active.counters.is_at_rest();
-        // A standby or the previous owner counted enough failures for `down`, but did not write it.
+        // A standby or the previous owner may have counted enough failures for `down` without writing that
+        // status. If the interval is long, check again soon to reach the verdict.
         let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
         if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
             let at = active.last_start + REPEAT_AFTER;
@@ -291,7 +296,7 @@ impl Scheduler {
         }
     }
 
-    /// Once a second: drops the expired streaks from a part of the table, and from the disk.
+    /// Deletes the expired streaks in the next part of `held`, also from disk. Runs once a second.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
         if !cx.cluster.is_ready() {
             return;
@@ -421,8 +426,8 @@ impl Scheduler {
             // The target may have been removed or handed over since it was marked.
             let active = &mut cx.active[slot.index()];
             let is_owner = active.role == Role::Owner;
-            // A former owner sends the result of its last check. It does not send a streak that it reset
-            // after an inconclusive check, because the earlier failures still count for the new owner.
+            // A former owner still sends the streak from its last check. The exception is a streak that was
+            // reset after an inconclusive check: the new owner must keep counting the earlier failures.
             let is_owed =
                 active.owes_streak && (active.has_result || !active.counters.is_at_rest());
             if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
@@ -449,7 +454,7 @@ impl Scheduler {
     /// have the streak, or the target is checked early after the restart.
     fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
-        // A node in a crash loop must still reach a verdict.
+        // Save early failures after a start, so that a node in a crash loop still reaches a verdict.
         let has_just_started =
             active.last_start.since(cx.cluster.began()) < active.interval.max(SAVE_AFTER);
         failing_for >= SAVE_AFTER

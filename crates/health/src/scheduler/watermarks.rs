@@ -1,7 +1,9 @@
 //! Tracks which targets the owners' watermarks cover, and publishes this node's.
 //!
-//! Every node adds each target to the *assignment checksum* of the target's owner, which identifies the
-//! targets that a watermark covers. The owner also adds the target to a round (`cluster/rounds.rs`).
+//! Every node keeps an *assignment checksum* of each owner's targets, which identifies the targets that the
+//! owner's watermarks cover. The owner also adds each target to a *round* (`cluster/rounds.rs`). Once all
+//! targets of a round have been checked, the round's start becomes the watermark. A watermark can list a few
+//! targets as *exceptions*, which it does not cover.
 
 use std::collections::BTreeMap;
 
@@ -31,8 +33,8 @@ impl Hanging {
     /// Creates a search for each interval whose watermark is late and has room for more exceptions.
     fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.cluster.rounds;
-        // Exclude a target with a pending verdict from the watermark sooner, or one failing target would make
-        // all others stale.
+        // Targets with a pending verdict become exceptions early, when the watermark is about to become stale
+        // (`expiring`). Otherwise one failing target would make all others stale.
         let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
         let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
         let mut all = BTreeMap::new();
@@ -61,19 +63,21 @@ impl Hanging {
     }
 }
 
-/// Whether a target belongs in its owner's watermark. A target that no node can probe is excluded, because it
-/// would hold the watermark back, and older releases assign it no owner.
+/// Whether a target belongs in its owner's watermark. A target that no node can probe (`is_fallback`) does
+/// not: it would hold the watermark back, and older releases assign it no owner.
 fn is_watermarked(row: &Row, owned: Owned) -> bool {
     !row.is_paused() && !owned.is_fallback
 }
 
-/// A target's [`Owned`] record, with `carried` advanced to the last check that its owner's watermarks prove.
+/// A target's [`Owned`] record, with `carried` raised to the time of the target's last check, as far as the
+/// owner's watermarks prove that time.
 fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
-    // A `Settled` watermark is an interval behind the last check, and more while a verdict is pending.
+    // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. Add
+    // the time that a verdict takes to compensate.
     let settled = covered(cx, owned, row, Basis::Settled);
     let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
     if let Some(checked) = settled.max(covered(cx, owned, row, Basis::Progress)) {
@@ -95,8 +99,8 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
     shown.max(held.map(|it| it.at))
 }
 
-/// Updates a target's contribution to the checksum of its owner's targets. If the checksum has changed,
-/// returns the new value of the counter of such changes (`Owned::epoch`).
+/// Updates a target's part of its owner's assignment checksum. If the checksum changes, returns the new
+/// `Owned::epoch`, which counts such changes.
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
@@ -131,14 +135,14 @@ impl Scheduler {
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
-    /// Saves the last check time that a target's watermark proves. Call it before redefining the target.
+    /// Saves a target's last check time, as known from watermarks. Call it before redefining the target.
     pub(crate) fn carry_freshness(&mut self, cx: &Context<'_>, slot: Slot) {
         let owned = with_freshness(cx, slot);
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
-    /// Updates the checksum of the owner's targets for this target. If that changes it, older watermarks stop
-    /// covering the target.
+    /// Updates this target's part of its owner's assignment checksum. If the checksum changes, older
+    /// watermarks stop covering the target.
     pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let mut owned = cx.owned(slot);
         if let Some(epoch) = recount(cx, slot, owned) {
@@ -180,7 +184,7 @@ impl Scheduler {
         }
     }
 
-    /// Once a second: lets late watermarks advance by listing the targets that they wait for as exceptions.
+    /// Lets late watermarks advance, by listing the targets they wait for as exceptions. Call once a second.
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
         cx.cluster.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {

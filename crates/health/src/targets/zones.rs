@@ -1,8 +1,8 @@
 //! Tracks the zones that targets need, and which of them have a live node.
 //!
-//! A target whose zones have no live node is *masked*: this node shows it as `unknown` but stores
-//! nothing. A disconnected site goes on writing the real status, which must win when it returns.
-//! See `docs/internals/zones.md`.
+//! A target whose zones have no live node is *masked*: this node shows it as `unknown`, but does not store
+//! that status. The zone may only be disconnected. Its nodes then go on writing the real status, which must
+//! win when they return. See `docs/internals/zones.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -107,7 +107,8 @@ impl Targets {
         Some(shared)
     }
 
-    /// The zones that `each: all` stands for. Nodes without a zone form a zone only if no node has one.
+    /// The zones that `each: all` stands for. Nodes without a zone count as one unnamed zone, but only if no
+    /// node in the cluster has a zone.
     pub(crate) fn all_zones(&mut self, cluster: &Cluster) -> Zones {
         let all = self.zones.all.get_or_insert_with(|| {
             let counts = |zone: &&Arc<str>| !zone.is_empty() || cluster.zones.len() == 1;
@@ -162,7 +163,7 @@ impl Targets {
             return None;
         }
         let row = self.row(slot).clone();
-        // Keep the transitions, so that an outage that was notified is neither ended nor repeated.
+        // Keep the status's transitions, so that masking neither ends nor repeats the alert for an outage.
         let mut status = Status {
             state: State::Paused,
             since,
@@ -199,13 +200,14 @@ impl Targets {
             .collect()
     }
 
-    /// Whether targets depend on a zone. `each: all` does not need one whose nodes have all left.
+    /// Whether any target needs a zone. Targets with `each: all` do not need one whose nodes have all left.
     fn is_needed(&self, cluster: &Cluster, zone: &str) -> bool {
         let index = &self.zones;
         let is_in = |zones: &Zones| zones.iter().any(|named| **named == *zone);
         let named = index.named.iter().filter(|(zones, _)| is_in(zones));
         let named: usize = named.map(|(_, count)| count).sum();
-        // The per-zone checks of `each: all` are counted in `named` too, so they must be discounted.
+        // `named` also counts the per-zone checks derived from `each: all`. Only the rest name this zone
+        // explicitly.
         let derived = usize::from(index.all.as_ref().is_some_and(is_in)) * index.everywhere.len();
         named > derived || derived > 0 && cluster.zones.get(zone).is_some_and(|it| !it.is_empty())
     }

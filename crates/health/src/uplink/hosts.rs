@@ -1,7 +1,8 @@
 //! Uses the hosts of other targets as witnesses, for a node that has no witness servers.
 //!
-//! If one host stops responding, it is down. If several do, the uplink is lost. If no other host has
-//! responded since a target began to fail, a host that used to respond is probed ahead of its schedule.
+//! If only one host stops responding, that host is down. If several do, the uplink is lost. To tell which, a
+//! host that used to respond is probed early, unless another host has responded since the target began to
+//! fail.
 
 use std::net::IpAddr;
 
@@ -52,8 +53,8 @@ impl Hosts {
         }
     }
 
-    /// A timeout is [`Proof::Missing`] if several hosts have stopped responding, and none has
-    /// responded for an interval or is left to probe.
+    /// Judges a timeout by the other hosts. Returns [`Proof::Missing`] if several hosts have stopped
+    /// responding, and either no host has responded for an interval or no responsive host is left to probe.
     pub(super) fn evaluate(&mut self, now: Time, attempt: &Attempt) -> Proof {
         if attempt.is_up {
             let (first, several) = self.silent.get_or_insert((attempt.address, false));
@@ -93,8 +94,9 @@ impl Hosts {
         Some(slot)
     }
 
-    /// Records the end of a probe, and returns whether a timeout was waiting for it. A host that timed out
-    /// stays a candidate for the next probe. Otherwise it is removed until its next recorded response.
+    /// Records the end of a probe, and returns whether a pending timeout was waiting for it. If the probe
+    /// timed out, its host stays in `responsive` and may be probed again. Otherwise the host is removed,
+    /// until `responded` adds it back.
     pub(super) fn probed(&mut self, slot: Slot, is_timeout: bool) -> bool {
         let is_awaited = self.probing.take_if(|it| it.0 == slot).is_some();
         self.is_lost |= is_awaited && is_timeout && self.silent.is_some();

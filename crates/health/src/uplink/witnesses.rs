@@ -1,6 +1,6 @@
 //! The servers and peers whose responses prove the uplink, and the tests that contact them.
 //!
-//! Tests run on demand, so a node without timeouts makes none after its start.
+//! Witnesses are tested at startup, and then mostly on demand, such as after a timeout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,19 +18,20 @@ const URGENT_ROUND_EVERY: Duration = Duration::from_millis(150);
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// On a link that keeps losing packets, this many passed tests in a row are ignored as possible chance.
+/// On a link that keeps losing packets, a test may pass by chance. This many passes in a row count as slow.
 const PROBATION: u8 = 2;
 /// A server that has failed for this long gets no notifications for [`SETTLE`] after it returns.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The time that a reconnected node needs to find its peers and to check its targets again.
 const SETTLE: Duration = Duration::from_secs(20);
-/// If the uplink fails again during [`SETTLE`], the next wait is halved, down to this minimum.
+/// If the uplink fails again during the [`SETTLE`] wait, the next wait is halved, down to this minimum.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
 /// A failed test adds this to `Tests::losses`, and a slow test subtracts 1. That score grows on a link that
 /// loses most packets, and stays near zero on one that loses a quarter.
 const LOSS_PER_FAILURE: u8 = 3;
 const LOSSES_MAX: u8 = 12;
-/// After a link has been lossy for this long, its servers are no longer avoided: there may be no better link.
+/// After a link has been lossy for this long, its servers are removed from `Avoided::lossy`, because there
+/// may be no better link to notify them over.
 const LOSSY_MAX: Duration = Duration::from_mins(5);
 
 /// The servers to which notifications must not be sent.
@@ -38,8 +39,8 @@ const LOSSY_MAX: Duration = Duration::from_mins(5);
 pub(crate) struct Avoided {
     /// Servers that cannot be reached now, with their errors.
     pub(crate) unreachable: BTreeMap<Arc<str>, Arc<str>>,
-    /// Servers behind a link that loses most packets. They are not notified of the gaps that this link
-    /// causes.
+    /// Servers behind a link that loses most packets. They get no alerts about the gaps (times without check
+    /// results) that this link causes.
     pub(crate) lossy: BTreeSet<Arc<str>>,
 }
 
@@ -98,12 +99,13 @@ impl Rank {
 enum Acceptance {
     /// The server itself refuses connections, or is not beyond the uplink. Its refusals count as responses.
     Unknown,
-    /// The server accepts connections. Assumed at the start too, in case the router is already resetting.
+    /// The server accepts connections. This is also the initial state, so that a router which is already
+    /// resetting connections at startup is detected.
     Accepts,
     /// Connections have been refused since this time, either by the server or by the router.
     Refuses(Time),
-    /// A public target responded at this time, although this server refuses connections. Either the uplink is
-    /// back, or the refusals come from the server and not from the router; the next test shows which.
+    /// A public target responded at this time, while this server was refusing connections. Either the uplink
+    /// is back, or the refusals come from the server and not from the router. The next test shows which.
     Contradicted(Time),
 }
 
@@ -273,8 +275,8 @@ impl Witnesses {
         self.is_target_refused = true;
     }
 
-    /// Records that a check that began at `started` reached a public address. Returns whether a witness
-    /// server was refusing connections then.
+    /// Records that a check that began at `started` reached a public address, so the router was not resetting
+    /// connections. Returns whether a witness server was refusing connections at that time.
     pub(super) fn contradict_refusals(&mut self, now: Time, started: Time) -> bool {
         self.is_target_refused = false;
         let mut is_contradicted = false;
@@ -328,7 +330,8 @@ impl Witnesses {
                     false => Connection::Prompt(scope),
                 }
             }
-            // A name that cannot be resolved does not show whether the router resets connections.
+            // The server's name could not be resolved. The router may still be resetting connections, so
+            // update `acceptance` as for a refusal.
             (connection @ Connection::Failed(None, _), acceptance) => {
                 tests.acceptance = match acceptance {
                     Acceptance::Accepts => Acceptance::Refuses(now),
@@ -339,7 +342,8 @@ impl Witnesses {
             }
             (connection, acceptance) => {
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
-                // A router that resets connections would have refused at once, so this result rules that out.
+                // The connection was not refused. A router that resets connections would have refused it at
+                // once, so leave the states `Refuses` and `Contradicted`.
                 tests.has_accepted |= accepts;
                 let is_expected =
                     accepts || tests.has_accepted && acceptance != Acceptance::Unknown;
@@ -355,11 +359,12 @@ impl Witnesses {
         } else if let Some(since) = tests.failing_since.take()
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
-            // On a lossy link, a single failure is no outage, and further failures must not extend the wait.
+            // On a lossy link (`probation > 0`), start the `settling` wait only after several failures, and
+            // do not extend a wait that is running.
             && (tests.probation == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
             // Halve the wait if the uplink failed again during the previous wait. A failure is noticed only
-            // at the next timeout, so one that is found just after the wait counts too.
+            // when a check times out, so also count one that is noticed up to `SETTLE_MIN` after that wait.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
             let wait = interrupted.map_or(SETTLE, |(_, wait)| SETTLE_MIN.max(wait / 2));
             (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));
@@ -431,7 +436,7 @@ impl Witnesses {
                 Some(Connection::Failed(_, error)) => error,
                 _ => &tests.settling.as_ref()?.1,
             };
-            // Never avoid a server on this machine: it is not tested again, so its failure would never end.
+            // Skip a server on this machine (no rank). It is not retested, so it would be avoided forever.
             tests.rank?;
             Some((Arc::clone(server), Arc::clone(error)))
         });

@@ -1,4 +1,4 @@
-//! Updates the votes of a stored status: adds late votes, and clears `contested` (the owner was outvoted).
+//! Amends a stored status: adds late votes, and clears `contested`, the flag for an outvoted owner.
 //!
 //! An amendment rewrites the status with the same transition number, so it causes no event and
 //! loses against any concurrent transition.
@@ -17,11 +17,11 @@ use crate::outcome::CheckResult;
 use crate::status::State;
 use crate::status_entry::StatusEntry;
 
-/// The most decided vote rounds that still accept late votes; the oldest is dropped first. It equals the
-/// number of requests that a voter can queue.
+/// How many vote rounds may keep accepting votes after their decision. Beyond this limit, the oldest round is
+/// dropped. The value equals the number of requests that a voter can queue.
 const INCOMPLETE_MAX: usize = 10_000;
-/// The most late votes for `down` that are stored in a second. Each writes the status again, which
-/// would double the traffic of a mass outage.
+/// At most this many late votes for `down` are stored per second. Each one rewrites the status, so storing
+/// all of them would double the traffic of a mass outage.
 const AGREEING_MAX: u32 = 10;
 
 /// The stored statuses whose votes may have to be updated. Slots are reused, so each entry is verified
@@ -30,7 +30,7 @@ const AGREEING_MAX: u32 = 10;
 pub(super) struct Amendments {
     /// The targets whose owner was outvoted. Derived from the store, so it survives restarts and takeovers.
     contested: BTreeSet<Slot>,
-    /// Vote rounds that were decided with votes missing, by id, with their target and its status (`age_of`).
+    /// Rounds that were decided with votes missing: round id -> (target, `age_of` the resulting status).
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
@@ -40,7 +40,7 @@ pub(super) struct Amendments {
 }
 
 impl Amendments {
-    /// Counts a late vote that agrees with the verdict, and returns whether it is stored.
+    /// Counts a late vote for `down`, and returns whether the rate limit allows storing it.
     fn admit_agreeing(&mut self, now: Time) -> bool {
         if now >= self.agreeing.0 {
             self.agreeing = (now + Duration::from_secs(1), 0);
@@ -115,8 +115,8 @@ impl Verdicts {
             parked.insert(from, reply.clone());
         }
         let entry = self.amendable(cx, slot)?;
-        // Skip if the status has changed, or if one node of a two-node cluster declared it down alone. A new
-        // vote round confirms or revokes such a status.
+        // Ignore the vote if the status has changed since its round. Also ignore it if one node of a two-node
+        // cluster declared the target down alone: that status gets a new vote round instead.
         if age_of(&entry.status) != status || entry.sole_voter().is_some() {
             return None;
         }

@@ -1,4 +1,4 @@
-//! Finds out whether a target has a result, and if not, why.
+//! Decides whether a target has a gap (no node gets check results for it), and finds the cause.
 
 use std::sync::Arc;
 
@@ -14,13 +14,14 @@ use crate::outcome::{InconclusiveReason, Reason};
 use crate::row::Row;
 use crate::status::State;
 
-/// A node that has received nothing from any peer for this long gets no results for their targets.
+/// After this long without a packet from any peer, this node treats the peers' targets as having gaps.
 const CUT_OFF: Duration = Duration::from_secs(10);
 /// How long an owner's watermarks must be overdue before its targets can have gaps. An owner that has just
 /// returned from a partition looks late until its next watermark arrives.
 const LATE_MIN: Duration = Duration::from_secs(20);
-/// A late owner's targets become stale one by one, so all targets are reviewed for gaps this often. The time
-/// between two reviews also grows by `REVIEW_PER_TARGET` for each target.
+/// How often to review all targets for gaps while an owner's watermarks are overdue. One review is not
+/// enough, because its targets become stale one by one. Each target adds `REVIEW_PER_TARGET` to this
+/// interval.
 const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
 const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 
@@ -60,9 +61,10 @@ impl Verdicts {
         late.any(|it| cx.cluster.ownership.is_owner(slot, it)) && is_stale()
     }
 
-    /// Updates `is_cut_off`; call it once a second. Gaps must not wait for the failure detector, which slows
-    /// down without contact to any peer and needs about ten seconds per dead member. A lossy uplink also
-    /// counts: some packets arrive, but peers are suspected and their results do not get through.
+    /// Updates `is_cut_off`. Call it once a second. This node is cut off if no peer has sent a packet for
+    /// `CUT_OFF`. It is also cut off if its uplink is down and a peer is suspected: on a lossy link, some
+    /// packets arrive but results do not. The failure detector is too slow for this purpose. Without contact
+    /// to any peer, it needs about ten seconds per dead member.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
         let is_silent =
             cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
@@ -75,8 +77,8 @@ impl Verdicts {
         }
     }
 
-    /// Records how long a target has been failing according to its owner. If the target gets a gap later,
-    /// that time counts towards the delay before the gap is notified.
+    /// Records an owner's report of how long its target has been failing. If the target later has a gap, the
+    /// gap is notified that much sooner.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.known(&streak.target).map(|it| it.slot) else {
             return;
@@ -105,7 +107,7 @@ impl Verdicts {
     /// For how long a target has been failing according to the peer that owns it.
     fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
-        // Ignore an old report: the target may have passed since, and the message about that been lost.
+        // Ignore an old report. The target may have passed since then, and that update may have been lost.
         let is_current = cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2;
         (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
     }
@@ -130,7 +132,8 @@ impl Verdicts {
         }
         let checks = self.overalls.zone_checks(slot).iter();
         if checks.len() > 0 {
-            // For a target that is up, ignore the zones that see it down: they cannot confirm `up`.
+            // This target is checked from several zones, and has a gap only if all of them have one. If it is
+            // up overall, skip the zones that see it down: their results cannot confirm `up`.
             let is_up = row.state() == State::Up;
             let checks = checks.filter(|check| {
                 !is_up || !cx.row(**check).is_outage() || cx.masked(**check).is_some()
@@ -156,8 +159,8 @@ impl Verdicts {
         self.yields.with_relay(cx.now, slot, cause)
     }
 
-    /// Whether a recent check has confirmed a target's status. Another node's check must be later than
-    /// `since`.
+    /// Whether a recent check has confirmed a target's status. If another node owns the target, its check
+    /// must also have run at or after `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
         let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));
         let row = cx.row(slot);
@@ -177,8 +180,9 @@ impl Verdicts {
         freshness.is_some_and(|it| !it.is_stale && it.checked >= since)
     }
 
-    /// The reason why a target with `each` is down in some zone, unless a zone has recovered after `since`.
-    /// Such a target may be up overall only because other zones have come back online.
+    /// For a target that is checked from several zones (`each`), the failure reason of a zone that still sees
+    /// an outage. `None` if there is no such zone, or if any zone has recovered at or after `since`. The
+    /// overall state does not show this: it can turn `up` merely because other zones are back online.
     pub(crate) fn lasting_failure(
         &self,
         cx: &Context<'_>,

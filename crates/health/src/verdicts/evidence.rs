@@ -1,4 +1,4 @@
-//! Applies the [`Uplink`](crate::uplink::Uplink) to the results of checks.
+//! Uses the [`Uplink`](crate::uplink::Uplink) to tell a target's failure from a loss of this node's network.
 
 use base::{Duration, Slot, Time};
 
@@ -31,8 +31,8 @@ fn host_of(probed: &Probed) -> Option<Host> {
 }
 
 impl Verdicts {
-    /// Schedules an uplink test during a check with `fall: 1`, where no earlier failure triggers one. A test
-    /// after the timeout would miss an uplink outage that has ended by then.
+    /// With `fall: 1`, schedules an uplink test to run during the check. Such targets have no earlier failure
+    /// to trigger a test. Testing only after the timeout would miss an uplink outage that has ended by then.
     pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
         let active = &cx.active[check.slot.index()];
         if active.rule.fall == 1
@@ -44,7 +44,8 @@ impl Verdicts {
         }
     }
 
-    /// Tests the uplink if the machine may have slept for `idle`, because its network may not be back yet.
+    /// Tests the uplink after a long time without inputs (`idle`). The machine may have been asleep, and its
+    /// network may not be back yet.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
             self.uplink.handle(now, uplink::Input::StrongSuspicion);
@@ -99,7 +100,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether the result of a check is evidence about its target.
+    /// Decides whether a result can be trusted, or may have been caused by this node's uplink.
     fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, result: CheckResult) -> Proof {
         let location = self.location(cx, probed);
         let active = &mut cx.active[probed.slot.index()];
@@ -110,7 +111,7 @@ impl Verdicts {
             _ if probed.local => return Proof::Given,
             CheckResult::Inconclusive(_) => return Proof::Given,
             _ if is_timeout || is_refusal && self.uplink.needs_test_for_refusal(location) => {}
-            // Without an address (a plugin, a failed lookup), a failure may be due to the uplink, so test it.
+            // A plugin or a failed DNS lookup reports no address. The uplink may be at fault, so test it.
             CheckResult::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
             CheckResult::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
             _ if probed.address.is_none() => {
@@ -127,8 +128,8 @@ impl Verdicts {
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        // If the previous check failed too and this is no timeout, accept the uplink test that was made for
-        // the previous check instead of waiting for a new one.
+        // `since` is the earliest start time of an uplink test that counts for this failure. A repeated
+        // failure other than a timeout reuses the previous check's test instead of waiting for a new one.
         let is_repeated = !is_timeout && counters.failures > 0;
         let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
             // The uplink may have failed after the test that ran during this check, so require a new test.
@@ -145,7 +146,7 @@ impl Verdicts {
             interval: active.interval,
             is_up: match result {
                 CheckResult::Failed(Reason::Exit(_)) => false,
-                // New targets count too, because a node may first start while its router resets connections.
+                // Treat a new target as up too: the router may already reset connections at the first boot.
                 CheckResult::Failed(Reason::Refused) => counters.state != State::Down,
                 _ => counters.state == State::Up,
             },
@@ -158,9 +159,10 @@ impl Verdicts {
             Proof::Pending => {}
             proof => return proof,
         }
-        // Single timeouts are common, so only the last two before a verdict trigger an uplink test. If the
-        // previous check had no result, the first timeout needs a test too in two cases: the target is
-        // already down, or another node has yielded it and it must move on without delay.
+        // Single timeouts are common, so only the last two before a `down` trigger an uplink test. The last
+        // one (`decides`) also waits for the test. If the previous check had no result, the first timeout
+        // waits too in two cases (`confirms`): the target is already down, or another node has yielded it, so
+        // this node may have to pass it on without delay.
         let has_result = active.has_result;
         let is_yielded = || {
             self.yields
@@ -200,7 +202,8 @@ impl Verdicts {
     }
 
     fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
-        // A target with `each` is checked from several zones, so its zones do not show where it is located.
+        // Whether `from` restricts the target to certain zones, which shows that it is located there. This
+        // does not hold for the per-zone checks of a target with `each`, which run from several zones.
         let is_in_zone = || {
             let row = cx
                 .zones_of(probed.slot)
@@ -215,8 +218,9 @@ impl Verdicts {
         }
     }
 
-    /// Converts the result of a probe that a peer requested to a vote. That peer has a working uplink and
-    /// reaches this node, so this node abstains on a timeout only if peers keep contradicting its timeouts.
+    /// Converts the result of a probe that a peer requested into a vote. A timeout needs no uplink test here,
+    /// because the peer has a working uplink and has reached this node. This node abstains on a timeout only
+    /// if peers keep reaching targets that time out here.
     pub(super) fn prove_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -252,7 +256,7 @@ impl Verdicts {
         self.uplink.handle(cx.now, uplink::Input::Suspicion);
     }
 
-    /// Completes the uplink tests that a packet from a peer has just satisfied.
+    /// Handles a packet from a peer: any uplink test that was waiting for such a packet passes.
     pub(crate) fn packet_received(&mut self, cx: &mut Context<'_>) {
         for witness in Witness::NODES {
             let since = self.uplink.testing_since(&witness);
@@ -270,7 +274,7 @@ impl Verdicts {
         let input = uplink::Input::Peers { any, other_zones };
         self.uplink.handle(cx.now, input);
         if cx.cluster.missing().next().is_some() {
-            // A lost uplink may be why a member is missing. Test now, before the outage ends.
+            // A member may be missing because this node's uplink is down. Test it now, before it recovers.
             self.suspect_uplink(cx);
         }
     }
@@ -330,7 +334,7 @@ impl Verdicts {
             self.apply_result(cx, slot, result, probed.detail);
         }
         if !self.unproven.is_empty() {
-            // The test that just ended may have started before these checks, so request another.
+            // The remaining checks may have started after the last test did, so they need a new test.
             self.suspect_uplink(cx);
         }
     }

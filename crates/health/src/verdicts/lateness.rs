@@ -31,7 +31,7 @@ impl Verdicts {
         let excused = std::mem::take(&mut self.excused_watermarks);
         let has_slept = now.since(std::mem::replace(&mut self.watermarks_reviewed, now)) > SLEEP;
         for (&(owner, interval, basis), held) in watermarks.held() {
-            // An owner may have one watermark of each `Basis` for an interval. Only the newer one counts.
+            // An owner may have two watermarks per interval, one for each `Basis`. Skip the older one.
             let other = match basis {
                 Basis::Settled => Basis::Progress,
                 Basis::Progress => Basis::Settled,
@@ -45,8 +45,8 @@ impl Verdicts {
             let place = (owner, interval);
             let name = cx.cluster.name_of(owner);
             let (count, _) = cx.cluster.assignments.of(&name, interval);
-            // Count the age from now if the owner has no such targets or has just woken from sleep, because
-            // it needs time to check them.
+            // Measure lateness from now on if the owner has no targets at this interval, or is this node and
+            // has just woken from sleep. In both cases it needs time before it can send a watermark.
             let excused = match count == 0 || has_slept && owner == cx.cluster.me {
                 true => Some(now),
                 false => excused.get(&place).copied(),
@@ -58,7 +58,7 @@ impl Verdicts {
                 continue;
             }
             let age = held.at.age(now);
-            // Do not count the time before the owner's boot. Its incarnation is about its boot time in ms.
+            // Cap the age at the owner's uptime. Its SWIM incarnation is roughly its boot time in ms.
             let booted = cx
                 .cluster
                 .membership
@@ -70,7 +70,8 @@ impl Verdicts {
                 _ => age,
             };
             let counted = excused.map_or(counted, |at| counted.min(now.since(at)));
-            // Assume the longest timeout (the interval), so that "late" means all targets are stale.
+            // Assume the longest possible timeout, which equals the interval. The watermark is then late only
+            // when all its targets are stale.
             let is_late = is_stale(Some(counted), (interval, interval), spacing);
             let was_late = late.remove(&place);
             if is_late {

@@ -1,8 +1,8 @@
 //! Keeps new kinds of probe away from members that run an older release.
 //!
-//! Such a member cannot decode the target and would never check it. The first upgraded member by
-//! name yields the target on its behalf. The member removes those entries when it restarts
-//! (`node/boot.rs`).
+//! Such a member cannot decode the target and would never check it. One upgraded member, the first by name,
+//! therefore writes a yield to the store on its behalf. The older member deletes these yields when it
+//! restarts (`node/boot.rs`).
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ impl Verdicts {
     /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        // For each wire version, the members that lack it, if this node is the one to yield for them.
+        // Lists the members that lack protocol version `wire`. Empty unless this node must yield for them.
         let behind = |wire| match cx.cluster.is_first_since(wire) {
             true => cx.cluster.older_than(wire),
             false => Vec::new(),
@@ -56,7 +56,7 @@ impl Verdicts {
         }
     }
 
-    /// Deletes the entries with which a forgotten node yielded targets.
+    /// Deletes from the store all yields of a node that was removed from the cluster (forgotten).
     pub(crate) fn delete_yields_of(&self, cx: &mut Context<'_>, node: &str) {
         for target in self.yields.targets(node) {
             cx.cluster.write(cx.now, unable_key(node, target), None);

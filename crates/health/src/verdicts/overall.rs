@@ -23,18 +23,19 @@ use crate::status::{State, Status};
 const RESTART: Duration = Duration::from_secs(20);
 /// The time allowed for a status to reach the other zones.
 const SPREAD: Duration = Duration::from_secs(2);
-/// The longest time that a `down` is delayed in case the zones that still see the target up fail too.
+/// The longest time that an overall `down` is held back to see whether the remaining zones fail too.
 const GATHER_MAX: Duration = Duration::from_secs(5);
 
 /// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
     all: BTreeMap<Slot, Overall>,
-    /// The targets to evaluate now (`touched`), and in a second because a timer is running (`waiting`).
+    /// `touched` targets are evaluated now. `waiting` targets have a running timer, and are evaluated each
+    /// second.
     touched: BTreeSet<Slot>,
     waiting: BTreeSet<Slot>,
-    /// Timers: since when a per-zone check has had no fresh data (`stale`), a target has been down in too few
-    /// zones (`partial`), and a `down` has been delayed (`falling`). Losing them only delays a change.
+    /// Timer start times. `stale`: a per-zone check has no fresh data. `partial`: a target is down in too few
+    /// zones to be down overall. `falling`: a `down` is held back. Losing a timer only delays a change.
     stale: BTreeMap<Slot, Time>,
     partial: BTreeMap<Slot, Time>,
     falling: BTreeMap<Slot, Time>,
@@ -51,7 +52,7 @@ struct Overall {
 struct Rules {
     down_if: DownIf,
     rise: u16,
-    /// The most checks that a verdict takes.
+    /// The maximum number of checks that a zone needs to reach a verdict.
     checks: u16,
 }
 
@@ -132,8 +133,8 @@ impl Verdicts {
         self.overalls.define(slot, overall);
     }
 
-    /// How long a target has been down in some zone while it is neither down overall nor has a warning about
-    /// it. This uses the stored statuses, so it does not restart when the owner changes.
+    /// How long an outage in some zone has gone unreported, with neither an overall `down` nor a warning. The
+    /// time comes from the stored statuses, so it does not restart when the owner changes.
     fn unreported_for(
         &self,
         cx: &Context<'_>,
@@ -146,12 +147,12 @@ impl Verdicts {
         {
             return None;
         }
-        // After a start or a sleep, the data of the other zones is still on its way.
+        // Cap it at the time since this node started or woke up: other zones' data may still be in transit.
         Some(lasted.min(cx.cluster.awake_for()))
     }
 
-    /// If a target is down in any zone, the time since it last went down in a zone or changed its overall
-    /// state.
+    /// The time since a target last went down in a zone or changed its overall state, whichever is later.
+    /// `None` if no zone sees it down.
     fn down_for(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let checks = self.overalls.zone_checks(slot).iter().map(|it| cx.row(*it));
         let down = checks.filter(|it| it.state() == State::Down);
@@ -166,8 +167,9 @@ impl Verdicts {
         checks.any(|it| cx.row(*it).state() == State::Down && self.has_result(cx, *it, None))
     }
 
-    /// If a target is down in some zone and its owner, another node, has not reported that yet: how long this
-    /// has lasted, and how long it may last before it is a gap. An owner on a lossy link may never report it.
+    /// Finds a zone's outage that the target's owner, another node, has not reported yet. Returns (time
+    /// waited, limit). Past the limit the target has a gap, because an owner on a lossy link may never
+    /// report.
     pub(crate) fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -190,7 +192,7 @@ impl Verdicts {
         self.overalls.touch(slot);
     }
 
-    /// Schedules an evaluation of the target with `each` that a changed row belongs to, if there is one.
+    /// Handles a changed row. If it belongs to a target with `each`, schedules an evaluation of that target.
     pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if !self.overalls.all.is_empty()
             && let Some(entry) = cx.known(split_zone(cx.row(slot).name()).0)
@@ -209,7 +211,7 @@ impl Verdicts {
     /// Evaluates a target with `each` at its scheduled time.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         if self.evaluate_overall(cx, slot, warnings) {
-            // Checks start last in a turn, so force another turn that sends the evaluation's writes.
+            // Scheduled checks run at the end of a turn, too late to send their writes. Force another turn.
             self.overalls.touch(slot);
         }
     }
@@ -246,8 +248,8 @@ impl Verdicts {
         }
         self.effects
             .push_back(Effect::Output(Output::Overall(slot, result)));
-        // The evaluation counts as a check for the watermark even if no zone has fresh data. The zones'
-        // freshness depends on watermarks, so holding the watermark back could block them for ever.
+        // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh through
+        // watermarks, so waiting for fresh data here could deadlock.
         let active = &mut cx.active[slot.index()];
         (active.last_start, active.was_checked) = (cx.now, true);
         active.counters = crate::verdict::Counters::new(active.counters.state);
@@ -370,7 +372,7 @@ impl Verdicts {
         let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
         let reason = down.map(|zone| zone.reason).min_by_key(|it| it.is_silent());
         match (decide(down_if, zones), reason) {
-            // Losing the zones that saw the target up does not turn a partial outage into a full one.
+            // The zones that saw the target up have no data now. Keep treating the outage as partial.
             (Some(State::Down), _)
                 if !is_complete
                     && partial_since
@@ -379,7 +381,7 @@ impl Verdicts {
                 Some((State::Up, Reason::None))
             }
             (Some(State::Down), Some(reason)) => Some((State::Down, reason)),
-            // Losing the zones that saw an outage does not end it.
+            // The zones that saw the outage have no data now. That is no recovery, so keep the status.
             (Some(_), _) if status.is_outage() && !is_complete && lasts(down_if, zones) => None,
             (Some(_), _)
                 if status.state == State::Down
@@ -403,8 +405,8 @@ impl Verdicts {
         }
     }
 
-    /// Whether no zone's status explains an overall `down` or warning from time `at`. It may have been
-    /// replicated to this node before the per-zone status that caused it.
+    /// Whether this node may still lack the per-zone status that caused an overall `down` or a warning at
+    /// time `at`. Replication can deliver the overall status first, while all zones still appear up.
     fn lacks_cause(&self, cx: &Context<'_>, slot: Slot, at: Wall, zones: &[ZoneState<'_>]) -> bool {
         // Look back 10 s, because the failing zone may have recovered just before the verdict.
         let since = Wall(at.0 - 10_000);
@@ -433,7 +435,8 @@ impl Verdicts {
     ) {
         let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
         let state = cx.active[slot.index()].counters.state;
-        // While the verdict waits for a zone, the failure may still turn out to be an outage.
+        // The fresh zones call for `down`, but the verdict waits for another zone. Do not warn about a
+        // partial outage yet, because it may turn out to be a full one.
         let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down)
             && !self.awaits_only_watermarks(cx, slot, rules, zones);
         let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
@@ -459,7 +462,7 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| {
             zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
         };
-        // Keep the warning about a partial outage during a full outage: ending it would read like a recovery.
+        // Keep the partial-outage warning during a full outage. Users would mistake its end for a recovery.
         let is_open = |warning: &Warning| {
             state != State::Up
                 || zones.iter().any(may_fail)
@@ -518,7 +521,7 @@ impl Verdicts {
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        // `lasted` restarts after a takeover, so also use the time from the stored statuses.
+        // `lasted` restarts when the owner changes, so also consider `down_for`, which uses stored times.
         lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD
             && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
             && !Defect::PartialIsSilent.is_in(cx.defect)

@@ -16,7 +16,8 @@ use crate::status::State;
 const RECENT_CONTACT: Duration = Duration::from_mins(1);
 
 impl Verdicts {
-    /// Counts a down target's failure, and returns whether it has failed `fall` times for a new reason.
+    /// Counts a failure of a target that is already down. Returns whether to record a new reason, which takes
+    /// `fall` such failures in a row and recent contact with a quorum.
     pub(super) fn has_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -43,8 +44,8 @@ impl Verdicts {
         *count >= fall && self.has_recent_quorum(cx, slot)
     }
 
-    /// Whether packets from a quorum have arrived recently. A node in a minority must not write a new
-    /// transition, because the status with more transitions wins when the partition heals.
+    /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
+    /// not write a transition. When the partition heals, the status with more transitions wins.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let since = Time(
             cx.now
@@ -65,7 +66,8 @@ impl Verdicts {
         self.reasons.remove(&slot);
         let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {
-            // Put this node first: the list must start with its writer, and the owner may have changed.
+            // The first vote must be that of the status's writer. The owner may have changed, so put this
+            // node first.
             let node = Arc::clone(&cx.cluster.name);
             votes.votes.retain(|vote| vote.node != node);
             let passed = Some(false);

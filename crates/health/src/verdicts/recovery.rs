@@ -1,7 +1,7 @@
 //! Decides whether a pass on this node is evidence that an outage is over.
 //!
-//! A target may fail from some places only. A new owner that has never seen it fail would wrongly end the
-//! outage, so that owner's passes are inconclusive, and it yields the target to a node that saw the failure.
+//! A target may fail from some nodes only. A new owner that has never seen it fail would wrongly end the
+//! outage. Its passes are therefore inconclusive, and it yields the target to a node that saw the failure.
 
 use std::sync::Arc;
 
@@ -15,7 +15,8 @@ use crate::status::State;
 const RESTART_MAX: Duration = Duration::from_mins(2);
 
 impl Verdicts {
-    /// Why a pass on this node does not count, if only other nodes have seen the target's outage.
+    /// If only other nodes have seen the target's outage, returns a message that explains why a pass here
+    /// does not count. `None` means that the pass counts.
     pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
         let active = &cx.active[slot.index()];
         if active.counters.state == State::Up || active.has_failed || cx.is_alone {
@@ -26,13 +27,13 @@ impl Verdicts {
             return None;
         }
         let entry = row.entry();
-        // Push targets look the same from every node. If one node of a two-node cluster declared the target
-        // down alone, the other's check must count.
+        // A pass counts for push targets, which look the same from every node. It also counts if one node of
+        // a two-node cluster declared the target down without the other's vote.
         if row.definition().probe.is_push() || entry.sole_voter().is_some() {
             return None;
         }
         let votes = entry.votes.as_ref().map_or(&[][..], |it| &it.votes);
-        // If the failure is unconfirmed for lack of votes, this pass is the missing vote.
+        // The outage is unconfirmed only because votes were missing, so this pass counts as a vote.
         if row.state() != State::Down && !votes.iter().any(|it| it.passed == Some(true)) {
             return None;
         }
@@ -42,8 +43,8 @@ impl Verdicts {
         if failed.contains(&me) {
             return None;
         }
-        // If this node saw the target pass during the outage, another pass here proves no recovery, even if
-        // the nodes that saw it fail have died.
+        // Keep the nodes that saw the failure and can still check the target, or may be restarting. If this
+        // node voted "passed" during the outage, keep dead nodes too: another pass here proves no recovery.
         let has_passed = (votes.iter()).any(|it| it.node == *me && it.passed == Some(true));
         failed.retain(|name| {
             let mut members = cx.cluster.ownership.members();

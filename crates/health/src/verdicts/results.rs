@@ -1,4 +1,4 @@
-//! Counts the results of checks, and acts on the verdicts that they call for.
+//! Applies the `fall` and `rise` rules to check results, and acts when they call for a new state.
 
 use std::sync::Arc;
 
@@ -32,8 +32,8 @@ impl Verdicts {
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
                     self.end_gap(cx, slot);
                 }
-                // A push target that is waiting for a heartbeat counts as checked for the watermark, unless
-                // that would confirm an `up` status.
+                // A push target is waiting for its heartbeat. Advance the watermark unless the target is up:
+                // a watermark would then present `up` as freshly confirmed.
                 if cx.row(slot).state() != State::Up {
                     self.advance_watermark(cx, slot);
                 }
@@ -51,14 +51,14 @@ impl Verdicts {
         let before = active.counters;
         active.has_failed = !passed || active.has_failed && before.state != State::Up;
         let next = active.counters.step(active.rule, passed);
-        // The status is confirmed only if no streak is under way and no verdict is still to be written.
+        // The check confirms the current status only if it causes no transition and leaves no streak open.
         let has_result = next.is_none() && active.counters.is_at_rest();
         active.has_result = has_result;
-        // A failure ends a gap only once the target has an outage. Otherwise the gap's alert would be
-        // resolved before the outage's alert is raised.
+        // A failed check ends a gap only if the target already has an outage. Otherwise the gap's alert would
+        // be resolved before the outage's alert is raised.
         let ends_gap = has_result || next == Some(State::Up) || cx.row(slot).is_outage();
-        // A standby that has yielded the target takes it back only when it reaches a verdict for the second
-        // time, so that it does not interrupt the current owner's verdict.
+        // This node may have yielded the target and now check it as a standby. On failures, it takes the
+        // target back only at its second verdict, so that the current owner can finish its own verdict first.
         let is_overdue = next.is_some() && !cx.owns(slot) && self.yields.repeats_verdict(slot);
         if ends_gap {
             self.end_gap(cx, slot);
@@ -86,7 +86,7 @@ impl Verdicts {
         let rule = active.rule;
         match (active.role, next) {
             (Role::None, _) => {}
-            // A standby counts but never writes, so it stops one step short of a verdict.
+            // A standby never writes a status. Undo the transition, so that it stays one result short of it.
             (Role::ActiveStandby, Some(State::Down)) => active.counters = before.held(rule),
             (Role::ActiveStandby, Some(_)) => active.counters = before,
             (Role::ActiveStandby, None) => {}
@@ -97,7 +97,7 @@ impl Verdicts {
                 self.effects.push_back(Effect::CountersChanged(slot));
                 self.request_votes(cx, slot, why);
             }
-            // This node or its only peer declared the target down alone. Both are alive again, so vote now.
+            // One node of a two-node cluster declared it down alone. Both are alive again, so vote now.
             (Role::Owner | Role::HandingOver, None)
                 if why.0 != Reason::None && self.can_be_confirmed_now(cx, slot) =>
             {
@@ -130,7 +130,7 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
-        // A failure that the votes could not confirm keeps its counters, but its status is already written.
+        // An unconfirmed failure keeps its streak, but no verdict is pending: `unknown` is already written.
         let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
         if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {
@@ -141,7 +141,7 @@ impl Verdicts {
             return;
         }
         if self.awaited.contains(&slot) {
-            // Peers must not treat the target as up to date before its new status is on this node's disk.
+            // The target's new status is not on this node's disk yet, so do not tell peers that it is fresh.
             return;
         }
         let active = &mut cx.active[slot.index()];

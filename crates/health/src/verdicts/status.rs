@@ -17,7 +17,7 @@ use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
-/// Orders the statuses of one target: the greater value is the newer status.
+/// A sort key for the statuses of one target. The newer status has the greater key.
 pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {
     (status.transition, status.since, status.state as u8)
 }
@@ -27,8 +27,8 @@ impl Verdicts {
         self.newest(cx, slot).is_unconfirmed()
     }
 
-    /// A target's newest known status, even if it is not on disk or shown yet. The next status must be
-    /// derived from this status, because a write supersedes everything that the store holds.
+    /// A target's newest known status, even if it is not on disk or in the view yet. Always derive the next
+    /// status from this one, because a write replaces every version that the store holds.
     pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
         let known = self.ahead.get(&row.slot).cloned();
         let known = known.unwrap_or_else(|| row.status());
@@ -124,7 +124,7 @@ impl Verdicts {
         }
     }
 
-    /// Notes a target's stored status, and returns whether a newer write of this node is under way.
+    /// Records that a target's status is on disk. Returns whether this node is still writing a newer one.
     pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
         self.awaited.remove(&slot);
         self.failing_elsewhere.remove(&slot);

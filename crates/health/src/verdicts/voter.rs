@@ -1,7 +1,7 @@
 //! The voter's side of a vote round: probes made at another owner's request.
 //!
-//! These *confirmation probes* are limited to twice the node's own check rate, which suffices if every target
-//! fails. A node near its concurrency limit makes only 50 a second, so the queue avoids wasted probes:
+//! These *confirmation probes* are limited to twice the node's own check rate, which suffices even if every
+//! target fails. Near its concurrency limit, a node makes only 50 a second. Three rules avoid wasted probes:
 //!
 //! - A repeated request keeps its position and is answered for its newest round.
 //! - Old requests for targets that are already down are dropped.
@@ -27,7 +27,7 @@ use crate::outcome::{CheckResult, InconclusiveReason};
 use crate::status::State;
 use crate::verdict;
 
-/// The most queued requests; further ones are dropped.
+/// The maximum number of queued requests. Further ones are dropped.
 const REQUESTS_MAX: usize = 10_000;
 /// The minimum rate limit for probes that peers request, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
@@ -38,7 +38,7 @@ const OLD: Duration = Duration::from_millis(500);
 /// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
 const CONFIRMATION: u32 = 1 << 31;
 
-/// Queue key: a node-specific hash of the target, the requester, and the target.
+/// (hash of this node's id and the target's name, requesting node, target's name).
 type QueueKey = (u64, NodeId, Arc<str>);
 
 /// The queued and running probes that peers have requested from this node, to get its votes.
@@ -64,7 +64,7 @@ impl ConfirmationProbes {
     }
 
     fn request(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
-        // Hashing in this node's id gives each voter a different order.
+        // The hash includes this node's id, so each voter serves its queue in a different order.
         let mut bytes = me.0.to_le_bytes().to_vec();
         bytes.extend_from_slice(request.target.as_bytes());
         let place = (hash64(&bytes), from, Arc::clone(&request.target));
@@ -192,7 +192,7 @@ impl Verdicts {
         slot: Slot,
     ) {
         if cx.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
-            // The agent has prepared probes only for the targets that are checked here.
+            // This node does not normally check the target, so the agent needs its definition first.
             let row = cx.row(slot).clone();
             let definition = row.definition();
             self.effects

@@ -23,8 +23,8 @@ use crate::verdict::Counters;
 const LOG_EVERY: Duration = Duration::from_secs(60);
 /// For targets with a longer interval than this, missing votes are requested again when a round expires.
 const REPEAT_ABOVE: Duration = Duration::from_secs(10);
-/// How long to wait for votes on a missed heartbeat. A voter that has not responded may have received the
-/// heartbeat. Within this time it either responds or counts as missing.
+/// How long to wait for votes when a push target has missed its heartbeat. A silent voter may be the node
+/// that received the heartbeat. This is long enough for it to respond or to be detected as missing.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(9);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
@@ -75,7 +75,7 @@ impl Verdicts {
         if open.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
             return;
         }
-        // Dead members count too: losing voters must not shrink the majority.
+        // The quorum includes dead members, so losing voters does not lower the number of votes needed.
         let voters_wanted =
             usize::from(definition.confirm).min(cluster.quorum_in(electorate).others());
         let members = cluster.ownership.members();
@@ -162,7 +162,7 @@ impl Verdicts {
             self.repeat_request(cx, &vote_round);
         }
         for (vote_round, decision) in decided {
-            // Repeat the request now: a vote may have been lost, and the next check may be minutes away.
+            // A vote may have been lost, and the next check may be minutes away, so ask again now.
             let interval = cx.active[vote_round.slot.index()].interval;
             if decision == Decision::Unconfirmed && interval > REPEAT_ABOVE {
                 self.repeat_request(cx, &vote_round);
@@ -182,7 +182,7 @@ impl Verdicts {
         for (id, _) in silent {
             cx.cluster
                 .send_section(*id, &Section::VoteRequest(request.clone()));
-            // A voter with a long probe queue can still respond to a `Ping`, which counts for the quorum.
+            // The vote may be stuck in a queue, so also ping the voter. Any response counts for the quorum.
             cx.cluster.send_section(*id, &Section::Ping);
         }
     }
@@ -214,8 +214,9 @@ impl Verdicts {
         }
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);
         if is_timeout && is_contradicted && decision == Decision::Unconfirmed {
-            // Peers have just reached another target that timed out here. The votes are probably missing
-            // because this node's route is broken and it has flooded the voters, so yield the target.
+            // During this round, peers reached another target that timed out here. This node's route is
+            // probably broken, and its many requests have overloaded the voters. Yield the target instead of
+            // writing a status.
             cx.cluster.vote_rounds.drop(slot);
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
@@ -266,12 +267,13 @@ impl Verdicts {
             Decision::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Decision::Alone,
             // The peer contradicts a `down` that one node declared alone, so the target must not stay down.
             Decision::Outvoted if is_down => Decision::Unconfirmed,
-            // A pass proves that the target works, and a timeout only that one path does not.
+            // More voters saw a pass than a failure. A pass proves that the target works, whereas the timeout
+            // here proves only that one network path is broken.
             Decision::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
                 cx.cluster.vote_rounds.drop(slot);
                 Decision::Outvoted
             }
-            // A peer has received the job's heartbeat, and its record has not been replicated here yet.
+            // A peer has received the job's heartbeat, but the heartbeat has not been replicated here yet.
             Decision::Unconfirmed
                 if !is_down
                     && vote_round.reason == Reason::Missed
@@ -353,7 +355,7 @@ impl Verdicts {
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
         let is_enough = *times >= OUTVOTED_MAX;
-        // The same status with new votes: no transition, and so no event.
+        // Rewrite the status with the new votes. This is not a transition, so it causes no event.
         let status = self.newest(cx, slot);
         self.write_entry(cx, slot, status, Some(votes));
         if is_enough {

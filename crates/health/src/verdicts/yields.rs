@@ -1,8 +1,8 @@
-//! A node yields a target to the next in its order if it cannot probe it or keeps being outvoted.
+//! Yields a target to the next node when this node cannot probe it or keeps being outvoted.
 //!
-//! It records that in the store, and ownership on every node then skips it for that target.
-//! Yielding only distributes load: if every eligible node has yielded, the first still owns the
-//! target and the others check it as active standbys, until one of them gets a conclusive result.
+//! A yield is recorded in the store. All nodes then skip the yielding node when they choose the target's
+//! owner. A yield never stops the checks: if every eligible node has yielded, the first one still owns the
+//! target, and the others check it as standbys until one of them gets a conclusive result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
@@ -22,17 +22,17 @@ use crate::verdict::Counters;
 
 /// How long a target stays yielded while another node checks it.
 const YIELD: Duration = Duration::from_mins(10);
-/// How long a target stays yielded after the uplink has returned. A lossy link fails and returns
-/// repeatedly, and a target that moved each time would get neither a verdict nor a gap.
+/// How long a target stays yielded after the uplink has returned. A lossy link fails and returns repeatedly.
+/// If the target moved each time, no node would keep it long enough to report a verdict or a gap.
 const AFTER_RETURN: Duration = Duration::from_mins(1);
 /// An inconclusive check is repeated once after this time. A problem that lasts longer causes a yield.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// A node that has received no packet from any peer for this long does not yield, as no peer would know.
+/// After this long without a packet from any peer, a node does not yield, as no peer would learn of it.
 const CONTACT: Duration = Duration::from_millis(2_500);
-/// A node that takes over a yielded target and gets no result yields it within this time plus the timeout.
+/// How long a new owner that gets no result needs to yield the target again, excluding the check's timeout.
 const PASS_ON_MAX: Duration = Duration::from_secs(20);
-/// A target that is yielded from node to node ([`Relay`]) has a gap once this has gone on for this much
-/// longer than a verdict takes.
+/// A target that keeps passing from node to node ([`Relay`]) has a gap after this long, plus the time that a
+/// verdict normally takes.
 const RELAY_MAX: Duration = Duration::from_secs(35);
 
 /// Why a node yields one of its targets.
@@ -69,7 +69,7 @@ pub(crate) struct Yields {
     /// The targets that have had no result here since an inconclusive check: since when, and why.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
     relays: BTreeMap<Slot, Relay>,
-    /// The targets in `inconclusive` that have since failed here often enough for a verdict.
+    /// Targets for which this node, as a standby, has reached a verdict since the last inconclusive check.
     failed: BTreeSet<Slot>,
     /// Extra checks ahead of the schedule, by the time at which they are due.
     retries: BTreeSet<(Time, Slot)>,
@@ -88,7 +88,8 @@ impl Yields {
         self.relays.remove(&slot).is_some()
     }
 
-    /// Adds the duration of a target's [`Relay`] to `cause`. A long relay is itself a cause of a gap.
+    /// Raises `cause.delay` to cover the time that the target has spent passing from node to node
+    /// ([`Relay`]). If `cause` is `None` but the relay has lasted too long, returns the relay's own cause.
     pub(super) fn with_relay(&self, now: Time, slot: Slot, cause: Option<Cause>) -> Option<Cause> {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
@@ -138,8 +139,8 @@ impl Yields {
     }
 }
 
-/// Encodes the store value of a yield; older releases leave it empty and ignore it. `cause.delay` is included
-/// only if this node has had results, because only then does it show when results stopped.
+/// Encodes a yield's value in the store. Older releases write an empty value and never read it. `cause.delay`
+/// tells when results stopped, so it is omitted if this node has never had a result.
 fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
@@ -179,7 +180,7 @@ impl Verdicts {
             self.yields.unable.remove(target);
         }
         if *node == cx.cluster.name {
-            // Peers write and delete this node's entries too, so the store is authoritative.
+            // Peers can also write and delete this node's yields, so update the local copy from the store.
             let yielded = &mut self.yields.yielded;
             if is_unable {
                 let entry = yielded.entry(Arc::clone(target));
@@ -227,8 +228,8 @@ impl Verdicts {
         }
     }
 
-    /// Passes a returning member's yields to ownership again, which dropped them when the member left. Also
-    /// starts or stops retrying the targets that this node has yielded to it, in case it is draining.
+    /// Handles a member's return. `ownership` dropped the member's yields when it left, so this restores
+    /// them. It also reviews the targets that this node has yielded to the member: see `must_retry`.
     pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let now = cx.now;
         let targets = self.yields.targets(name);
@@ -277,13 +278,14 @@ impl Verdicts {
         cause.delay = active.interval * u32::from(failures);
         active.has_result = false;
         if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
-            // Reset the streak, because the lost uplink may have caused the earlier failures too. Standbys
-            // keep their copy: the next owner's check shows whether they were real.
+            // The lost uplink may have caused the earlier failures too, so reset the streak. The standbys
+            // keep their copy of the streak, and the next owner's check shows whether those failures were
+            // real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
             cx.cluster.vote_rounds.drop(slot);
         }
-        // The uplink has returned during this check, so the next one will have a result.
+        // If the uplink returned during this check, do not yield: the next check will have a result.
         let is_outdated = inconclusive == InconclusiveReason::NothingAnswers
             && self
                 .uplink
@@ -334,7 +336,8 @@ impl Verdicts {
         self.effects
             .extend(held.map(|(slot, _)| Effect::GapChanged(slot)));
         if self.uplink.is_contradicted() {
-            // This node may have yielded all its targets. Probe one at a time to notice when the route works.
+            // Peers keep reaching targets that time out here, so this node may have yielded all its targets.
+            // Probe one of them per second, to notice when the route works again.
             let Yields { yielded, tried, .. } = &mut self.yields;
             let later = yielded.range::<str, _>((Excluded(&**tried), Unbounded));
             *tried = later
@@ -370,8 +373,8 @@ impl Verdicts {
         }
     }
 
-    /// Takes a yielded target back after a conclusive result. If the node yielded because it was outvoted, a
-    /// result proves nothing, so it takes the target back only if no other node can check it.
+    /// Takes a yielded target back after a conclusive result. If this node yielded because it was outvoted,
+    /// its results are in doubt. It then takes the target back only if no other node can check it.
     pub(super) fn end_yield_if_able(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if self.yields.yielded.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
             return;
@@ -388,7 +391,8 @@ impl Verdicts {
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
         let now = cx.now;
         let name = cx.row(slot).title();
-        // Even the only node of a zone yields, so that the nodes that send alerts learn of the gap.
+        // Yield even if no other node of this zone can take over, so that the nodes that send alerts learn of
+        // the gap.
         if cx.cluster.others() == 0 || self.yields.yielded.contains_key(&name) {
             return;
         }
@@ -418,8 +422,8 @@ impl Verdicts {
         self.check_inconclusive(cx);
     }
 
-    /// Checks the targets without a result again after the uplink has returned. Yields last up to a minute
-    /// more.
+    /// Handles the return of the uplink: rechecks the targets without a result, and shortens this node's
+    /// yields to at most `AFTER_RETURN`, unless it was outvoted.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.yielded.values_mut();
         for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {
@@ -442,15 +446,16 @@ impl Verdicts {
         let now = cx.now;
         self.take_back(cx, |(until, _)| until <= now);
         for (until, _) in self.yields.yielded.values_mut() {
-            // Yields that remain after their expiry belong to targets that this node keeps retrying. Extend
-            // them, so that they are not looked up every second.
+            // If an expired yield is still here, this node is retrying its target. Extend the yield, so that
+            // it is not examined again every second.
             if *until <= now {
                 *until = now + RETRY_AFTER * 6;
             }
         }
     }
 
-    /// Ends the yields that `selects` accepts. Targets that are being retried stay yielded until a result.
+    /// Ends the yields for which `selects` is true. A target that is being retried stays yielded until it has
+    /// a result.
     fn take_back(&mut self, cx: &mut Context<'_>, selects: impl Fn((Time, Unable)) -> bool) {
         let is_retried = |name: &str| {
             cx.known(name)

@@ -1,8 +1,9 @@
 //! Counts the targets of successive views without decoding them all for each reader.
 //!
-//! Views share their unchanged chunks, so only the rows that differ are recounted. Staleness also depends on
-//! time. For each row, the census keeps eight bytes that can prove that its result is recent, and passes only
-//! rows without such proof to [`Recency`]. Start reading at [`Census::update`].
+//! Views share their unchanged chunks, so only the rows that differ are recounted. An unchanged row can still
+//! become stale as time passes. The census therefore caches eight bytes per row, which are usually enough to
+//! show that its result is recent. Only the other rows go to [`Recency`]. Start reading at
+//! [`Census::update`].
 
 mod counters;
 mod evidence;
@@ -23,8 +24,8 @@ use evidence::{Evidence, UpdateContext};
 
 /// Up to this many stale targets are re-evaluated in every update.
 const FEW_STALE: usize = 1_000;
-/// With more than [`FEW_STALE`] stale targets, unchanged ones are re-evaluated only at intervals of this
-/// duration times their number.
+/// With more than [`FEW_STALE`] stale targets, the unchanged ones are re-evaluated less often. The pause
+/// between evaluations is this duration times the number of stale targets.
 const STALE_FOR_EACH: Duration = Duration::from_micros(10);
 
 /// The target counts of the view that was last read. Always use it with the same [`Observer`].
@@ -35,7 +36,7 @@ pub struct Census {
     flags: Vec<Flags>,
     counters: Counters,
     evidence: Evidence,
-    /// For each target that is checked from every zone, the per-zone check that last proved it recent.
+    /// Maps a target that is checked from several zones to the per-zone check that last had a recent result.
     supporters: BTreeMap<Slot, Slot>,
     /// When the stale targets were last evaluated.
     evaluated_at: Time,
@@ -152,7 +153,7 @@ impl Census {
             && evidence.is_recent(zone, self.flags[zone.index()], context)
     }
 
-    /// Decodes `row` to see whether it is stale. If one zone's check is recent, remembers that zone.
+    /// Decodes `row` and returns whether it is stale. Saves a recent per-zone check, if any, in `supporters`.
     fn decode_is_stale(&mut self, row: &Row, context: &UpdateContext<'_>) -> bool {
         self.decoded += 1;
         if context.recency().is_stale(row) {

@@ -13,7 +13,7 @@ use crate::row::Row;
 /// The hash of a label or group, and the position in `View::by_name` of a target that has it.
 type Posting = (u32, u32);
 
-/// The postings of all targets, sorted. Takes 8 bytes for each label or group of each target.
+/// An inverted index: the sorted `Posting`s of all targets. Takes 8 bytes per label or group of a target.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Index(Arc<OnceLock<Box<[Posting]>>>);
 
@@ -38,7 +38,8 @@ fn terms<'a>(
 impl View {
     /// Like [`Self::rows`], but only the targets that may have this group and these labels.
     ///
-    /// Only the rarest condition is looked up, by its hash, so the caller must verify each row.
+    /// The result may include other targets, so the caller must verify each row. Only the group or label with
+    /// the fewest targets is looked up, and only by its hash.
     pub fn candidates(
         &self,
         after: Option<&str>,

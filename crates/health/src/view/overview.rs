@@ -16,7 +16,7 @@ use crate::{Row, State};
 pub struct Flags(pub(super) u8);
 
 impl Flags {
-    /// The states by the value of the two lowest bits, which hold the row's stored state.
+    /// The two lowest bits hold the row's stored state, as an index into this array.
     const STATES: [State; 4] = [State::Unknown, State::Up, State::Down, State::Paused];
     /// Set for targets, and unset for per-zone checks and empty slots.
     pub(super) const TARGET: u8 = 1 << 2;
@@ -138,7 +138,7 @@ impl Overview {
         self.flags[target.slot.index()]
     }
 
-    /// How many targets have flags that are `wanted`. O(1) in targets.
+    /// Counts the targets whose flags satisfy `wanted`. The cost does not depend on the number of targets.
     #[must_use]
     pub fn count(&self, wanted: &dyn Fn(Flags) -> bool) -> usize {
         self.select(wanted).1

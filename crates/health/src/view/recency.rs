@@ -1,6 +1,6 @@
 //! Decides whether a target's result is recent, and which state readers show.
 //!
-//! A status has no age of its own, so it is recent only if there is evidence of a recent check. The
+//! A status is not rewritten after each check, so its recency needs other evidence, such as a watermark. The
 //! agent and the simulator share this rule. See `docs/internals/freshness.md`.
 
 use base::{Duration, Slot, Time, Wall};
@@ -85,7 +85,8 @@ impl<'a> Recency<'a> {
         if !row.is_overall() {
             return !self.has_recent_check(row);
         }
-        // On the owner, the state that combines the zones is always current: it follows each zone's change.
+        // This target combines several zones. Its owner re-evaluates it whenever a zone changes, so on the
+        // owner the combined state is always current.
         let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
         let supports = |zone: &Row| row.state() != State::Up || zone.state() == State::Up;
         let mut zones = self.view.zone_rows(row);
@@ -111,16 +112,17 @@ impl<'a> Recency<'a> {
         status
     }
 
-    /// Whether all targets without an outage have recent results, so that the next process may trust their
-    /// states. Ignores the previous process's results, or a crash loop would keep them recent forever. O(n).
+    /// Whether all targets without an outage have recent results, so that their states can be trusted after a
+    /// restart. Results from before the last restart do not count, or a crash loop would keep them recent
+    /// forever. O(n).
     #[must_use]
     pub fn is_current(&self) -> bool {
         let own = Self {
             trusts_last_run: false,
             ..*self
         };
-        // After a restart, all results count as being as recent as the end of this process. That is wrong for
-        // a target whose stored state is up but whose checks are inconclusive.
+        // The next process will assume that all states were valid when this one ended. Return false if a
+        // target is stored as up but its checks are inconclusive, because that assumption would be wrong.
         let has_gap = |row: &Row| {
             row.state() == State::Up
                 && self.is_checked_here(row)
@@ -135,7 +137,7 @@ impl<'a> Recency<'a> {
     fn has_recent_check(&self, row: &Row) -> bool {
         let (view, observer) = (self.view, self.observer);
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
-        // Use the absolute difference: the writer's clock may be ahead, but the far future is not recent.
+        // The writer's clock may be ahead. With `abs_diff`, a time far in the future is not recent.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
         let last_run = || {
             observer
@@ -144,14 +146,14 @@ impl<'a> Recency<'a> {
         };
         self.is_checked_here(row) && is_recent(self.own_result(row).map(|at| self.now.since(at)))
             || is_recent(view.vouched(row).map(|at| at.age(self.now)))
-            // A status is written right after a check, or dates from the target's definition.
+            // A recent status means that the target has just been checked or defined.
             || is_recent(Some(age(row.since())))
             || is_recent(last_run().map(|it| age(it.until)))
     }
 
-    /// The time of this node's last result for `row`. For a target that is up, it is capped at the last
-    /// passed check plus the time needed to mark it down, so that a failed check after a gap does not make
-    /// the old `up` look recent.
+    /// The time of this node's last result for `row`. If the target is up, the time is capped at its last
+    /// pass plus the time that a verdict takes. Otherwise a failed check after a gap would make the old `up`
+    /// look recent.
     fn own_result(&self, row: &Row) -> Option<Time> {
         let checked = self.observer.last_check(row.slot)?;
         if row.state() != State::Up {
@@ -166,7 +168,7 @@ impl<'a> Recency<'a> {
 }
 
 impl View {
-    /// The latest check time that a watermark of the target's current or previous owner proves.
+    /// When the target was last checked, according to the watermarks of its current or previous owner.
     pub(crate) fn vouched(&self, row: &Row) -> Option<Dated> {
         let owned = self.owned(row.slot);
         let covered = |basis| {
@@ -175,7 +177,8 @@ impl View {
         };
         let mut settled = covered(Basis::Settled);
         if self.cluster().is_some_and(|it| it.awaits_takeover(owned)) {
-            // Add the grace time that the next owner will get, so the target is not stale meanwhile.
+            // The owner has stopped responding. Add the time that the next owner will get for a verdict, so
+            // that the target does not become stale before the takeover.
             settled = settled.map(|at| at.plus(row.definition().verdict_time()));
         }
         settled

@@ -44,7 +44,8 @@ impl Graph {
     /// explicit stack, because a chain can be as long as the list of targets.
     pub fn components(&self) -> Vec<Vec<usize>> {
         const DONE: Option<usize> = Some(usize::MAX);
-        // For each visited node, the lowest position in `open` that it reaches.
+        // `open` is Tarjan's stack: the visited nodes that have no component yet. For each visited node,
+        // `lowest` is the lowest index in `open` that is reachable from that node.
         let mut lowest = vec![None; self.0.len()];
         let (mut components, mut open, mut path) = (Vec::new(), Vec::new(), Vec::new());
         for root in 0..self.0.len() {

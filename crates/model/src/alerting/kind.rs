@@ -1,7 +1,7 @@
 //! The kinds of incidents, with the number, names and phrases of each kind.
 //!
-//! A new fault of a node needs a row in the table and a call that reports it. A new condition of a target
-//! needs a row, a [`Warning`](super::Warning) and the code that detects it.
+//! To add a fault of a node, add a row to the `kinds!` table and a call that reports the fault. To add a
+//! condition of a target, add a row, a [`Warning`](super::Warning) and the code that detects it.
 
 /// The constants of one kind of incident, from the `kinds!` table below.
 struct Row {
@@ -12,7 +12,7 @@ struct Row {
     ends: &'static str,
 }
 
-/// Declares `Kind` and `Fault` together with their `ALL` lists and rows, so that none can be incomplete.
+/// Generates the enums, their `ALL` lists and their rows from one table, so that no kind can be left out.
 macro_rules! kinds {
     (
         targets { $($(#[$doc:meta])* $kind:ident $row:tt,)* }
@@ -37,14 +37,14 @@ macro_rules! kinds {
             $($(#[$fault_doc])* $fault,)*
         }
 
-        /// A warning about a target that lasts as long as its cause. All of these follow the same rules.
+        /// A warning about a target that lasts as long as its cause. All conditions follow the same rules.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Condition {
             $($(#[$condition_doc])* $condition,)*
         }
 
         impl Condition {
-            /// Completes the sentence "The target is".
+            /// The words that describe a target in this condition, such as "slow" in "The target is slow".
             pub const fn adjective(self) -> &'static str {
                 match self {
                     $(Self::$condition => $adjective,)*
@@ -93,7 +93,7 @@ kinds! {
     conditions {
         /// A target's latency exceeds `warn.latency`.
         Slow "slow" (4, "slow", "TargetSlow", "are slow", "are no longer slow"),
-        /// A target is down from some zones, but from too few to be down overall.
+        /// Some zones see a target as down, but too few for the target to count as down overall.
         Partial "down from some zones" (5, "partial", "TargetDownFromSomeZones",
             "are down from some zones", "are no longer reported down from any zone"),
     }

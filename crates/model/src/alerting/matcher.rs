@@ -19,8 +19,8 @@ pub struct Matcher {
     pub is_equal: bool,
 }
 
-/// Matches a regular expression against a whole text. The agent supplies it, because the pure
-/// crates have no regex engine. An invalid pattern matches nothing.
+/// A function `(pattern, text)` that tests whether a regular expression matches the whole text. The agent
+/// supplies it, because the pure crates have no regex engine. An invalid pattern matches nothing.
 #[derive(Clone, Copy)]
 pub struct Patterns(pub fn(&str, &str) -> bool);
 
@@ -119,15 +119,15 @@ impl Matcher {
     }
 }
 
-/// The longest run of plain characters outside all groups of a regular expression. Gives up on
-/// syntax that could change the meaning of such a run.
+/// The longest literal text in a regular expression, outside all parentheses. Returns `None` for syntax that
+/// could make a match possible without that text, such as `(?i)` or a top-level alternation.
 fn longest_literal(pattern: &str) -> Option<&str> {
     let (mut longest, mut rest, mut depth) = ("", pattern, 0_usize);
     loop {
         let length = rest.find(|c| r"\.+*?()|[]{}^$".contains(c));
         let (run, tail) = rest.split_at(length.unwrap_or(rest.len()));
         let mut run = run.chars();
-        // A quantifier applies to the last character.
+        // A quantifier makes the character before it optional or repeated, so drop that character.
         if tail.starts_with(['+', '*', '?', '{']) {
             run.next_back();
         }

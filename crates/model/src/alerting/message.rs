@@ -10,7 +10,7 @@ use super::subject::Subject;
 /// One message to one sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
-    /// Matches the message to its [`Answer`].
+    /// The ID by which an [`Answer`] is matched to this message.
     pub id: u64,
     /// The name of the sink.
     pub sink: Arc<str>,
@@ -46,7 +46,7 @@ pub struct Item {
     pub times: u16,
     /// Identifies the message that first reported the incident.
     pub group: u64,
-    /// Whether no other incident of the message that `group` identifies is still open.
+    /// Whether this recovery ends the last open incident with this `group`.
     pub closes_group: bool,
     /// When the incident ended, and how.
     pub ended: Option<(Wall, End)>,

@@ -19,7 +19,7 @@ pub struct Plan {
     pub elsewhere: Vec<Arc<str>>,
     /// The maintenance windows that have just closed, are open or come next.
     pub windows: Vec<Silence>,
-    /// The config has just changed and may have fixed a sink, so back-offs are reset.
+    /// Whether the config has just changed. A change may have fixed a failing sink, so backoffs are reset.
     pub is_new: bool,
 }
 
@@ -40,15 +40,15 @@ pub struct Sink {
     pub repeat: Option<Duration>,
     /// The timeout of a request, after which its result is unknown.
     pub deadline: Duration,
-    /// Whether the receiving service tracks incidents by [`Item::group`](super::Item::group), so that all
-    /// items of a message must have the same one.
+    /// Whether the receiving service tracks incidents by [`Item::group`](super::Item::group). If so, all
+    /// items of a message must have the same `group`.
     pub is_keyed: bool,
     /// The `HOST:PORT` of each server or proxy that its requests connect to.
     pub servers: Vec<Arc<str>>,
 }
 
 impl Sink {
-    /// The longest name in bytes. It must fit into a store key together with a target's name.
+    /// The maximum length of a name, in bytes. A store key must hold a sink's name and a target's name.
     pub const NAME_MAX: usize = 100;
 
     /// A sink that receives all alerts without delay.

@@ -41,14 +41,15 @@ pub struct Silence {
 pub enum Quieting {
     /// An operator has created a silence.
     Silence,
-    /// An operator has acknowledged the outage that began at this time; it ends with that outage.
+    /// An operator has acknowledged the outage that began at this time. The silence ends with that outage.
     Acknowledgement(Wall),
     /// A maintenance window from the config, with its time zone.
     Window(Arc<str>),
 }
 
 impl Silence {
-    /// For this long after a silence ends, state changes during the silence could be mistaken for flapping.
+    /// How long after a silence ends a target may still count as flapping because of state changes that
+    /// happened during the silence.
     pub const AFFECTS_FLAPPING: Duration = FLAPS_FOR.saturating_mul(2);
 
     /// The window's name, or the silence's comment.
@@ -73,8 +74,8 @@ impl Silence {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
                 let incident = subject.incident(Kind::Outage);
-                // Compare the name too, because the matchers could also match another target that has this
-                // name as the value of one of its labels.
+                // An acknowledgement is for one target. Its matchers could also match another target, which
+                // has the first one's name as a label value, so compare the name too.
                 let is_named = self.of.iter().any(|m| *m.value == *subject.name);
                 is_named && incident.is_some_and(|incident| outage >= incident.floor)
             }
@@ -152,7 +153,7 @@ pub struct Quiet {
     pub silences: BTreeMap<Arc<str>, Arc<Silence>>,
     /// The windows that are open or come next.
     pub windows: Vec<Arc<Silence>>,
-    /// Evaluates the regular expressions of their matchers.
+    /// Evaluates the regular expressions in the matchers of `silences` and `windows`.
     pub patterns: Patterns,
 }
 

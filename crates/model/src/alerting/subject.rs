@@ -45,8 +45,8 @@ pub struct Subject {
     pub slow: Option<(Duration, Duration)>,
     /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
-    /// The check interval plus the timeout and 1 s. Targets that fail at the same moment are all noticed
-    /// within this time.
+    /// The check interval plus the timeout plus 1 s. If several targets fail at the same moment, the checks
+    /// of all of them fail within this time.
     pub falls_in: Duration,
     /// How long the target takes to be marked as up once it is reachable again.
     pub rises_in: Duration,
@@ -67,8 +67,8 @@ pub struct Incident {
     pub began: Wall,
     /// The severity. An increase is sent as a new message.
     pub level: u8,
-    /// The boundary to the previous incident of this kind. A stored notification whose incident began before
-    /// this time is about that earlier incident.
+    /// The time that separates this incident from the previous one of its kind. A stored notification with a
+    /// start time before `floor` is about the previous incident.
     pub floor: Wall,
 }
 
@@ -84,7 +84,7 @@ impl Incident {
     }
 }
 
-/// The [`Incident::level`] at which sinks get neither an alert nor a recovery, until more is known.
+/// The [`Incident::level`] of an undecided outage. Sinks get neither an alert nor a recovery for it yet.
 pub const PENDING: u8 = 0;
 /// The level of an unconfirmed outage.
 pub const UNCERTAIN: u8 = 1;
@@ -144,8 +144,8 @@ impl Subject {
         }
     }
 
-    /// Adds an outage because no node has been able to check this target since `began`. Also makes the target
-    /// depend on `zones`, so that a sink that is notified of a lost zone is not notified of its targets.
+    /// Adds an outage for a target that no node has been able to check since `began`. The target also gets a
+    /// dependency on `zones`, so that a sink gets one alert for a lost zone instead of one per target.
     pub fn unchecked(
         self,
         (began, floor): (Wall, Wall),
@@ -172,8 +172,8 @@ impl Subject {
         }
     }
 
-    /// Keeps the outage that started at `began` open, for a target that is checked from several zones. Use it
-    /// while a zone still sees the target down, and no zone has seen it recover.
+    /// Keeps the outage that started at `began` open, for a target that is checked from several zones. Call
+    /// this while some zone still sees the target as down, and no zone has seen the target recover.
     pub fn still_down(self, began: Wall, reason: Reason) -> Self {
         let outage = Incident {
             level: PENDING,
@@ -198,8 +198,9 @@ impl Subject {
         self
     }
 
-    /// Backdates the outage to `began`, when the target became uncheckable just before it. The delay of a
-    /// sink ([`Sink::after`](super::Sink::after)) then does not restart.
+    /// Moves the outage's start back to `began`, for a target that no node could check just before it went
+    /// down. Both periods then form one outage, so a sink's delay ([`Sink::after`](super::Sink::after)) does
+    /// not restart.
     pub fn continuing(mut self, began: Option<Wall>) -> Self {
         for outage in self
             .incidents
@@ -285,7 +286,7 @@ impl Subject {
         }
     }
 
-    /// A placeholder for the deleted subject `id`, of which only a stored notification is left.
+    /// A placeholder for subject `id`, which was deleted but still has a notification in the store.
     pub fn forgotten(id: &Arc<str>, now: Wall) -> Self {
         if let Some(node) = node_of_fault(id) {
             return Self::returned_node(&node.into(), now);
@@ -323,7 +324,7 @@ pub fn node_of_fault(id: &str) -> Option<&str> {
     Some(id.strip_prefix(FAULT)?.rsplit_once('/')?.0)
 }
 
-/// The pseudo node name for a zone, so that one alert can stand for all nodes of the zone.
+/// Encodes a zone's name as a node name, so that one alert can stand for all nodes of the zone.
 pub fn zone_as_node(zone: &str) -> Arc<str> {
     format!("{ZONE}{zone}").into()
 }
@@ -343,7 +344,7 @@ pub fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// How far apart, in milliseconds, the clocks of two nodes may be that both write a target's first status.
+/// The clock difference, in milliseconds, that is tolerated if two nodes both write a target's first status.
 const TOGETHER: i64 = 10 * 60_000;
 
 /// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
@@ -359,19 +360,21 @@ pub fn outage(status: &Status) -> Option<Incident> {
         .rposition(|t| !is_out(t))
         .map_or(0, |at| at + 1);
     let first = recent.get(began)?;
-    // Find the last `up` or `paused`. Skip `unknown`: no node may have been able to check the target then,
-    // and this outage continues the incident that reported that.
+    // The last change to `up` or `paused` separates this outage from the previous one. Skip `unknown`: it may
+    // be a time in which no node could check the target, and this outage continues the incident for that
+    // time.
     let well = recent[..began].iter().rfind(|t| t.to != State::Unknown);
     let floor = match well {
         Some(well) => well.at,
-        // Two nodes may have written the first status concurrently, with different clocks.
+        // The outage began with the target's first status. Another node may have written that status too,
+        // with an earlier clock, so leave a margin.
         None if first.number == 1 => Wall(first.at.0.saturating_sub(TOGETHER)),
-        // The outage began before the stored transitions, so every earlier notification belongs to it.
+        // The outage's start is no longer in `recent`, so treat every earlier notification as part of it.
         None => Wall(i64::MIN),
     };
     Some(Incident {
         kind: Kind::Outage,
-        // A clock that was set back could put the start before the floor.
+        // If the clock was set back, `first.at` can be earlier than `floor`.
         began: first.at.max(floor),
         level: match status.state {
             State::Down => CERTAIN,
@@ -412,7 +415,7 @@ mod tests {
         // The clock was set back between the two transitions.
         let found = status(&[(up, 9_000, Reason::None), (down, 20, refused)]).unwrap();
         assert_eq!((found.began, found.floor), (Wall(9_000), Wall(9_000)));
-        // Never up, so the outage began with the first status, which several nodes may have written.
+        // The target was never up. Several nodes may have written its first status, so `floor` has a margin.
         let found = status(&[(down, 9 + TOGETHER, refused)]).unwrap();
         assert_eq!((found.began, found.floor), (Wall(9 + TOGETHER), Wall(9)));
     }

@@ -1,7 +1,7 @@
 //! Warnings: expiring certificates, slow responses and flapping.
 //!
-//! Only a target's owner sees its certificate and latency, so it writes those warnings to the store when they
-//! change. Every node derives flapping from the status.
+//! Only a target's owner sees the certificate and the latency. The owner therefore writes these warnings to
+//! the store whenever they change. Every node derives flapping from the status.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::status::{State, Transition};
 pub enum Warning {
     /// When the certificate expires, and how many of the reminder times in [`STEPS`] have passed.
     Certificate(Wall, u8),
-    /// The start of the slowness, the latency and `warn.latency`.
+    /// When the target became slow, its measured latency, and its `warn.latency` threshold.
     Slow(Wall, Duration, Duration),
-    /// Since this time, the target has been down from some zones, but from too few to be down overall.
+    /// Since this time, some zones see the target as down, but too few for it to count as down overall.
     Partial(Wall),
 }
 
@@ -33,7 +33,8 @@ pub const FLAPS: usize = 3;
 pub const FLAPS_FOR: Duration = Duration::from_mins(10);
 
 impl Warning {
-    /// Decodes and merges concurrent values, so that one side of a partition cannot end the other's warning.
+    /// Decodes store values that were written concurrently, and returns the union of their warnings. One side
+    /// of a partition therefore cannot end a warning that the other side has raised.
     pub fn merge(values: &[Vec<u8>]) -> Option<Arc<[Self]>> {
         let mut all = BTreeMap::new();
         for value in values.iter().filter_map(|it| Self::decode_all(it).ok()) {

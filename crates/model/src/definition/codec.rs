@@ -174,8 +174,8 @@ fn fields_in(bytes: &[u8]) -> impl Iterator<Item = (u64, Reader<'_>)> {
 }
 
 const FROM: u64 = 41;
-/// The tag that wraps the probe of a target that is limited to some zones (`from`). An older node would
-/// ignore the zones. It cannot decode this tag, so it never checks the target or votes on it.
+/// If a target is limited to some zones (`from`), its probe is nested under this tag. An older node would
+/// ignore the zones. The nesting hides the probe from such a node, so it never checks or votes on the target.
 const RESTRICTED_PROBE: u64 = 42;
 
 /// The interval and timeout of an encoded definition that lacks these fields.

@@ -119,7 +119,7 @@ pub fn zone_check_name(target: &str, zone: &str) -> Arc<str> {
     format!("{target}{SEPARATOR}{zone}").into()
 }
 
-/// The target that a name belongs to, and the zone if it is the name of a per-zone check.
+/// Splits the name of a per-zone check into target and zone. Any other name is returned without a zone.
 #[must_use]
 pub fn split_zone(name: &str) -> (&str, Option<&str>) {
     match name.split_once(SEPARATOR) {

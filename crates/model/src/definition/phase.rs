@@ -4,7 +4,8 @@ use base::{Duration, hash64};
 
 use super::split_zone;
 
-/// Checks start in groups `GROUP_EVERY` apart, or closer if an interval would have under `GROUPS_MIN` groups.
+/// Checks start in batches, `GROUP_EVERY` apart. A short interval uses a smaller spacing, so that it still
+/// contains `GROUPS_MIN` batches.
 const GROUP_EVERY: Duration = Duration::from_millis(30);
 const GROUPS_MIN: u32 = 50;
 
@@ -14,6 +15,6 @@ const GROUPS_MIN: u32 = 50;
 pub fn phase(name: &str, interval: Duration) -> u64 {
     let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     let phase = hash64(split_zone(name).0.as_bytes()) % micros(interval);
-    // Waking the threads costs as much as several checks, so checks start in groups.
+    // Round down so that checks start in batches: waking the threads costs as much as several checks.
     phase - phase % micros(GROUP_EVERY.min(interval / GROUPS_MIN)).max(1)
 }

@@ -1,7 +1,7 @@
 //! A probe as the core stores and replicates it: a tag and opaque bytes.
 //!
-//! The `probes` crate owns the meaning of the bytes and passes [`ProbeKinds`] to the node. A node
-//! rejects a probe that it cannot decode, because checking it incorrectly would be worse.
+//! Only the `probes` crate can interpret the bytes, and it gives the node [`ProbeKinds`] for that. A node
+//! rejects a probe that it cannot decode, because a wrong check is worse than no check.
 
 use std::fmt;
 
@@ -83,7 +83,7 @@ pub(super) fn is_probe_tag(tag: u64) -> bool {
 /// The functions through which the core interprets a [`ProbeSpec`].
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeKinds {
-    /// Decodes and encodes the probe again; `None` if it is malformed or of an unknown kind.
+    /// Re-encodes the probe in this release's format; `None` if it is malformed or of an unknown kind.
     pub canonical: fn(&ProbeSpec) -> Option<ProbeSpec>,
     /// The probe's address without secrets, for notifications.
     pub address: fn(&ProbeSpec) -> String,

@@ -1,9 +1,9 @@
 //! Updates the owners of all targets after a change of members, a slice at a time.
 //!
-//! A leave re-scores only the targets that had the member in their top three. A member that joins
-//! or changes is compared once per target with the third owner, and merged into the top three if it
-//! scores better. With zones, or members that cannot probe every target, such a target is re-scored
-//! from scratch.
+//! When a member leaves, only the targets that had it in their top three are re-scored. When a member joins
+//! or changes, its score for each target is compared with the third owner's. If it scores better, it is
+//! merged into the top three. With several zones, or with members that cannot probe some target, merging is
+//! not valid, so the target is re-scored from scratch instead.
 
 use super::{NO_MEMBER, Ownership, TOP, Target, TopThree, slot_at};
 use crate::Standing;
@@ -12,8 +12,8 @@ use crate::score::KeyHash;
 /// The maximum number of targets that one [`Ownership::rank_slice`] ranks; this takes a few milliseconds.
 const SLICE: usize = if cfg!(test) { 5 } else { 16_384 };
 
-/// The progress of re-ranking all targets after a change of members. Another change extends the
-/// pass until every target has been visited again.
+/// The progress of one pass that re-ranks all targets after a change of members. If the members change again
+/// meanwhile, the pass continues until it has visited every target once more.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pass {
     /// The members that have joined or changed, sorted.
@@ -188,8 +188,9 @@ impl Ownership {
         let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
         let cost = |at: &u16| Some(self.scorers.get(usize::from(*at))?.1.cost(key));
         let worst = three.iter().filter_map(cost).max();
-        // The top three are spread over zones. If two of them share a zone, a member of a new zone enters
-        // with any score, and a better score from one of their zones can displace any of the three.
+        // The top three prefer distinct zones. If two of them share a zone, a newcomer from another zone
+        // qualifies with any score. Any other newcomer must beat the worst of the three scores, which is not
+        // always the third owner's.
         let may_bring_a_zone = !is_spread && self.zones.len() > 1;
         newcomers.iter().any(|&at| {
             let (standing, scorer) = self.scorers[usize::from(at)];
@@ -243,7 +244,7 @@ impl Ownership {
         three
     }
 
-    /// The best member not in `taken`. Prefers those that are not draining, then a zone that `taken` lacks.
+    /// The best member not in `taken`. Non-draining members come first, then those of a zone not yet taken.
     fn next(&self, scores: &[(Standing, u64, u16)], taken: &[u16]) -> u16 {
         let standing_of = |at: u16| self.entry(at).map(|e| e.member.standing);
         let mut best: Option<(Standing, bool, u64, &str, u16)> = None;

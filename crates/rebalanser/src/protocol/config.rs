@@ -36,15 +36,15 @@ pub enum Silence {
     /// token.
     #[default]
     Fence,
-    /// No member takes over until this one resumes, a successor confirms that it has ended
-    /// ([`Config::replaces`]), or an operator declares it gone. A second process with the same name
+    /// Other members do not take over. They wait until this member resumes, a successor confirms that it has
+    /// ended ([`Config::replaces`]), or an operator declares it gone. A second process with the same name
     /// also waits.
     ///
     /// The resources of a failed machine are not served in the meantime.
     Wait,
     /// Like [`Silence::Fence`], but the process exits if any work is still running at its deadline.
     ///
-    /// One stop that hangs therefore ends the work on all resources of the process.
+    /// If the work on one resource hangs while stopping, the exit ends the work on all other resources too.
     Exit,
 }
 
@@ -61,9 +61,9 @@ pub struct Config {
     /// How long a member may go without a heartbeat before other members take over its resources.
     /// Default: 10 s; [`Group::config`](crate::Group::config) uses 20 s on ZooKeeper.
     ///
-    /// For work to continue during a leader election, the TTL must be at least 7 s on etcd and the
-    /// embedded log, and 20 s on ZooKeeper. A shorter TTL logs a warning, and one that does not
-    /// exceed the failover time is rejected.
+    /// For work to continue while the registry elects a leader, the TTL must be at least 7 s on etcd and the
+    /// embedded log, and 20 s on ZooKeeper. A shorter TTL causes a warning in the log. A TTL that does not
+    /// exceed the registry's failover time is rejected.
     pub ttl: Duration,
     /// The part of the TTL that is reserved for stopping work and for process pauses. Default: a
     /// fifth of the TTL.
@@ -140,7 +140,7 @@ pub enum Defect {
     RejectionEndsSession,
     /// After a join with unknown outcome, the member joins again under another name.
     JoinsAgain,
-    /// The first heartbeat also joins, so a join from an abandoned session may be applied.
+    /// A session joins with its very first write, so a delayed join may be applied after the session ended.
     JoinsAtOnce,
     /// An eviction does not check that the evicted member's heartbeat is still unchanged.
     EvictsUnseen,
@@ -152,7 +152,7 @@ pub enum Defect {
     TakesUnseen,
     /// Writes do not check that the member's own heartbeat is unchanged.
     WritesUnguarded,
-    /// A member starts a resource that it may have released.
+    /// A member starts work on a resource although it has sent a release whose outcome is unknown.
     StartsAfterUnknownRelease,
     /// A resource is released before its work has stopped.
     ReleasesEarly,

@@ -1,7 +1,7 @@
 //! Moves resources away from members on which their work keeps failing.
 //!
-//! A resource that was moved still counts toward the share of the member where it first failed. Otherwise
-//! balancing would give a broken machine one healthy resource after the other, and interrupt them all.
+//! For balancing, a moved resource still counts as load of the member where it first failed. Otherwise a
+//! broken member would look idle. It would get one healthy resource after another, and interrupt them all.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ pub(crate) fn plan_around(
         }
     }
     let balanced = plan(candidates, weights, &nominal);
-    // Capacity goes first to resources that already left a failing member, then to those that need not move.
+    // Members have resource limits, so the order of assignment matters. First, resources that have already
+    // moved off a failing member keep their new owner. Then, resources that need not move keep theirs.
     for &name in released.keys() {
         if let Some(owner) = current
             .get(name)
@@ -48,8 +49,8 @@ pub(crate) fn plan_around(
             placing.offer(name, owner);
         }
     }
-    // Assign resources that have an owner before new ones. If they stayed unassigned, their work would keep
-    // running and exceed its member's resource limit.
+    // Assign resources that have an owner before new ones. If an owned resource were left out of the plan,
+    // its work would keep running, and its owner could exceed its resource limit.
     for has_owner in [true, false] {
         let names = weights
             .keys()
@@ -174,7 +175,7 @@ impl<'a> Placing<'a> {
             current,
             self.takers.first().copied(),
         ];
-        // Try a drained member last if the resource has failed there.
+        // If the resource has failed on a member that is drained or leaving, try that member last.
         let is_stuck =
             |to: &Name| self.eligibility(to) == Eligibility::Out && self.has_released(name, to);
         let mut candidates: Vec<&Name> = candidates.into_iter().flatten().collect();
@@ -189,7 +190,7 @@ impl<'a> Placing<'a> {
 mod tests {
     use super::*;
 
-    /// Uses random groups, resource limits and failures.
+    /// Checks 2,000 random combinations of resources, resource limits and failures.
     #[test]
     fn plans_fill_but_never_exceed_capacity_and_do_not_move_work_again_after_it_left_a_failing_member()
      {

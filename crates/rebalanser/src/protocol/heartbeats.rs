@@ -1,8 +1,8 @@
 //! Detects silent members: those whose heartbeat is unchanged for their whole TTL.
 //!
-//! The observer compares only registry revisions, and measures time on its own clock from its own
-//! first read. Stale reads and other members' clocks can therefore delay detection, but never cause
-//! it early. While the observer's own writes fail, no member counts as silent.
+//! This member only checks whether the registry revision of a heartbeat has changed. It measures the TTL on
+//! its own clock, from when it first read that revision. Stale reads and other members' clocks can therefore
+//! delay detection, but never make it early. While this member's own writes fail, no member counts as silent.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use registry::{Entry, Revision};
 use super::Silence;
 use super::record::{Heartbeat, Keys, Name, SessionId, read};
 
-/// A session's latest heartbeat, and `since` when this member has seen it unchanged.
+/// A session's latest heartbeat. `since` is when this member began to see it unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LastHeartbeat {
     pub name: Name,
@@ -70,8 +70,8 @@ impl Heartbeats {
         self.seen.get(&session)
     }
 
-    /// Whether the last read found that a session had missed its heartbeat, which is due within a
-    /// third of its TTL.
+    /// Whether a session had missed a heartbeat as of the last read. Heartbeats are due every third of a TTL
+    /// at the latest, so one that is unchanged for two fifths of the TTL is overdue.
     pub(crate) fn has_stalled(&self, session: SessionId) -> bool {
         let stalled = |last: &LastHeartbeat| self.read_at >= last.since + last.ttl * 2 / 5;
         self.get(session).is_some_and(stalled)
@@ -83,8 +83,8 @@ impl Heartbeats {
 
     /// The sessions that have been silent for their TTL, according to a recent read.
     ///
-    /// After a long time without a read, all members would seem silent. Those evictions would be
-    /// rejected, but cost n² writes.
+    /// Time alone is not enough, because all members would seem silent after a long time without a read. The
+    /// registry would reject the resulting evictions, but n members would send n² of them.
     pub(crate) fn silent(
         &self,
         now: Duration,

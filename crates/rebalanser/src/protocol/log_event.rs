@@ -10,7 +10,7 @@ use super::record::{Name, SessionId};
 pub enum LogEvent {
     /// The member joined the group with this session.
     Joined(SessionId),
-    /// A live member has this member's name, so this member waits.
+    /// Another live member uses the same name, so this member waits before it joins.
     NameTaken(Name, SessionId),
     /// The member was evicted, or the registry lost writes. The member stops all work and rejoins
     /// after its TTL.
@@ -24,7 +24,7 @@ pub enum LogEvent {
     Closed(Duration),
     /// The member acquired a resource. Contains the resource, the token and the previous holder.
     Took(Name, u64, Option<SessionId>),
-    /// The member released a resource.
+    /// The member released a resource. Contains the resource and the next holder, if any.
     Gave(Name, Option<SessionId>),
     /// The member evicted a silent member.
     Evicted(Name, SessionId),

@@ -77,8 +77,8 @@ const PAST_SESSIONS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Not in the group yet. An evicted member rejoins only after a TTL. It watches the others
-    /// meanwhile, so that it detects a crash without further delay.
+    /// Not in the group yet, and may not join before `after`. An evicted member waits one TTL. It reads the
+    /// others' heartbeats during that wait, so that it can detect a crash without waiting another TTL.
     Joining { after: Duration },
     /// In the group.
     Present,
@@ -90,7 +90,7 @@ enum Phase {
 #[derive(Clone, Debug, Default)]
 struct ViewSync {
     watching: bool,
-    /// The pending reads. Each stores the latest revision that was known when it was sent.
+    /// The reads in flight, each with the latest registry revision that was known when the read was sent.
     pending: Pending<Revision>,
     not_before: Duration,
     read: Duration,
@@ -198,8 +198,7 @@ impl Member {
         self.outputs.pop_front()
     }
 
-    /// Returns when the next [`Input::Tick`] is due, on the longer clock. The time is always in the
-    /// future.
+    /// Returns when the next [`Input::Tick`] is due, on the `Now::long` clock. This is always in the future.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         if self.phase == Phase::Gone {
@@ -262,8 +261,7 @@ impl Member {
         self.leaving.is_some()
     }
 
-    /// Returns the round of the latest plan that the member follows. Only the barrier strategies
-    /// use rounds.
+    /// Returns the round (plan number) that the member follows. Only barrier strategies use rounds.
     #[must_use]
     pub const fn round(&self) -> u64 {
         self.stage.round()
@@ -357,8 +355,8 @@ impl Member {
         self.phase = Phase::Joining { after };
     }
 
-    /// When all watched keys are next read again, staggered across members. The periodic read is needed
-    /// because a watch may miss events after the registry was restored from a backup.
+    /// When to read all watched keys again. The interval differs between members, to spread the reads. They
+    /// are needed because a watch may miss events after the registry was restored from a backup.
     fn next_full_read(&self) -> Duration {
         let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
         self.sync.read + self.config.ttl * (6 + stagger)
@@ -415,8 +413,8 @@ impl Member {
         } else if self.reader.is_awaited(ticket) {
             self.handle_read(ticket, response);
         } else {
-            // Log errors of requests that have already timed out here, because an unreachable registry
-            // reports its error only that late.
+            // An unreachable registry reports its error only after the request has timed out, when the
+            // sequencer no longer tracks the ticket. Log such an error here.
             if let Response::Failed(why) = &response
                 && !self.sequencer.knows(ticket)
             {
@@ -456,7 +454,7 @@ impl Member {
     }
 
     fn apply_events(&mut self, events: &[Event]) {
-        // Remaining events of the old watch may come from a registry that has been replaced.
+        // Ignore late events from a watch that has ended: the registry may have been replaced since.
         if !self.sync.watching {
             return;
         }
@@ -469,8 +467,8 @@ impl Member {
         self.schedule_plan(strongest);
     }
 
-    /// Returns an incompatibility with the group, which makes the member leave before it does any
-    /// work.
+    /// If the group uses another protocol version or strategy, returns that as the reason to leave. The
+    /// member then leaves before it does any work.
     fn incompatibility(&self) -> Option<Ending> {
         let settings = &self.view.charter.as_ref()?.value;
         let ours = super::record::VERSION;
@@ -509,8 +507,8 @@ impl Member {
         }
     }
 
-    /// Stops or resumes work when the lease expires or is renewed. With [`Silence::Exit`], exits if work is
-    /// still running at its deadline.
+    /// Stops work when the lease expires, and resumes work when it is renewed. With [`Silence::Exit`], exits
+    /// the process if work is still running at its deadline.
     fn enforce_lease(&mut self) {
         let may_work = self.may_work();
         if self.phase == Phase::Present && self.work.set_may_work(may_work) {

@@ -82,7 +82,7 @@ struct Planner<'a> {
     open: Vec<usize>,
     share: Vec<u64>,
     most: Vec<usize>,
-    /// The resources of each candidate, in order.
+    /// For each candidate, its resources as indices into `items`.
     has: Vec<Vec<usize>>,
     load: Vec<u64>,
     orphans: Vec<usize>,
@@ -145,12 +145,12 @@ impl<'a> Planner<'a> {
             let missing = quota - self.has[candidate].len();
             self.has[candidate].extend(orphans.by_ref().take(missing));
         }
-        // There are more resources than the total capacity.
+        // Any resources that are left over exceed the total capacity of the candidates.
         self.orphans = orphans.collect();
     }
 
-    /// The number of resources for each open candidate, by share. The remainder goes to the
-    /// candidates that currently have the most.
+    /// How many resources each candidate in `open` should have, in proportion to its share. Ties in rounding
+    /// favor candidates that already hold the extra resource.
     fn quotas(&self) -> Vec<usize> {
         let kept: usize = self
             .open
@@ -160,7 +160,7 @@ impl<'a> Planner<'a> {
         let mut left = kept + self.orphans.len();
         let mut quotas = vec![0; self.open.len()];
         let mut unfilled: Vec<usize> = (0..self.open.len()).collect();
-        // A full candidate gets no more, and the others share the rest.
+        // If a candidate's part exceeds its limit, give it the limit and divide the rest among the others.
         while !unfilled.is_empty() {
             let shares: u128 = unfilled
                 .iter()
@@ -242,7 +242,8 @@ impl<'a> Planner<'a> {
         let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
         let (mut shares, mut load) = (total(&self.share), total(&self.load));
         let mut candidates = self.by_pressure();
-        // A candidate with one very heavy resource cannot be relieved; the others balance the rest.
+        // Overloaded candidates that no move can help, such as one with a single very heavy resource. They
+        // are left out, and the other candidates are balanced among themselves.
         let mut stuck = BTreeSet::new();
         for _ in 0..self.items.len() + self.open.len() {
             let enough = load.saturating_mul(1_050_000) / shares.max(1);
@@ -276,7 +277,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// The resource whose move best evens out `from` and `to`, of those that keep `to` below the load `high`.
+    /// Picks the resource to move from `from` to `to`, as an index into `has[from]`. The best move evens out
+    /// the two the most, and must keep the `pressure` of `to` below `high`.
     fn best_move(&self, from: usize, to: usize, high: u64) -> Option<usize> {
         let after = |item: usize| {
             let load = self.load[to] + self.items[item].weight;

@@ -50,8 +50,8 @@ impl View {
 
     /// Returns whether a member holds the resource and its work does not keep failing there.
     ///
-    /// A crashed member counts until the others have seen it silent for its TTL; see
-    /// [`Group::silent`](crate::Group::silent).
+    /// A crashed member still counts as the holder until the others have seen no heartbeat from it for its
+    /// TTL; see [`Group::silent`](crate::Group::silent).
     #[must_use]
     pub fn is_served(&self, resource: &str) -> bool {
         let holder = self.holder(resource);
@@ -88,7 +88,7 @@ impl View {
             .map(|(name, seen)| (name.clone(), seen.value.weight))
             .collect();
         let mut current = self.plan();
-        // Resources that a silent member has not acquired yet can go to other members.
+        // A silent member keeps its locks. Resources that are only planned for it can go to other members.
         for (session, member) in self
             .silent
             .keys()
@@ -120,7 +120,7 @@ impl View {
     fn candidates(&self) -> Vec<Candidate> {
         let candidate = |(name, seen): (&Name, &Versioned<MemberRecord>)| {
             let record = &seen.value;
-            // A member with a grace period is expected back from the moment it begins to leave.
+            // A leaving member with a grace period is expected to return, so it keeps its assignments.
             let for_good = record.leaving && record.grace_ms == 0;
             let door = if for_good || self.drained.contains(name) {
                 Eligibility::Out

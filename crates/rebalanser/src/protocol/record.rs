@@ -144,7 +144,8 @@ pub struct Target {
     pub to: Name,
 }
 
-/// The right to use a resource. It outlives a removed resource until its holder has released it or is gone.
+/// The right to use a resource. If the resource is removed, its lock remains until the holder has released
+/// the lock or is gone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lock {
     /// The session that holds the lock.
@@ -190,9 +191,9 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Decodes the settings, which another protocol version may store in any format. An unreadable record
-    /// counts as a group that is not `open`, with the version that it names, or version 0. If it counted as
-    /// absent, a new member would try to create it forever.
+    /// Decodes the group's settings. Another protocol version may store them in an unreadable format. They
+    /// then count as not `open`, with the `version` found in the record, or else 0. They must not count as
+    /// absent, because a new member would then try to create them forever.
     pub(crate) fn read(value: &[u8]) -> Self {
         read(value).unwrap_or_else(|| {
             let named = read::<serde_json::Value>(value)
@@ -225,7 +226,6 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
-/// Encodes a record.
 pub(crate) fn write(record: &impl Serialize) -> Value {
     let text =
         serde_json::to_vec(record).expect("records have string keys and serialize infallibly");

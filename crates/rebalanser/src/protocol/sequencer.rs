@@ -1,10 +1,9 @@
-//! Sequences a session's writes: one at a time, each conditional on the previous one, and each a
-//! heartbeat.
+//! Sends a session's writes to the registry one at a time. Every write also serves as a heartbeat.
 //!
-//! Every write compares the session's heartbeat with the version it last wrote, and writes a new
-//! one. A write with unknown outcome therefore cannot be applied after a later one. A member that
-//! was evicted, or whose registry lost writes, detects that at its next write. The lease is
-//! measured from the time at which the last acknowledged write was *sent*.
+//! Each write replaces the session's heartbeat record, on the condition that the record is unchanged since
+//! the session last wrote it. A delayed write therefore cannot be applied after a later one. The condition
+//! also fails if the member was evicted or the registry lost writes, so the member detects both at its next
+//! write. The lease is measured from the time at which the last acknowledged write was *sent*.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -66,9 +65,10 @@ pub(crate) enum Outcome {
     Unknown,
     /// The write was applied.
     Applied(WriteRequest, Revision),
-    /// The write was rejected by a comparison other than the session's heartbeat.
+    /// The write was rejected because one of the request's own comparisons failed. The session is intact.
     Refused(WriteRequest, Revision, Vec<Option<Entry>>),
-    /// An earlier write turned out to be applied. It was a plain heartbeat that is no longer remembered.
+    /// An earlier write with unknown outcome was in fact applied. That write was only a heartbeat, and has
+    /// already been dropped from `WriteSequencer::sent`.
     AppliedEarlier,
     /// The session's heartbeat is missing or was overwritten, so the session has ended.
     SessionEnded { went_back: bool },
@@ -95,9 +95,9 @@ pub(crate) struct WriteSequencer {
     key: Key,
     name: Name,
     config: Config,
-    /// How long a response is awaited.
+    /// How long to wait for the response to a write.
     timeout: Duration,
-    /// The revision and count of the session's last heartbeat.
+    /// The last heartbeat that is known to be stored: its registry revision, and its sequence number.
     base: Option<(Revision, u64)>,
     count: u64,
     /// When the last acknowledged write was sent.
@@ -169,7 +169,7 @@ impl WriteSequencer {
         self.renewed
     }
 
-    /// The deadline for all work, unless another write is acknowledged.
+    /// When the lease expires, so that all work must have stopped. Each acknowledged write extends the lease.
     pub(crate) fn until(&self) -> Duration {
         if self.config.defect == Some(Defect::NoMargin) {
             return self.renewed + self.config.ttl;
@@ -218,8 +218,8 @@ impl WriteSequencer {
         }
         changes.extend(request.changes.iter().cloned());
         if self.sent.len() >= REMEMBERED {
-            // Keep the oldest write. While its outcome is unknown only plain heartbeats follow, so it is the
-            // only one that can contain other changes.
+            // Drop the second oldest write, not the oldest. After a write with unknown outcome, the member
+            // sends only plain heartbeats, so only the oldest write can contain other changes.
             self.sent.remove(1);
         }
         self.sent.push_back(Sent {

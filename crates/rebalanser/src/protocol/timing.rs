@@ -1,7 +1,8 @@
 //! Derives the heartbeat interval and the retry times from the TTL and the registry's failover time.
 //!
-//! Work may run for a window after the last acknowledged write was sent. In the worst case the registry loses
-//! its leader just before a heartbeat and recovers just after a retry, so work continues only if
+//! After a member sends a write that is acknowledged, its work may run for `window`: 99 % of the TTL, minus
+//! `stop_budget`. In the worst case, the registry loses its leader just before a heartbeat and recovers just
+//! after a retry. Work then continues only if
 //!
 //! ```text
 //! heartbeat + failover + write timeout + retry delay + reconnect <= window
@@ -31,8 +32,8 @@ impl Timing {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
-        // Surviving the worst-case failover would take about ten or more writes per TTL, so give up on that.
-        // Typical failovers are faster, so frequent heartbeats still help.
+        // The TTL is too short: surviving the slowest failover would take about ten or more writes per TTL.
+        // Do not attempt that. Still send frequent heartbeats, because a typical failover is faster.
         if spare < ttl / 6 {
             return Self {
                 heartbeat: ttl / 8,

@@ -1,8 +1,8 @@
 //! A member's local copy of the keys that all members watch.
 //!
-//! Entries arrive from reads, watch events and responses to the member's own writes, in any order.
-//! The later revision wins. A response that is older than the watch is ignored, because it could
-//! restore a deleted entry.
+//! Entries arrive from reads, watch events and responses to the member's own writes, in any order. For each
+//! key, the later revision wins. A response is ignored if the watch has already reached its revision, because
+//! applying the response could restore a deleted entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,7 @@ pub(crate) enum ReplanTrigger {
     /// No new plan is needed.
     #[default]
     Nothing,
-    /// A lock changed, which matters only if moves are waiting for other moves to finish.
+    /// A lock changed. This matters only if some resources are waiting to move until others have moved.
     Lock,
     /// There are new resources or members.
     Gain,
@@ -46,7 +46,8 @@ pub struct View {
     pub charter: Option<Versioned<GroupSettings>>,
     /// The coordinator.
     pub lead: Option<Versioned<Lead>>,
-    /// The number of the latest plan, for the barrier strategies.
+    /// The number of the latest plan. Only the barrier strategies use it. They stop all work at each new
+    /// plan.
     pub round: Option<Versioned<Round>>,
     /// The member records, by member name.
     pub cards: Records<MemberRecord>,
@@ -56,13 +57,13 @@ pub struct View {
     pub targets: Records<Target>,
     /// The lock of each resource, which names its current holder.
     pub locks: Records<Lock>,
-    /// The member that has prepared for each resource.
+    /// For each resource that is about to move, the next owner's report that it is ready to take over.
     pub(crate) ready: Records<Ready>,
     /// The names of the drained members.
     pub drained: BTreeSet<Name>,
     /// The revision at which each of those members was drained.
     pub(crate) drained_at: BTreeMap<Name, Revision>,
-    /// For each member, the last barrier round for which it has reported that its work has stopped.
+    /// For each member, the latest plan number (see `round`) for which it has reported its work as stopped.
     pub(crate) stopped: Records<Round>,
     pub(crate) floor: Option<Versioned<Floor>>,
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
@@ -91,7 +92,7 @@ impl View {
         view
     }
 
-    /// Applies a snapshot taken at `revision`, and keeps later writes.
+    /// Replaces the view with a snapshot taken at `revision`, but keeps the writes made after that revision.
     pub(crate) fn apply_snapshot(&mut self, keys: &Keys, entries: &[Entry], revision: Revision) {
         let old = std::mem::replace(self, Self::of(keys, entries));
         self.synced_revision = revision;
@@ -118,7 +119,7 @@ impl View {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
 
-    /// The largest token of any deleted lock.
+    /// The token floor: the largest fencing token of any deleted lock.
     pub(crate) fn floor(&self) -> u64 {
         self.floor.as_ref().map_or(0, |floor| floor.value.token)
     }
@@ -132,7 +133,7 @@ impl View {
         self.floor_readers.len() == self.sessions.len()
     }
 
-    /// The latest revision that reading or the watch has shown.
+    /// The latest revision that a full read or a watch event has delivered.
     pub(crate) const fn synced_revision(&self) -> Revision {
         self.synced_revision
     }
@@ -163,8 +164,8 @@ impl View {
         self.shares.get(name).map_or(0, BTreeSet::len)
     }
 
-    /// How many resources are not [served](Self::is_served), without visiting each. The count is one too low
-    /// for each removed resource whose work is still stopping.
+    /// The number of resources that are not [served](Self::is_served), computed without visiting each
+    /// resource. A removed resource whose work is still stopping makes the result too low by one.
     pub(crate) fn unserved(&self) -> usize {
         let held = self
             .sessions
@@ -394,7 +395,7 @@ fn with<T: DeserializeOwned>(
     })
 }
 
-/// Inserts the record if it is newer. Returns whether it was, and the previous record.
+/// Inserts the record if it is newer than the stored one. Returns `true` if so, with the replaced record.
 fn insert<T>(
     records: &mut Records<T>,
     name: Name,

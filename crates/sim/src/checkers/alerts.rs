@@ -1,4 +1,4 @@
-//! Which alerts a sink must have (invariant A), and which it must not receive (invariant B).
+//! Checks that sinks receive every alert that is due, and no false alert (invariant groups A and B).
 
 use std::collections::BTreeSet;
 
@@ -25,12 +25,12 @@ pub(super) const WARNINGS: [(&str, Action); 2] = [
 ];
 /// The time within which a problem of a node, zone or sink must be notified.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
-/// A node that is stopped for at most this long must still meet the original deadline for an alert.
+/// The longest downtime that counts as a short restart. A short restart does not reset an alert's deadline.
 const RESTART_MAX: Duration = Duration::from_secs(10);
 
 impl Truth<'_> {
-    /// Extends `spans` across each short restart of the node, if `spans` covers the times just before and
-    /// after that restart.
+    /// Fills the holes that short restarts of the node leave in `spans`. A hole is filled only if `spans`
+    /// covers the times just before and just after the restart.
     fn across_restarts(&self, node: usize, spans: &Spans) -> Spans {
         let (losses, boots) = (self.data_losses(), &self.record.nodes[node].boots);
         let restarts = boots.windows(2).map(|it| (it[0].until, it[1].from));
@@ -98,7 +98,8 @@ impl Truth<'_> {
         self.env.target(name).filter(|_| is_target)
     }
 
-    /// When the node that an alert names cannot reach five or more targets that other nodes reach.
+    /// For a `NodeDown` alert about the node `name`: when that node's checks time out for five or more
+    /// targets that other nodes reach. Empty for other alerts.
     pub(super) fn blocked(&self, alertname: &str, name: &str) -> Spans {
         let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
             return Spans::default();
@@ -168,20 +169,21 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
 }
 
-/// When a sink has an alert that one of a target's zones is unreachable. That alert replaces one about the
-/// target's missing results, but not one about a failure that the other zones see.
+/// When a sink has an alert that one of the target's zones is unreachable. The target then needs no alert
+/// about missing results. It still needs an alert about a failure that the other zones see.
 fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
     let is_needed = |zone: &str| {
         edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
     };
-    // A zone that has returned needs time for its first verdict.
+    // Extend the time past the alert's end, because a zone that is back needs time for its first verdict.
     open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
 }
 
 pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
     let incidents = incidents(truth);
     let sinks = 0..truth.env.sink_sites.len();
-    // The alert about a deleted target may end just before the API stops listing the target.
+    // Require no alert in the second after an edit. If the edit deletes a target, the target's alert may end
+    // just before the API stops listing the target.
     let edits = Spans::after(super::states::edits(truth), SECOND);
     for (target, edition) in truth.editions().filter(|_| !sinks.is_empty()) {
         let (name, verdicts) = (truth.name(target), truth.verdicts(target, edition));
@@ -212,8 +214,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
-                // A config file that is rolled out by restarts takes effect at no exact time, so no alert is
-                // due just before a target is removed.
+                // Require no alert in the last 250 ms before the node stops listing the target. If a new
+                // config file is rolled out by restarts, the exact time of the removal is undefined.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &silenced - &removed;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
@@ -328,14 +330,14 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                     | &truth.blocked(alert.alertname, &alert.name)
             }
         };
-        // A correct alert may be late if a fault delayed its delivery.
+        // A fault may delay a correct alert until the problem is over. Collect the times of such delays.
         let limit = target.map_or(LIMIT, |it| truth.limit(it))
             + truth.env.scenario.sinks[request.sink].after;
         let silenced = target
             .map(|it| truth.spans(Action::Silence, it))
             .unwrap_or_default();
         let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
-        // A warning ends only with a passed check, so it may still be sent while the target fails.
+        // Only a passed check ends a warning. While the target fails, an old warning may still be sent.
         let delayed = delayed
             | &target
                 .filter(|_| warning.is_some())
@@ -357,11 +359,12 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Whether the sender could have known that the problem was over. That is the case if it has had time to see
-/// the recovery, or if it has reconnected to the sink since.
+/// Whether the sender could have known that the problem was over when it sent the alert. It could if it had
+/// time to see the recovery, or if it reconnected to the sink after the recovery.
 fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let Notification { at, node, sink, .. } = *request;
-    // A request that arrives as a stall ends was already on its way when the process stopped.
+    // If the request arrives just as a stall of the sender ends, it was sent before the stall. Judge it by
+    // the time at which the stall began.
     let stalls = truth.spans(Action::Stall, node);
     let at = stalls.iter().find(|it| it.1 == at).map_or(at, |it| it.0);
     let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
@@ -400,7 +403,8 @@ fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
     contacts.complement()
 }
 
-/// When neither a node nor its connected peers may be able to get a result for a target.
+/// When an alert that the target cannot be checked is justified: `node` and its connected peers may all be
+/// unable to get a result.
 fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
     if truth.env.original(target).is_job() {
         return no_heartbeat(truth, node, target) | &truth.broken_links();
@@ -421,7 +425,7 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
     truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links() | &looks_lost
 }
 
-/// When a job is overdue, going by the heartbeats that have reached a node and its peers.
+/// When a job is overdue, counting only the heartbeats that `node` or its connected peers have received.
 fn no_heartbeat(truth: &Truth<'_>, node: usize, job: usize) -> Spans {
     let settings = truth.env.original(job);
     let is_received = |it: &&Probe| {
@@ -467,7 +471,7 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Finds a zone that an alert omits, although the target has failed there for as long as anywhere.
+/// Finds a zone in which the target has failed since the outage began, but which the alert does not list.
 fn unnamed_zone<'a>(
     truth: &Truth<'a>,
     request: &Notification,
@@ -503,8 +507,8 @@ fn unnamed_zone<'a>(
     })
 }
 
-/// Returns each acknowledged silence as its index in `Record::writes`, the times at which all nodes must list
-/// it, and the times at which it must be in effect.
+/// Returns a tuple for each acknowledged silence: (index in `Record::writes`, when all nodes must list the
+/// silence, when the silence must suppress alerts).
 fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spans)> + 'a {
     let writes = truth.record.writes.iter().enumerate();
     writes.filter_map(|(index, write)| {

@@ -1,4 +1,5 @@
-//! Which targets the nodes list (invariant F), and that replication makes progress (invariant G).
+//! Checks that nodes list the targets that the operator specified (invariant group F), and that replication
+//! makes progress (group G).
 
 use base::{Duration, Time};
 
@@ -16,8 +17,8 @@ const SPREAD: Duration = Duration::from_millis(1_500);
 const ROLLOUT: Duration = Duration::from_secs(20);
 /// Nodes that start within this time are the cluster's founding members.
 const FOUNDING: Duration = Duration::from_mins(1);
-/// A node's traffic budget in bytes: for each idle second, and for each failed probe, heartbeat, transition
-/// or alert.
+/// Traffic budgets per node. `IDLE_BYTES` is allowed per second. `STATUS_BYTES` is allowed for each failed
+/// probe, heartbeat, transition or alert.
 const IDLE_BYTES: u64 = 4_000;
 const STATUS_BYTES: u64 = 128;
 
@@ -59,7 +60,8 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
             }
         }
     };
-    // The file of a node that joins later counts only when an operator reloads it.
+    // Only the founding members' config files can remove targets from the start. The file of a node that
+    // joins later has no effect until an operator reloads it.
     let founders: Vec<usize> = truth.members(Time::ZERO + FOUNDING).collect();
     founders
         .iter()
@@ -85,8 +87,9 @@ fn rolled_out(truth: &Truth<'_>, steady: &Spans) -> Spans {
         .held(ROLLOUT + truth.transfer_time() + truth.env.poll_period())
 }
 
-/// Checks that all nodes of the current release list this `edition` (version of the definition) of a target
-/// at `times`, or omit it for `None`. Adds a violation and returns `false` if one does not.
+/// Checks that, at `times`, every node lists the given `edition` (version of the definition) of a target. If
+/// `edition` is `None`, no node may list the target. Nodes of older releases are ignored. On a mismatch, adds
+/// a violation and returns `false`.
 fn require_listed(
     truth: &Truth<'_>,
     times: &Spans,
@@ -139,8 +142,8 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
                 .filter(|it| it.step.action == Action::Reload && it.on.contains(&node));
             let boot = truth.record.nodes[node].boot(at).map(|it| it.from);
             let read = env.file(node, reloads.map(|it| it.from).chain(boot).max()?);
-            // The node may read its file again at any time, so its file is known only if it has not changed
-            // on disk since.
+            // The node may read its file again at any time. If the file has changed on disk since the last
+            // known read, the checker cannot tell which version the node has, so return `None`.
             (read == env.file(node, at)).then_some(read)
         };
         let mut files = truth.members(at).map(read);
@@ -186,8 +189,8 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Checks that the last acknowledged write of each target is in effect, unless an earlier write was
-/// concurrent with it.
+/// Checks that each target matches the last acknowledged API write to it. Skips a write that was concurrent
+/// with an earlier one, because either may win.
 fn writes_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     let step = |write: &Write| &truth.env.effects[write.effect].step;
     let mut by_target = vec![Vec::new(); truth.env.targets.len()];
@@ -276,7 +279,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
-    // Treat a reload like a fault, because concurrent reloads take as long to reconcile.
+    // Concurrent reloads take as long to reconcile as a fault does, so a reload also restarts the deadline.
     let reloads = truth.env.effects_of(&[Action::Reload]);
     let changes = truth
         .changes
@@ -288,8 +291,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     // Nodes that have to find each other at new addresses, or behind NAT, need longer.
     let reconnection = truth.detection_times()[0] - SECOND * 6;
     let calm = calm.held(CONVERGENCE + reconnection + truth.distance() * 20);
-    // A change is shown once it is on disk. It may have to wait for a running commit before its own commit
-    // starts.
+    // A node shows a change only once it is on disk. Allow two commits: one that is already in progress, and
+    // the change's own.
     let disks = truth.env.scenario.nodes.iter().map(|it| it.disk);
     let commits = disks.max().unwrap_or_default() * 2;
     let spread =

@@ -10,7 +10,7 @@ use super::{Invariant, Violations};
 use crate::scenario::Action;
 use crate::spans::Spans;
 
-/// Each warning with the step that causes it.
+/// The `alertname` of each warning, with the kind of scenario step that causes it.
 const FAULTS: [(&str, Action); 4] = [
     ("DiskFailing", Action::FullDisk),
     ("DiscoveryFailing", Action::BadList),
@@ -65,8 +65,8 @@ fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
         - &truth.during(|it| it == Action::Older)
 }
 
-/// Checks that the warning about a node's fault starts and ends in line with `possible`, the times at which
-/// the fault may exist.
+/// Checks that a warning about a node's fault is sent only for a real fault, and ends when the fault does.
+/// `possible` holds the times at which the fault may exist.
 fn follows_fault(
     truth: &Truth<'_>,
     incident: &Incident<'_>,

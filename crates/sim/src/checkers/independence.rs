@@ -1,4 +1,4 @@
-//! Invariant E: an unrelated target or a short restart changes no other notification.
+//! Checks that adding an unrelated target, or briefly restarting a node, changes no other notification.
 //!
 //! The checker compares a run with a second run that lacks every target and step marked as `unrelated`. Any
 //! change shifts some checks slightly, so only facts that do not depend on timing are compared.
@@ -60,8 +60,8 @@ pub fn check_independence(
         .iter()
         .flatten()
         .map(|it| (it.sink, it.alertname, it.name));
-    // A lost zone is notified only if some target is checked from it, so adding a target may cause alerts
-    // about its zones.
+    // An unreachable zone causes an alert only if some target is checked from that zone. The added target may
+    // therefore cause alerts about its zones. Do not compare those alerts.
     let unrelated = || env.scenario.targets.iter().filter(|it| it.unrelated);
     let is_added = |zone: &str| unrelated().any(|it| it.from.selects(zone));
     let subjects: BTreeSet<_> = subjects
@@ -73,8 +73,9 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
-    // A node that restarts in a partition, and stops again before it has detected its missing
-    // peers, can report them only after its return.
+    // A node that restarts during a partition needs up to 26 s to detect that its peers are missing. If it
+    // stops or goes offline within that time, it can report them only after it returns. `silence` gives the
+    // period in which those alerts may be missing.
     let silence = |(restart, node): (&Effect, usize)| {
         let away = truths[0].spans(Action::Offline, env.nodes[node].1)
             | &truths[0].spans(Action::Stall, node)
@@ -95,8 +96,8 @@ pub fn check_independence(
             continue;
         }
         let [with, without] = all.each_ref().map(|all| {
-            // If the added target is checked from a zone, an alert about that zone replaces the alerts about
-            // the zone's nodes.
+            // If the added target is checked from a zone, one `ZoneUnreachable` alert replaces the `NodeDown`
+            // alerts for that zone's nodes. Treat both as the same alert.
             let node = env.node(name).filter(|_| alertname == NODE_DOWN);
             let zone = node.map(|node| (ZONE_UNREACHABLE, truths[0].zone(node)));
             let zone = zone.filter(|it| is_added(it.1));
@@ -107,8 +108,8 @@ pub fn check_independence(
             own.map(super::pairing::Incident::open).collect::<Spans>()
         });
         let differs = (with.clone() - &without) | &(without.clone() - &with);
-        // A restart loses the writes that a failing disk has refused. The node forgets those alerts, so they
-        // stay open.
+        // A restart loses the writes that a failing disk has refused. The node then forgets the alerts that
+        // it sent, and never resolves them. Ignore differences from the first such alert on.
         let is_lost = |at: &Time| !truths[0].survives(*at) && truths[1].survives(*at);
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
         // Which checks get one of the few free file descriptors is a matter of chance.
@@ -125,13 +126,14 @@ pub fn check_independence(
             false if alertname == ZONE_UNREACHABLE => differs - &silenced,
             false => differs,
         };
-        // A restart empties the resolver's cache, so no check is possible without a name server.
+        // A restart empties the DNS cache. If the name server is unreachable then, the node cannot check
+        // targets that have host names, so the two runs may differ.
         let is_named = target.is_some_and(|it| env.original(it).by_name);
         if is_named && loses_addresses {
             continue;
         }
-        // An alert about a target that never fails must occur in both runs or in neither, even while the
-        // cluster is still adapting to a fault.
+        // Normally, ignore differences while the cluster is adapting to a step. The exception is a target
+        // that never fails: an alert about it in only one run is a violation at any time.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();
         let differs = if never_fails && is_in_one {

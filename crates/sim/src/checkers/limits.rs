@@ -13,8 +13,8 @@ use crate::spans::{NEVER, Spans};
 pub(super) const RESTART_MAX: Duration = Duration::from_mins(2);
 
 impl Truth<'_> {
-    /// When a sink and a target both refuse connections, which looks like a router that resets
-    /// them.
+    /// When a sink and a target both refuse connections. To a node, this looks as if its own router had lost
+    /// the uplink and were resetting all connections.
     pub(super) fn looks_reset(&self) -> Spans {
         let refusals = self.during(|it| it == Action::Refuse).recently(SECOND * 6);
         (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
@@ -40,7 +40,7 @@ impl Truth<'_> {
         Spans::from_iter(remote.into_iter().map(responds)).complement()
     }
 
-    /// The nodes on which a check that started in this period has failed.
+    /// The nodes that started a check of the target within `period` and saw it fail.
     pub(super) fn saw_failure(&self, target: usize, period: (Time, Time)) -> BTreeSet<usize> {
         let failed = self.probes_in(target, period);
         let failed = failed.filter(|it| it.response != Response::Good);
@@ -52,9 +52,9 @@ impl Truth<'_> {
         probes.filter(move |it| (period.0..period.1).contains(&it.at))
     }
 
-    /// When a node shows an outage that only absent nodes have seen. Only a pass on one of those nodes ends
-    /// the outage, so the node must wait for them. The wait ends after [`RESTART_MAX`], unless other nodes
-    /// saw the target pass during the outage.
+    /// When `node` shows an outage, but is connected with none of the nodes that saw the target fail. Only a
+    /// passed check on one of those nodes ends the outage, so `node` must wait for them. It waits at most
+    /// [`RESTART_MAX`], or without limit if other nodes saw the target pass during the outage.
     pub(super) fn lacks_witness(&self, node: usize, target: usize) -> Spans {
         let shown = self.record.nodes[node].shows(target, |it| it.state.is_outage());
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {

@@ -13,7 +13,8 @@ const MEMBERSHIP: Duration = Duration::from_secs(30);
 
 pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
     let good = truth.united.clone() - &truth.rough - &truth.lossy;
-    // A new cluster has no earlier faults to recover from, so it gets no `MEMBERSHIP` delay at the start.
+    // A node counts as reachable once the network has been good for `MEMBERSHIP`. At the start of the run it
+    // counts at once, because there is no earlier fault to recover from.
     let reachable = |node: usize| {
         let spans = good.clone() & &truth.runs[node];
         let first = spans.around(Time::ZERO).into_iter().collect::<Spans>();
@@ -63,7 +64,7 @@ pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
 const fn transports(from: Access, to: Access) -> &'static [&'static str] {
     match (from, to) {
         (Access::Open, Access::Open) => &["udp"],
-        // Each firewall admits datagrams only while its own node sends some.
+        // A firewall admits datagrams only while the node behind it sends some, so UDP may or may not work.
         (Access::Firewall, Access::Firewall) => &["udp", "relay"],
         (Access::Firewall, Access::Open) | (Access::Open, Access::Firewall) => &["udp", "tcp"],
         _ if from.is_dialable() || to.is_dialable() => &["tcp"],
@@ -97,8 +98,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
                 .pings
                 .range((from, to, size, 0)..=(from, to, size, u8::MAX));
             let counts: Vec<u32> = counts.map(|it| *it.1).collect();
-            // Five messages may be missing: the first ones may be lost before the route changes, and the last
-            // ones are still in flight.
+            // One message is sent per second. Allow five to be missing: the first ones may be lost before the
+            // route changes, and the last ones are still in flight.
             if counts.iter().any(|it| *it > 1)
                 || (SECOND * (counts.len() as u32 + 5)) < end.since(ping.from)
             {
@@ -116,11 +117,11 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
         }
     }
     for (node, record) in truth.nodes().filter(|_| is_flat) {
-        // `links::Router` has two rate limits for the probes that test its links. Each allows a burst of up
-        // to 17, and then one probe per 10 s or per second. Every probe also causes a response.
+        // `links::Router` has two rate limits for the probes that test its links: one per 10 s, and one per
+        // second. Each limit also allows a burst of up to 17. Double the sum to count the responses.
         let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
-        // With a high latency, the first link probe times out, because it takes two round trips. Ignore the
-        // TCP connections that this causes in the first 5 s.
+        // The first link probe takes two round trips. With a high latency it times out, and the node opens a
+        // TCP connection. In that case, ignore the connections of the first 5 s.
         let dials = record
             .dials
             .iter()

@@ -1,5 +1,5 @@
-//! Invariant C: for each sink and alert key, one or more problem notifications are followed by a justified
-//! recovery.
+//! Checks that alerts and recoveries pair up (invariant group C). For each sink and alert key, one or more
+//! problem notifications must be followed by a justified recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,21 +104,21 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
     let side = |node, at| truth.moment(at).side(node).count();
     let interruptions = truth.nodes().map(|(node, record)| {
         let exits = Spans::after(record.boots.iter().map(|it| it.until), SECOND);
-        // If a node is cut off from a peer while its request to the sink is failing, the peer cannot learn
-        // whether the request succeeded.
+        // A node may be cut off from a peer while its request to the sink is failing. The peer then cannot
+        // learn whether the request succeeded.
         let failing = (truth.runs[node].clone() - &truth.reaches(node, sink)).held(SECOND);
         let changes = truth.changes.windows(2);
         let is_split = |it: &&[Time]| side(node, it[1]) < side(node, it[0]);
         let splits = changes.filter(is_split).map(|it| it[1]);
         let splits = Spans::after(splits.filter(|at| failing.contains(*at)), SECOND);
-        // A node stops sending to a sink that it has found to be unreachable, so no request is in flight that
-        // an exit or a partition could interrupt.
+        // After 30 s without a path to the sink, the node has stopped sending. No request is then in flight,
+        // so an exit or a partition cannot lose one. Exclude these times.
         let has_no_path =
             |_: &_, at| !matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
         (exits | &splits | &truth.spans(Action::Stall, node)) - &is_idle
     });
-    // The peers of a node with a bad link may learn of its delivery attempt, but not that it
+    // Over a bad link, a node's peers may learn that it tried to notify the sink, but not that the try
     // failed.
     let links = match truth.runs.len() {
         1 => Spans::default(),
@@ -138,7 +138,8 @@ fn has_evidence(
     let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
-    // A certificate alert has no start time, and its problem notification may never have arrived.
+    // A certificate alert does not say when the problem began. If the sink never received the problem
+    // notification either, the start is unknown, so use `earliest`.
     let is_dated = alert.alertname != "CertificateEndsSoon" || incident.alerts[0].1.end.is_none();
     let since = began(truth, alert, opened).filter(|_| is_dated);
     let since = since.unwrap_or(earliest);
@@ -155,7 +156,7 @@ fn has_evidence(
                 && (has_happened(truth.retirements(node))
                     || alert.alertname == NODE_DOWN && stops.meets(since - LIMIT, request.at))
         };
-        // An alert about a zone may end because the targets that were checked from it have been changed.
+        // An alert about a zone may also end because an operator has edited a target that is checked from it.
         let is_unneeded = |(target, it): (usize, &crate::scenario::Target)| {
             alert.alertname == ZONE_UNREACHABLE
                 && (it.each.is_some() || it.from.selects(&alert.name))
@@ -202,18 +203,18 @@ fn has_evidence(
         .filter(|it| !is_good(it))
         .map(group)
         .collect();
-    // A job's heartbeat is valid for a whole period, and may reach the owner only after the owner has
-    // declared the job down.
+    // Accept slightly earlier passes too. A job's heartbeat is valid for a whole period (`every`), and may
+    // reach the target's owner only after the owner has declared the job down.
     let since = since - original.timeout - original.every;
-    // An alert that reported no failure, only a lack of results, is ended by a pass anywhere.
+    // If the alert reported only that the target cannot be checked, a pass in any zone ends it.
     let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
     let is_anywhere = original.each.is_none() || problems.all(|it| it.1.state == State::Unchecked);
     let is_evidence = |it: &Probe| is_good(it) && (is_anywhere || failed.contains(group(it)));
     let is_down = incident.alerts[0].1.state == State::Down;
     let is_confirmed = is_down && original.each.is_none() && !original.is_job();
     let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
-    // A sender behind a congested link may report a gap although other nodes check the target. A recent pass
-    // on one of those nodes is evidence, even if it preceded the alert.
+    // A sender behind a congested link may report that no node can check the target, although other nodes do.
+    // A recent pass on another node then justifies the recovery, even if the pass preceded the alert.
     let (first, problem) = incident.alerts[0];
     let is_cut_off = problem.state == State::Unchecked
         && (truth.env).is(Action::Congest, truth.env.nodes[first.node].1, opened);
@@ -224,8 +225,8 @@ fn has_evidence(
     passes.any(|it| !is_elsewhere(it))
 }
 
-/// Whether a pass is no evidence of a recovery: it comes from a node that never saw the outage, while the
-/// target still fails for all nodes that did, and none of those is gone for good.
+/// Whether a passed check must be ignored because it ran on a node that never saw the outage. It must if the
+/// target still fails for every node that saw the outage, and none of those nodes has left for good.
 fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
     let Some((from, _)) = truth.failing(target).around(pass.at) else {
         return false;
@@ -238,12 +239,13 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
             && met.meets(pass.at - RESTART_MAX / 2, pass.at)
             && !removed.meets(Time::ZERO, pass.at)
     };
-    // If one node of a pair has declared an outage alone, the manual lets a pass on the other node end it.
+    // Require two nodes that saw the outage. If one node of a two-node cluster has declared the outage alone,
+    // the manual lets a pass on the other node end it.
     witnesses.len() > 1 && witnesses.iter().all(still_fails)
 }
 
-/// When an incident's subject has been healthy or removed for the alert deadline, while its sink
-/// was reachable.
+/// When an incident must have been resolved: its target, node or zone has been healthy or removed for as long
+/// as the alert deadline, and the sink has been reachable.
 fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
     let first = incident.alerts[0].0;
     let (opened, sender) = (first.at, first.node);
@@ -279,7 +281,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         // A node can know of the alert only if it has been connected with the sender since the alert was
         // sent.
         let met = truth.connected(node, sender) - &truth.broken_links();
-        // Another side of a partition may still have the problem.
+        // During a partition, the problem may persist on the sender's side. Require a recovery from this node
+        // only if it is connected with the sender, or if there is no partition.
         let can_send = (met.clone() | &truth.united) & &can_send;
         let synced = (met & &Spans::since(opened)).held(SECOND * 10);
         let informed = Spans::since(synced.first().unwrap_or(NEVER) - SECOND * 10);
@@ -291,7 +294,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
-    // A start or an exit can explain a duplicate, but a node that merely stays stopped cannot.
+    // The times at which a duplicate is excusable. They include the moments at which a node starts or exits,
+    // but not the time for which it stays stopped.
     let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND)
         | &truth.united.complement()
         | &truth.broken_links()
@@ -299,7 +303,7 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         | &truth.during(|it| matches!(it, Action::Starve | Action::SlowDisk));
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
         opened.entry(&alert.key).or_insert(request.at);
-        // A failure that was unconfirmed at first is notified again when it is confirmed.
+        // Compare the state too, because an unconfirmed failure is rightly notified again once confirmed.
         let content = (alert.end.is_some(), alert.state);
         let previous = last.insert(
             (request.sink, alert.alertname, &alert.name),
@@ -314,8 +318,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         let faults = changes.clone()
             | &truth.sink_faults(request.sink)
             | &target.map(|it| truth.removals_of(it)).unwrap_or_default();
-        // Each side of a partition may have sent the alert, and then sends its own recovery. So look for
-        // faults since the alert was opened.
+        // Both sides of a partition may have sent the alert, and each then sends its own recovery. For a
+        // duplicate recovery, therefore accept any fault since the alert was first sent.
         let since = alert.end.map_or(then, |_| opened[&alert.key]);
         if !faults.meets(since - LIMIT, request.at) {
             let sink = truth.sink_name(request.sink);
@@ -331,8 +335,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Checks that every group is closed once all its alerts have ended. A keyed sink, such as PagerDuty, tracks
-/// one incident per group of alerts.
+/// A keyed sink, such as PagerDuty, tracks one incident per group of alerts. Checks that this incident is
+/// closed once all alerts of the group have ended.
 fn groups_are_closed(truth: &Truth<'_>, incidents: &[Incident<'_>], violations: &mut Violations) {
     let mut groups: BTreeMap<_, (Series<bool>, BTreeSet<&str>)> = BTreeMap::new();
     for request in truth

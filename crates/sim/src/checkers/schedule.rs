@@ -1,4 +1,4 @@
-//! When and from where targets are probed, as their access logs would show it.
+//! Checks when and from which nodes targets are probed, using what the targets' access logs would show.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ impl Truth<'_> {
         groups
     }
 
-    /// Whether some node cannot start all checks on time.
+    /// Whether some node may start checks late, due to a low concurrency limit or a large scenario.
     fn is_crowded(&self) -> bool {
         self.env
             .scenario
@@ -112,16 +112,17 @@ fn overdue(
         .zip(bounds().skip(1))
         .enumerate()
         .find_map(|(nth, (last, next))| {
-            // Allow two intervals at the start, because the first check runs ahead of the schedule. Do the
-            // same if a check can take a whole interval, which delays the next one.
+            // Allow two intervals for the first two gaps, because a target's first check runs ahead of its
+            // schedule. Also allow two if a check can last a whole interval and so delay the next check.
             let intervals = if nth < 2 || edition.timeout + JITTER > edition.interval {
                 2
             } else {
                 1
             };
             let mut deadline = last + edition.interval * intervals + usual;
-            // A check that is due during a takeover runs when the takeover is complete, which `usual` allows
-            // for. Only a second fault or a slow takeover extends the deadline.
+            // If a target's owner fails, the next check waits until another node takes over. The deadline
+            // already includes the usual time for that (`usual`). Extend it only for a second fault or a slow
+            // takeover.
             let faults = truth
                 .changes
                 .iter()
@@ -142,13 +143,14 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth).into_iter().chain(pauses), CATCH_UP)
         .extended_by(&truth.disturbed.recently(CATCH_UP * 3));
     let split = truth.during(|it| matches!(it, Action::Congest | Action::Partition));
-    // A node that suspects its site's router of resetting connections yields its targets, until a sink
-    // accepts connections again.
+    // If a sink and a target both refuse connections, a node suspects that its own router is resetting them.
+    // The node then yields its targets until a sink accepts connections again.
     let sinks_down = truth.during(|it| it == Action::SinkDown);
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
-    // A node takes its yielded targets back a minute after its witnesses are reachable again.
+    // A node takes back the targets that it has yielded a minute after its witnesses respond again. Two nodes
+    // may then check the same target, so add 60 to 85 s after each such return to `yields`.
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
     let longer = lost.extended_by(&truth.disturbed);
@@ -171,19 +173,21 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     {
         let (name, interval) = (truth.name(target), edition.interval);
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
-        // If the nodes that saw an outage are absent, no other node may end it. All of them then yield the
-        // target and keep checking it.
+        // Only a node that saw an outage may end it. While all such nodes are absent, each remaining node
+        // yields the target but still retries it. Extra checks are then expected, so exclude these periods
+        // from `healthy`.
         let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
-        // While the owner fails to reach a target, another node may take it over, so that both check it. A
-        // node that takes a target back before it has recovered elsewhere yields it once more.
+        // Extra checks are expected around a yield. The old owner keeps retrying the target while the new
+        // owner checks it too. The old owner may also take the target back before it has recovered on the new
+        // owner, and then yields it again. Allow one more interval for that.
         let unsettled = yields.recently(interval) | &unsettled;
         let steady = ((healthy.clone() & &truth.united) - &truth.imperfect() - &unsettled)
             .held(interval * 2 + CATCH_UP);
-        // A new process cannot know which checks were made before it started.
+        // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
-        // With a long interval, a check without a result is repeated ahead of the schedule.
+        // If the interval is over 10 s, a node that is cut off may repeat a check without a result early.
         let repeats = match interval > SECOND * 10 {
             true => lost.recently(interval + SECOND * 10),
             false => Spans::default(),
@@ -201,7 +205,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     !is_new
                         && record.boot(at) == record.boot(check.at)
                         && !edits.meets(at, check.at)
-                        // A node that is cut off from some peers may be an owner and a voter at once.
+                        // A node that is cut off from some peers may probe both as owner and as voter.
                         && !split.contains(check.at)
                         && !repeats.contains(check.at)
                         && !clocks.recently(SECOND * 2).contains(check.at)
@@ -238,7 +242,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     ),
                 ));
             }
-            // A new owner may repeat only the checks that were due shortly before it took over.
+            // A new owner may repeat a check that was due shortly before it took over. Repeating an older
+            // check that the previous owner has already made is a violation.
             let is_needless = |pair: &&[&Probe]| {
                 let (made, again, late) = (pair[0].at, pair[1].at, offset(pair[1]));
                 first != Time::ZERO

@@ -1,4 +1,4 @@
-//! The states, check times and uptime that the API and the public page show (invariants B and D).
+//! Checks the states, check times and uptime shown by the API and the public page (invariants B and D).
 
 use std::collections::BTreeSet;
 
@@ -33,13 +33,13 @@ impl Truth<'_> {
         passed.map(|it| it.at)
     }
 
-    /// When the nodes have evidence to show a healthy target as up. For a probed target that is always. A job
-    /// needs a recent heartbeat that a node has received.
+    /// When the nodes have the evidence to show a healthy target as up. A job needs a recent heartbeat that a
+    /// node has received. For any other target, this returns all times.
     pub(super) fn has_reported(&self, target: usize, edition: &Target) -> Spans {
         if !edition.is_job() {
             return Spans::since(Time::ZERO);
         }
-        // A process that exits right away may not have responded to the heartbeat.
+        // Ignore a heartbeat if the process exits within a second, because it may not have responded.
         let is_received = |it: &&Probe| {
             let node = usize::from(it.node);
             let boot = self.record.nodes[node].boot(it.at);
@@ -62,7 +62,8 @@ impl Truth<'_> {
         received.map(valid).collect()
     }
 
-    /// When a node has seen a target fail from only some zones, and has since lost the results of some zones.
+    /// When a node lacks results from some zones, having last seen the target fail from only some zones. The
+    /// node then cannot tell whether the target is down everywhere.
     pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let verdicts = self.verdicts(target, edition);
         let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
@@ -87,7 +88,7 @@ impl Truth<'_> {
         failing.extended_by(&(blind | &self.unsettled()).recently(recovery))
     }
 
-    /// The longest time for which a passed check lets a target be shown as up.
+    /// How long after a passed check the target may still be shown as up.
     fn validity(&self, target: usize) -> Duration {
         let of = |it: &Target| {
             let failing = it.interval * u32::from(it.of.max(it.fall)) + it.timeout;
@@ -97,7 +98,7 @@ impl Truth<'_> {
         self.longest(target, of) + self.env.poll_period() + self.distance()
     }
 
-    /// The start of the last `wipe` that left no node with its data.
+    /// The start of the last `wipe` or `restore` step after which no node had its data, or else zero.
     fn last_total_loss(&self) -> Time {
         let wipes = |node| self.spans(Action::Wipe, node) | &self.spans(Action::Restore, node);
         let is_total = |at: &Time| {
@@ -110,7 +111,7 @@ impl Truth<'_> {
         total.max().unwrap_or_default()
     }
 
-    /// Each transition of any target, with the node that showed it first and therefore made it.
+    /// Every transition of every target, once, with the node that made it. That node is the first to show it.
     pub(crate) fn transitions(&self) -> Vec<(usize, Event)> {
         let events = self
             .nodes()
@@ -135,9 +136,10 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
             passed | &(failing.clone() - &failing.held(truth.limit(target).min(validity * 2)));
         let wrong = truth.nodes().filter_map(|(node, record)| {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
-            // A starved process needs a moment to respond after a stall.
+            // Ignore the first 100 ms after a stall, because a process that is short of CPU responds late.
             let responds = truth.runs[node].held(SECOND / 10);
-            // A node that starts with its clock behind cannot know the age of a stored heartbeat.
+            // A node that starts with its clock behind cannot know the age of a stored heartbeat. It may then
+            // show the job as up for too long, so exclude these times.
             let behind = truth.spans(Action::Behind, node);
             let is_job = truth.env.original(target).is_job();
             let boots = record.boots.iter().map(|it| it.from);
@@ -160,7 +162,7 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
 pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
     let clocks = truth.env.effects_of(&[Action::Ahead, Action::Behind]);
-    // A clock jumps at the start and at the end of such a step.
+    // A wall clock jumps by `delay` twice: when the step begins and when it ends.
     let clock_error: Duration = clocks.map(|it| it.step.delay * 2).sum();
     for target in 0..truth.env.targets.len() {
         let Some((node, uptime)) = truth
@@ -171,8 +173,9 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
-        // Both sides of a partition count the same downtime. The history caps their sum at the elapsed time
-        // of each five-minute period, but the first period began before the run, so its cap is too high.
+        // Both sides of a partition count the same downtime. The history limits the sum to the time elapsed
+        // in each five-minute period. The first period began before the run, so that limit is too high to
+        // prevent double counting. Allow the downtime during partitions in that period twice.
         let down =
             down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
@@ -198,7 +201,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
-        // Time that counts as neither up nor down, between the first check and the end.
+        // Compute `unchecked`: the time since the first check that counts as neither up, down nor paused.
         let shown = truth.any_shows(target, |it| it.state == State::Paused);
         let is_removed = truth.removals_of(target).first().is_some();
         // A pause that expires while no node runs lasts until one starts.
@@ -207,8 +210,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let unchecked = end
             .since(first.at)
             .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
-        // A crash loses the last minute of history although the target was checked then, so count only the
-        // time without results.
+        // A crash loses the last minute of history, although the target was checked then. Do not blame the
+        // node for that: limit `unchecked` to the time in which the target really had no results.
         let stale = truth.longest(target, stale_age);
         let outages = truth.nodes().map(|(node, it)| {
             it.shows(target, |it| it.state.is_outage() && !it.is_stale) & &truth.runs[node]
@@ -286,7 +289,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         let wrong = truth.nodes_with_capacity().flat_map(|(node, record)| {
             let steady = (truth.lists(node, target, edition) & &settled) - &edits;
             let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
-            // The loss of a zone that saw an outage does not end it.
+            // `lasts` holds the times at which an outage may still be shown although the target passes. For
+            // example, an outage does not end merely because the zone that saw it is unreachable.
             let lasts = match edition.each {
                 Some(_) => {
                     let apart = truth.lacks_results(node, target, edition);
@@ -295,7 +299,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 None => held.clone(),
             } | &truth.lacks_witness(node, target);
             let can_confirm = has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
-            // A target that fails from only some zones need not become `down` when the other zones are lost.
+            // If a target fails from only some zones and the other zones become unreachable, all remaining
+            // nodes see it fail. Do not require it to be shown as down then.
             let fails =
                 sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_lost;
             let rules: [(Spans, &str, Predicate); 5] = [
@@ -318,7 +323,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 (
                     sees(Verdict::Unchecked).held(down),
                     "has no node in its zones",
-                    // A stale target that is up is shown as unchecked.
+                    // Users see a target that is up but stale as unchecked, so accept that too.
                     |it| it.state == State::Unchecked || it.state == State::Up && it.is_stale,
                 ),
             ];
@@ -391,8 +396,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let probes = &truth.record.probes[target];
         let probes = &probes[..probes.partition_point(|it| it.at <= at)];
-        // Only failures since the node's last passed check count as votes. A suspended node decides late, so
-        // look further back by the length of its stalls.
+        // Find `from`, the earliest time at which a failed probe can count towards this verdict. Go back at
+        // least to the node's last passed check. A suspended node decides late, so add its stalls.
         let last_pass = probes
             .iter()
             .rfind(|it| usize::from(it.node) == node && it.response == Response::Good);
@@ -412,7 +417,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it: &Probe| it.node)
             .collect::<BTreeSet<_>>()
             .len();
-        // Members that have left, or that a replaced node has not met yet, do not count.
+        // Find the members that could have voted. Assume none if a member has recently left, or if a node has
+        // lost its disk and may not know all members yet.
         let members = truth.members(from - SECOND * 10).filter(|&it| {
             truth.is_eligible(edition, it, at)
                 && truth.record.nodes[it]
@@ -427,7 +433,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         let connected = members.iter().filter(is_connected).count();
         let confirm = truth.env.editions(target).map(|it| it.confirm).min();
         let confirm = confirm.unwrap_or(0);
-        // A node that has just joined can complete the majority.
+        // A node that has just joined is not in `members`, but may still have counted towards the majority.
         let joined = truth.members(at).filter(|it| !members.contains(it));
         let joined = joined
             .filter(|&it| truth.moment(at).connects(node, it))
@@ -460,8 +466,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
-    // A reported age may omit the time that a watermark spends on the network or in a socket buffer, as the
-    // manual states.
+    // The API may report a check as more recent than it is, by the time that the owner's watermark spent on
+    // the network or in a socket buffer. The manual allows this, so compute that delay as `slack`.
     let stalls = truth.during(|it| matches!(it, Action::Stall | Action::Starve));
     let mut arrivals: Vec<(Time, Duration)> = truth
         .nodes()

@@ -20,7 +20,7 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     for (node, event) in transitions.filter(|it| it.1.to == Some(State::New)) {
         // A job may return to `New` if its heartbeat is overdue, because it must not stay up.
         let job = truth.env.original(event.target);
-        // The heartbeat may have gone to a node that this node cannot reach.
+        // During a partition, the job's heartbeat may have gone to a node that this node cannot reach.
         let apart = truth.united.complement() | &truth.broken_links();
         let apart = apart.recently(job.every + Target::GRACE);
         let reported = || match job.is_job() {
@@ -41,8 +41,8 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         }
     }
     if let [node] = &truth.record.nodes[..] {
-        // Exclude crashes, which may lose an unsaved streak, and other faults, which make results
-        // inconclusive.
+        // On a standalone node, check `fall` and `rise`. Skip the times of crashes, which may lose an unsaved
+        // streak, and of other faults, which make results inconclusive.
         let crashes = node
             .boots
             .iter()
@@ -116,7 +116,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             let (number, then) = last
                 .insert(event.target, (event.number, event.at))
                 .unwrap_or_default();
-            // A transition that reached the disk just before a restart is not sent again.
+            // A restart may skip numbers: a transition that was saved just before it is never published.
             let is_restarted = node.boot(then) != node.boot(event.at);
             let is_next = event.number == number + 1 || is_restarted && event.number > number;
             if !is_next && !truth.removals_of(event.target).meets(Time::ZERO, event.at) {
@@ -148,7 +148,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Checks that an outage of a target that only one node can check is in the target's history on all nodes.
+/// For a target that only one node can check, checks that its outage appears in the history on all nodes.
 fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
     let transitions = truth.transitions();
@@ -169,7 +169,7 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
         if truth.edits_of(target).first().is_some() {
             continue;
         }
-        // A status keeps only its last eight transitions.
+        // A status keeps only its last eight transitions, so skip a target that has had more.
         if checkers.len() != 1 || edition.each.is_some() || outage.is_none() || own().count() > 8 {
             continue;
         }

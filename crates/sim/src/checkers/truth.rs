@@ -24,7 +24,7 @@ pub(super) use observations::Verdict;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 /// Faults that only make some packets between nodes late or lost.
 const LOSSY: [Action; 3] = [Action::Lose, Action::Delay, Action::Duplicate];
-/// Faults during which the manual promises timely alerts, but none of its shorter time limits.
+/// Severe faults. During these, the manual still promises timely alerts, but waives its shorter time limits.
 const ROUGH: [Action; 7] = [
     Action::Congest,
     Action::NoDns,
@@ -39,8 +39,8 @@ const ROUGH: [Action; 7] = [
 #[derive(Debug)]
 pub(crate) struct Moment {
     from: Time,
-    /// For each node, its side of a partition, identified by the lowest node index on that side; `None` if
-    /// the node does not run.
+    /// For each node, the group of mutually connected nodes that it is in, identified by the group's lowest
+    /// node index; `None` if the node does not run. There are several such sides only during a partition.
     pub(crate) sides: Vec<Option<usize>>,
 }
 
@@ -81,7 +81,7 @@ pub(crate) struct Truth<'a> {
     pub(crate) united: Spans,
     /// When all members run and are connected over good links.
     pub(super) whole: Spans,
-    /// For each job, when it may be reported as down, and when it must be.
+    /// For each job: [when it may be reported as down, when it must be reported as down].
     late: BTreeMap<usize, [Spans; 2]>,
 }
 
@@ -222,7 +222,7 @@ impl<'a> Truth<'a> {
         effects.map(extent).collect()
     }
 
-    /// When a step of this kind is in effect for one subject.
+    /// When a step of this kind is in effect for the site, node, target or sink with this index.
     pub(super) fn spans(&self, action: Action, index: usize) -> Spans {
         spans(self.env, action, index)
     }
@@ -247,7 +247,8 @@ impl<'a> Truth<'a> {
         instants
     }
 
-    /// The times at which a condition holds. It may depend only on the nodes and on `subject`.
+    /// When the condition `holds` is true. The condition is evaluated only when the nodes or `subject`
+    /// change, so it must not depend on anything else.
     pub(crate) fn when(
         &self,
         subject: Option<(Subject, usize)>,
@@ -286,7 +287,7 @@ impl<'a> Truth<'a> {
         Spans::from_iter(steps.map(|it| self.spans(it, node)))
     }
 
-    /// When some nodes that count as connected may be unable to exchange messages.
+    /// When congestion or a one-way cut may block messages between nodes that count as connected.
     pub(super) fn broken_links(&self) -> Spans {
         self.during(|it| matches!(it, Action::Congest | Action::Cut))
     }

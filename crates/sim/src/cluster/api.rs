@@ -48,7 +48,6 @@ pub(super) fn edition(row: &Row) -> u32 {
     label.and_then(|(_, value)| value.parse().ok()).unwrap_or(0)
 }
 
-/// One process's API at one time.
 struct Api<'a> {
     process: &'a Process,
     zone: &'a str,
@@ -220,7 +219,7 @@ impl Cluster {
         self.record.nodes[node].ages.extend(ages);
     }
 
-    /// Responds to the reads that wait for a write which the node's view now includes.
+    /// Answers each API read that is waiting for a write, once the node's view includes that write.
     pub(super) fn serve_readers(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         let Some(process) = machine
@@ -262,7 +261,8 @@ impl Cluster {
         let record = &mut self.record.nodes[node];
         match status {
             Some(status) => record.statuses[target].set(self.now, status),
-            // With `Detail::Minimal`, skip transitions to `up`: there is one for every target on every node.
+            // With `Detail::Minimal` there is no API. Do not record transitions to `up` then, because every
+            // node has one for every target.
             None if to == Some(State::Up) => return,
             None => {}
         }
@@ -334,7 +334,7 @@ impl Cluster {
                 .links
                 .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
         }
-        // Skip the targets with a single transition, which is only their first result.
+        // Skip the targets with only one transition, because that transition is just their first result.
         for row in process
             .node
             .view()

@@ -14,7 +14,7 @@ use crate::scenario::{self, Sink, Target};
 /// The latency threshold of targets with warnings.
 pub(super) const WARN_LATENCY: Duration = Duration::from_millis(500);
 
-/// A calendar that reads a schedule's `cron` field as the number of milliseconds between runs.
+/// A stand-in for the cron parser. It reads a schedule's `cron` field as the milliseconds between runs.
 pub(super) const CALENDAR: Calendar = Calendar(|schedule, at| {
     let period = schedule.cron.parse::<i64>().ok()?;
     let previous = at.0 - at.0 % period;

@@ -29,7 +29,7 @@ impl Defect {
 pub enum EdgeDefect {
     /// Probes do not report that the process was suspended.
     DropLate,
-    /// Every target counts as local, so that the uplink is never suspected.
+    /// Every target is reported as being on the node's machine, so a timeout is never blamed on the uplink.
     DropUplink,
     /// Writes are confirmed, and never reach the disk.
     ConfirmEarly,
@@ -101,8 +101,8 @@ impl Cluster {
             | (EdgeDefect::KeepFault, Input::Fault(_, None)) => return None,
             (EdgeDefect::LeakCapacity, Input::Probed(_)) if self.rng.chance(2) => return None,
             (EdgeDefect::RepeatSeq, Input::Restored(all)) => all.retain(|it| it.key != Key::Origin),
-            // The store key of an API target is `a` plus its name, and the names of these targets start with
-            // `api`.
+            // Drop the records that contain `aapi`. The store key of a target created through the API is `a`
+            // plus the target's name, and scenarios give such targets names that start with `api`.
             (EdgeDefect::ForgetTargets, Input::Restored(all)) => {
                 all.retain(|it| !it.value.windows(4).any(|part| part == b"aapi"));
             }

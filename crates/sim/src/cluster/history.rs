@@ -20,7 +20,7 @@ pub(super) const READ_TIME: Duration = Duration::from_millis(500);
 pub(super) struct HistoryFile(Arc<Mutex<Vec<u8>>>);
 
 impl HistoryFile {
-    /// Another file with the same contents.
+    /// Returns an independent copy. In contrast, `clone` shares the contents.
     pub(super) fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.bytes().clone())))
     }
@@ -104,7 +104,7 @@ impl Cluster {
         }
     }
 
-    /// Records what an output of the node means for the history.
+    /// Passes a node's output to the uptime history, if the output is relevant to it.
     pub(super) fn note_history(&mut self, node: usize, output: &health::Output) {
         if self.process(node).uptimes.is_none() {
             return;
@@ -137,8 +137,8 @@ impl Cluster {
         }
     }
 
-    /// If `is_due` is set or the recorder has an urgent note, passes two things to the uptime history: the
-    /// recorder's pending notes, and which nodes keep each target's history.
+    /// Passes the recorder's pending notes to the uptime history, along with the nodes that keep each
+    /// target's history. Does so only if `is_due` is set or the recorder has an urgent note.
     pub(super) fn update_history(&mut self, node: usize, is_due: bool) {
         if self.process(node).uptimes.is_none() {
             return;

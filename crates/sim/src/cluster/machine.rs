@@ -27,13 +27,13 @@ pub(super) struct Machine {
     disk_idle_at: Time,
     pub(super) history_file: HistoryFile,
     pub(super) history_backup: HistoryFile,
-    /// How much faster its monotonic clock runs, in millionths.
+    /// How much faster than true time the monotonic clock runs, in parts per million.
     drift: i64,
-    /// The error of its wall clock that NTP leaves, in milliseconds.
+    /// The error of the wall clock that remains despite NTP, in milliseconds.
     skew_ms: i64,
     pub(super) renames: usize,
-    /// Set if the next process gets a new address: the address of the given node, or an unused one for
-    /// `Some(None)`.
+    /// The address of the next process: `None` keeps the current one, `Some(None)` takes an unused one, and
+    /// `Some(Some(node))` takes that node's.
     pub(super) moves_to: Option<Option<usize>>,
     /// The API reads that wait for a write to become visible on this node: the write's index in
     /// `Record::writes`, and its version.
@@ -63,7 +63,7 @@ impl Machine {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     started: Time,
-    /// The clock's microseconds per true second.
+    /// How many microseconds this clock advances in one second of true (simulation) time.
     rate: u128,
 }
 
@@ -94,7 +94,6 @@ pub(super) struct Commits {
 }
 
 impl Cluster {
-    /// What a node's wall clock shows.
     pub(super) fn wall(&self, node: usize) -> Wall {
         let offset = |action| {
             let steps = self.env.active(action, node, self.now);
@@ -161,7 +160,7 @@ impl Cluster {
                 name: (settings.name.clone() + &"+".repeat(self.machines[node].renames)).into(),
                 address: self.network.address(node),
                 zone: settings.zone.as_str().into(),
-                // Config files keep the addresses from before any move.
+                // Use each peer's original address, because config files are not updated when a node moves.
                 join: peers.map(|peer| Host(peer as u32).address(0)).collect(),
                 fresh_id: NodeId(hash64(&seed.to_le_bytes()) | 1),
                 wire: older.map_or(WIRE, |it| it.step.edition as u8),
@@ -169,8 +168,8 @@ impl Cluster {
                 ..ClusterConfig::alone(seed)
             },
             in_flight_max: settings.concurrency,
-            // With an odd seed, use small slices, so that bulk work takes several ticks even with few
-            // targets.
+            // In half of the scenarios (odd seeds), use small slices. Reloads and similar work then take
+            // several ticks even with few targets.
             slice: match env.scenario.seed % 2 {
                 0 => Config::default().slice,
                 _ => Config::default().slice.min(env.targets.len() / 4),
@@ -207,7 +206,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a process. All exits but a kill flush its writes first.
+    /// Ends a process. Unless the process is killed, it flushes its writes first.
     pub(super) fn exit(&mut self, node: usize, exit: Exit) {
         if self.machines[node].process.is_none() {
             return;
@@ -253,8 +252,8 @@ impl Cluster {
         }
     }
 
-    /// Gives a batch to the disk. The records of successive batches are written in sequence, but their commit
-    /// latencies overlap.
+    /// Submits a batch of writes to the disk. The disk writes one batch's records at a time, but the commit
+    /// latencies of several batches may overlap.
     pub(super) fn commit(&mut self, node: usize, batch: Batch, writes: Vec<health::Write>) {
         let (now, mean) = (self.now, self.env.nodes[node].0.disk);
         let slow = self.env.active(Action::SlowDisk, node, now);
@@ -290,7 +289,8 @@ impl Cluster {
         }
     }
 
-    /// Treats the writes of a hanging disk as done, as the agent does.
+    /// If the disk has confirmed nothing for `DISK_TIMEOUT`, marks it as hung and reports the pending writes
+    /// to the node as done. The agent does the same.
     pub(super) fn check_disk(&mut self, node: usize) {
         let now = self.now;
         let commits = &mut self.process(node).commits;

@@ -1,7 +1,7 @@
 //! UDP and TCP between nodes: addresses, NAT, firewalls, delay, loss and bandwidth.
 //!
-//! A packet's fate is decided when it is sent. The limits and timeouts are those of the `transport`
-//! crate. This module does not know what a packet contains.
+//! Whether and when a packet arrives is decided when it is sent. The limits and timeouts are those of the
+//! `transport` crate. This module does not know what a packet contains.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +26,8 @@ const PACKET: usize = 1_400;
 /// The bytes that encryption and headers add to a message.
 const OVERHEAD: usize = 100;
 const LAN_KBITS: u64 = 1_000_000;
-/// TCP fills a router's buffer but no more, so a single packet waits at most this long.
+/// The longest time that a single packet queues for a busy link. Bulk TCP transfers fill the router's buffer
+/// but no more, so the packet does not wait for the whole transfer.
 const BUFFER: Duration = Duration::from_millis(200);
 
 /// Something that arrives at a node.
@@ -34,7 +35,8 @@ const BUFFER: Duration = Duration::from_millis(200);
 pub(super) enum Packet {
     /// An input for the node's [`links::Router`]: a control datagram, or an event of a TCP connection.
     Router(Input),
-    /// A message for the node. The flag is set if the sender's release has no fallback routes.
+    /// A message for the node. The flag is set if the sender runs an older release, which cannot fall back
+    /// from UDP to TCP or a relay.
     Message(SocketAddr, Way, Vec<u8>, bool),
 }
 
@@ -80,11 +82,11 @@ pub(super) struct Network {
     env: Rc<Environment>,
     rng: Rng,
     hosts: Vec<Host>,
-    /// The node that an address leads to from within a given site (`inside`), and from other sites
-    /// (`outside`).
+    /// The node behind each address. `inside` is keyed by (site, address) and serves packets within that
+    /// site. `outside` serves packets from other sites.
     inside: BTreeMap<(usize, SocketAddr), usize>,
     outside: BTreeMap<IpAddr, usize>,
-    /// When one node last sent a datagram to another.
+    /// When the last datagram was sent, by (sender, receiver). NATs and firewalls use this to admit replies.
     flows: BTreeMap<(usize, usize), Time>,
     /// The arrival time and length of the latest messages on each one-way stream.
     streams: BTreeMap<(usize, usize), VecDeque<(Time, usize)>>,
@@ -194,7 +196,7 @@ impl Network {
         }
     }
 
-    /// The node at which packets from `from` to `address` end.
+    /// The node that receives the packets which `from` sends to `address`.
     fn locate(&self, now: Time, from: usize, address: SocketAddr) -> Option<usize> {
         let inside = self.inside.get(&(self.site(from), address));
         let outside = || self.outside.get(&address.ip());
@@ -206,7 +208,7 @@ impl Network {
         permille > 0 && self.rng.below(1_000) < permille
     }
 
-    /// How many of a thousand packets on a link the active steps of this kind affect.
+    /// The share of the packets from `from` to `to` that active steps of this kind affect, in thousandths.
     fn share(&self, action: Action, now: Time, (from, to): (usize, usize)) -> u64 {
         let steps = self
             .env
@@ -238,8 +240,8 @@ impl Network {
         (env.is_open(from, to, now) && !self.happens(loss)).then_some(delay)
     }
 
-    /// Sends `legs` TCP segments in alternating directions, with retransmissions. Returns the arrival time of
-    /// the last one, or `None` after `timeout`.
+    /// Sends `legs` TCP segments back and forth, and retransmits lost ones. Returns the arrival time of the
+    /// last segment, or `None` if retransmissions take longer than `timeout`.
     fn exchange(
         &mut self,
         now: Time,
@@ -463,8 +465,8 @@ impl Network {
             return;
         };
         let (first, at) = (first.max(last), (first + wait).max(last));
-        // The transport reports progress while a long frame arrives, so that the router does not consider the
-        // connection dead.
+        // While a long frame arrives, the real transport reports progress, so that `links::Router` does not
+        // consider the connection dead. Do the same every 250 ms.
         let parts = (1..).map(|nth| first + Duration::from_millis(250) * nth);
         for part in parts.take_while(|part| *part < at) {
             self.arrivals

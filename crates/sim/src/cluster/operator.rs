@@ -53,7 +53,7 @@ impl Cluster {
         }
     }
 
-    /// A running node that a request of this step may be sent to.
+    /// Picks a random running node, among those that the step allows, to receive the step's request.
     fn receiver(&mut self, effect: &Effect) -> Option<usize> {
         let runs =
             |node: &usize| self.machines[*node].process.is_some() && effect.applies_to(*node);
@@ -97,7 +97,8 @@ impl Cluster {
             Action::Rename => machine.renames += 1,
             Action::Flush => self.network.flush(node),
             Action::Stall => self.stall(node, effect.until),
-            // Two overlapping starvation timers would keep the node from running at all.
+            // If another `Starve` step is active, its timer is already running. A second timer would keep the
+            // node from running at all.
             Action::Starve if env.active(Action::Starve, node, now).count() > 1 => {}
             Action::Starve => self.starve(node),
             Action::Ping => self.send_at(now, node, Message::Ping(index, 0)),

@@ -1,8 +1,8 @@
 //! One process: the event loop that feeds a node and executes its outputs, as the agent's does.
 //!
-//! An input keeps the loop busy for a time (`cost.rs`). Its outputs take effect after that time,
-//! and later inputs wait in a queue. The transport, probes and deliveries run on other threads in
-//! the agent, so here only a suspended process delays them.
+//! An input keeps the loop busy for a time (`cost.rs`). Its outputs take effect after that time, and later
+//! inputs wait in a queue. The agent runs the transport, probes and notifications on other threads, so a busy
+//! loop does not delay them here. Only a suspended process does.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -25,28 +25,25 @@ use crate::scenario::{Action, Subject};
 const TICK: Duration = Duration::from_millis(8);
 /// How long a stopping agent waits for the responses of sinks.
 const FLUSH: Duration = Duration::from_secs(2);
-/// The outputs of a turn that is shorter than this take effect at once, which saves one simulator event per
-/// input.
+/// If a turn is shorter than this, its outputs take effect at once. That saves a simulator event per input.
 const NOTICEABLE: Duration = Duration::from_millis(1);
-/// The number of consecutive ticks without an output or a later deadline that count as a busy loop.
+/// A node is in a busy loop after this many ticks in a row that neither produce output nor move its deadline.
 const SPINS: u32 = 250;
 
 /// Something that happens to a process.
 #[derive(Debug)]
 pub(super) enum Message {
-    /// An input for the node.
     Input(Input),
-    /// A deadline may have come.
+    /// A timer of the node, the router or the uptime history may be due.
     Wake,
     /// The event loop has finished a turn.
     Idle,
     /// A second has passed.
     Second,
-    /// A packet from another node.
     Packet(Packet),
     /// The result of a probe, and the time at which the probe was due to end.
     Probed(Time, Probed),
-    /// The request for a notification reaches the sink's address.
+    /// A notification arrives at its sink, if the network lets it through.
     Deliver(Box<alerting::Message>),
     /// The disk may have finished a commit.
     Committed,
@@ -58,7 +55,6 @@ pub(super) enum Message {
     Ping(usize, u8),
     /// SIGTERM.
     Terminate,
-    /// The process ends.
     Exit(Exit),
 }
 
@@ -87,18 +83,17 @@ pub(super) struct Process {
     pub(super) alert_status: Arc<AlertStatus>,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
-    /// The notifications in flight, each with its result and the time at which that is known.
+    /// The notifications in flight, by id: when the sink's response arrives, and the response.
     pub(super) responses: BTreeMap<u64, (Time, Answer)>,
     /// Whether each subsystem was failing at the last report to the node.
     faults: BTreeMap<Fault, bool>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
-    /// The queued API requests, each as the indexes of a step and a target, and the number of requests in
-    /// progress.
+    /// API requests: (a queue of (step index, target index), the number of requests in progress).
     pub(super) requests: (VecDeque<(usize, usize)>, usize),
     pub(super) polls: super::api::Polls,
     pub(super) stalled_until: Time,
-    /// The datagrams that arrived during a stall.
+    /// The number of datagrams that have arrived while the process is suspended.
     pub(super) buffered: u32,
     /// The start and the end of the latest turn.
     busy_since: Time,
@@ -108,7 +103,7 @@ pub(super) struct Process {
     /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
     turn: Option<Vec<Output>>,
     queue: VecDeque<Input>,
-    /// The number of membership packets at the front of `queue`, where they overtake other inputs.
+    /// The number of membership packets at the front of `queue`. These packets overtake all other inputs.
     urgent: usize,
     wake_at: Option<Time>,
     idle_ticks: u32,
@@ -253,12 +248,13 @@ impl Cluster {
         }
     }
 
-    /// Writes what the node and the history still hold in memory.
+    /// Shuts the process down cleanly: saves what the node and the uptime history still hold in memory.
     pub(super) fn shut_down(&mut self, node: usize) {
         let (now, process) = (self.now, self.process(node));
         let mut outputs = process.turn.replace(Vec::new()).unwrap_or_default();
         outputs.extend(process.handle(now, Input::Stop));
-        // The agent cancels the deliveries that have sent nothing, and waits briefly for the others.
+        // A stopping agent cancels the notifications that it has not sent yet, and waits `FLUSH` for the
+        // responses to the others. Report those outcomes to the node.
         for (id, (due, answer)) in std::mem::take(&mut process.responses) {
             if due <= now + FLUSH || matches!(answer, Answer::Refused(_)) {
                 outputs.extend(process.handle(now, Input::Alerted(id, answer)));
@@ -375,7 +371,7 @@ impl Cluster {
                     (Fault::Disk, is_full || process.commits.is_hung)
                 }
                 Action::BadReload => (Fault::Reload, env.is(action, node, now)),
-                // The lists and files that a node needs are unknown until it is ready.
+                // Until the node is ready, it does not know which discovery lists and secret files it needs.
                 _ if !process.is_ready() => continue,
                 Action::BadList => (Fault::Discovery, env.is(action, node, now)),
                 Action::LostSecret => (Fault::Secret, env.is(action, node, now)),

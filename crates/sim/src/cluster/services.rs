@@ -36,7 +36,7 @@ const fn timed_out(phase: Phase) -> CheckResult {
 }
 
 impl Cluster {
-    /// Whether a request gets through. TCP hides light loss, so it takes two lost packets to fail.
+    /// Whether a request gets through. TCP retransmits, so the request fails only if two packets are lost.
     fn gets_through(&mut self, path: Path) -> bool {
         let Path::Open(out, into) = path else {
             return false;
@@ -45,7 +45,7 @@ impl Cluster {
         loss == 0 || self.rng.below(1_000) >= loss || self.rng.below(1_000) >= loss
     }
 
-    /// Whether a node's router resets a connection on the server's behalf.
+    /// Whether the router of the node's site resets the connection, as some do while their uplink is down.
     fn is_reset(&self, node: usize, path: Path) -> bool {
         matches!(path, Path::SourceOffline) && self.env.sites[self.env.nodes[node].1].resets
     }
@@ -99,8 +99,8 @@ impl Cluster {
         self.send_at(now + took, node, Message::Probed(now + took, probed));
     }
 
-    /// The IP address of a target as `node` sees it. Targets that are declared together share an address. It
-    /// is private if the target is behind a VPN, or behind the same NAT or firewall as the node.
+    /// The IP address of a target as `node` sees it. All targets of one scenario entry share an address. The
+    /// address is private if the target is behind a VPN, or behind the same NAT or firewall as the node.
     fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
         let (env, site) = (&self.env, self.env.targets[target].site);
         let name = &env.original(target).name;
@@ -114,7 +114,7 @@ impl Cluster {
         })
     }
 
-    /// Tests the connection to a sink's server, which is named like the sink.
+    /// Runs the node's connection test against a sink's server. Here, `server` is the sink's name.
     pub(super) fn test_connection(&mut self, node: usize, server: Arc<str>) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         let sink = env.scenario.sinks.iter().position(|it| *it.name == *server);
@@ -130,7 +130,8 @@ impl Cluster {
             Path::Open(out, into) => out.max(into),
             Path::SourceOffline | Path::Unreachable => 1_000,
         };
-        // A handshake completes promptly only if neither of its two packets is lost.
+        // Simulate four TCP handshakes. Each completes promptly only if neither of its two packets is lost.
+        // The connection counts as prompt if at least three do.
         let arrived = (0..4).filter(|_| loss == 0 || (0..2).all(|_| self.rng.below(1_000) >= loss));
         let is_prompt = arrived.count() >= 3;
         let is_down = env.meets(&[Action::SinkDown], sink, node, now).is_some();
@@ -202,7 +203,7 @@ impl Cluster {
 
     pub(super) fn finish_probe(&mut self, node: usize, due: Time, mut probed: Probed) {
         probed.late = self.now.since(due);
-        // A server does not wait forever for a client that is suspended.
+        // If the node was suspended for longer than the timeout, the server may have closed the connection.
         if probed.late > probed.timeout
             && probed.result == CheckResult::Passed
             && self.rng.chance(50)
@@ -212,7 +213,7 @@ impl Cluster {
         self.submit(node, Input::Probed(probed));
     }
 
-    /// Passes the outcome of a job's check, which the node has evaluated itself, back to the node as a probe
+    /// A job is not probed: the node evaluates the check itself. This passes the outcome back as a probe
     /// result.
     pub(super) fn evaluate_job(&mut self, node: usize, check: Check, outcome: Outcome) {
         let probed = Probed {
@@ -270,7 +271,8 @@ impl Cluster {
                 && matches!(env.path(site, env.nodes[node].1, now), Path::Open(..))
         };
         let receiver = nodes.into_iter().find(accepts);
-        // A job that cannot report because of its own uplink looks like one that does not run.
+        // Record the run, unless the job's own site is offline and no node accepted the heartbeat. To the
+        // nodes, such a run looks the same as no run.
         if receiver.is_some() || !env.is(Action::Offline, site, now) {
             self.record.runs[target].push((now, is_success));
         }

@@ -34,7 +34,7 @@ const fn count(total: &mut Bytes, way: Way, len: usize) {
 }
 
 impl Cluster {
-    /// Sends a message of the node.
+    /// Sends a node's message to a peer, and counts it as traffic.
     pub(super) fn transmit(&mut self, node: usize, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         let record = &mut self.record.nodes[node];
         count(&mut record.sent, way, bytes.len());

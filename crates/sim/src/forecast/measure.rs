@@ -56,7 +56,7 @@ pub struct Bounds {
     pub gap: Duration,
     /// The limit from the end of a partition until all nodes agree.
     pub equal: Duration,
-    /// The maximum number of checks of a target, as a percentage of the number that its interval calls for.
+    /// The limit on a target's number of checks, as a percentage of one check per interval.
     pub checks_percent: u64,
 }
 
@@ -104,7 +104,7 @@ pub struct Share {
     pub ran: Duration,
     /// Its scheduled checks.
     pub checks: u64,
-    /// Its probes to confirm other nodes' failures.
+    /// The probes that it made to vote on failures that other nodes saw.
     pub votes: u64,
     /// What it sent, without encryption and headers.
     pub sent: Bytes,
@@ -134,8 +134,9 @@ pub struct Summary {
 pub struct Forecast {
     /// The time limits that the measurements are compared with.
     pub bounds: Bounds,
-    /// The times from the start of an outage until every node showed it. The first entry covers outages far
-    /// from any fault. The second covers those near a fault, and counts from the last fault.
+    /// The times from the start of an outage until every node showed it. Index 0 is for outages with no
+    /// recent kill, restart or partition. Index 1 is for the others, measured from the last such event if
+    /// that is later.
     pub shown: [Spread; 2],
     /// Like `shown`, for the ends of outages.
     pub recovered: [Spread; 2],
@@ -149,13 +150,14 @@ pub struct Forecast {
     pub false_alarms: u64,
     /// Outages that some node did not show in time.
     pub missed: u64,
-    /// The longest gap while some node ran. The gap after a target's first check does not count.
+    /// The longest time between two checks of a target, while any node ran. The time from a target's first
+    /// check to its second does not count.
     pub gap: Option<Gap>,
     /// The scheduled checks that were started.
     pub checks: u64,
     /// The number of checks that were due while some node ran: for all targets, and for a single target.
     pub due: (u64, u64),
-    /// The target with the most checks, counted from 1, and their number.
+    /// The target with the most checks: (target number, counted from 1; number of checks).
     pub most: Option<(usize, u64)>,
     /// What followed each kill.
     pub kills: Vec<Fate>,
@@ -248,7 +250,7 @@ fn bounds(simulation: &Simulation, truth: &Truth<'_>) -> Bounds {
     }
 }
 
-/// The time from `from` to the first instant before `until` that is not in `wrong`.
+/// How long after `from` the condition `wrong` stops holding; `None` if it holds until `until`.
 fn time_until_right(wrong: &Spans, from: Time, until: Time) -> Option<Duration> {
     let right = wrong.around(from).map_or(from, |it| it.1);
     (right < until).then(|| right.since(from))
@@ -387,7 +389,7 @@ fn shares(truth: &Truth<'_>) -> Vec<Share> {
 
 fn summarize(run: &Run) -> Vec<Summary> {
     let mut by_invariant = BTreeMap::new();
-    // The report is about states and notifications, not about staleness and uptime.
+    // Leave out the invariants on staleness and uptime. The report covers only states and notifications.
     let is_reported = |it: &&crate::Violation| {
         !matches!(
             it.invariant,

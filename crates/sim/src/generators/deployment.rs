@@ -30,8 +30,8 @@ impl Draw {
             ];
             let site = Site {
                 name: (*name).into(),
-                // The first site is open, because the nodes of other sites join through it. The last has only
-                // targets.
+                // The first site has no NAT or filter, because the nodes of other sites join through it.
+                // Neither has the last site, which contains only targets.
                 access: if nth == 0 || nth == count {
                     Access::Open
                 } else {
@@ -146,7 +146,7 @@ impl Draw {
         self.scenario.targets.push(job);
     }
 
-    /// Settings with short intervals, for scenarios of a few minutes.
+    /// Returns a target with random settings and a short interval, for scenarios that last a few minutes.
     pub(super) fn small_target(&mut self, name: &str) -> Target {
         let interval = self.pick(&[500, 1_000, 1_000, 2_000]);
         let fall = self.pick(&[1, 2, 2, 3, 3]);
@@ -163,7 +163,7 @@ impl Draw {
         }
     }
 
-    /// Three to `most` targets, each with its own settings.
+    /// Adds between three and `most` targets, each with its own settings.
     pub(super) fn small_targets(&mut self, most: u64) {
         let count = self.between(3, most);
         let dependent = self.pick(&[0, 0, 0, 50, 100]);
@@ -180,7 +180,7 @@ impl Draw {
         }
     }
 
-    /// A webhook, and perhaps a team's pager, a site's mail server and a dead man's switch.
+    /// Adds a webhook. Randomly also adds a team's pager, a site's mail server and a dead man's switch.
     pub(super) fn sinks(&mut self) {
         let named = |name: &str| Sink {
             name: name.into(),

@@ -80,7 +80,7 @@ impl Draw {
         format!("n{}", self.between(1, self.scenario.nodes.len() as u64))
     }
 
-    /// At least one node, and not all unless there is only one.
+    /// Picks a random set of nodes. The set is never empty, and in a cluster it never contains all nodes.
     fn nodes(&mut self) -> Names {
         let count = self.scenario.nodes.len();
         let chosen: Vec<String> = (1..=count)
@@ -119,7 +119,7 @@ impl Draw {
         (entry, name)
     }
 
-    /// Adds `count` random events, drawn from a few of `families` or from all of them.
+    /// Adds `count` random events. Most scenarios use only one to three kinds of event from `families`.
     pub(super) fn faults(&mut self, families: &[&[Family]], count: u64) {
         let (families, kinds) = (families.concat(), self.pick(&[1, 2, 3, 30]));
         let chosen: Vec<Family> = (0..kinds).map(|_| self.pick(&families)).collect();
@@ -142,7 +142,7 @@ impl Draw {
             Family::NatFlush => _ = self.add(instant, Action::Flush, &site),
             Family::Congestion => self.add(span, Action::Congest, &site).permille = 700,
             Family::Sleep => {
-                // A laptop's network returns some seconds after its processes.
+                // When a laptop wakes up, its processes resume a few seconds before its network does.
                 let laptop = self.pick(&self.scenario.nodes.clone());
                 let is_alone = self
                     .scenario

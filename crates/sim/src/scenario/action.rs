@@ -1,4 +1,4 @@
-//! The kinds of steps. Names in backticks are fields of [`super::Step`].
+//! The actions that a scenario's steps can perform.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +37,7 @@ pub enum Action {
     SlowDisk,
     /// A node's disk accepts no writes.
     FullDisk,
-    /// Half of a node's probes find no file descriptor.
+    /// Half of a node's probes fail because no file descriptor is available.
     NoDescriptors,
     /// A node's API refuses connections.
     Overload,
@@ -45,15 +45,15 @@ pub enum Action {
     Ahead,
     /// A node's wall clock is `delay` behind.
     Behind,
-    /// Nothing passes between these nodes and the others. Targets and sinks are not affected.
+    /// No traffic passes between the nodes in `on` and all other nodes. Targets and sinks are not affected.
     Partition,
-    /// Nothing passes from these nodes to those of `by`; the other direction works.
+    /// No traffic passes from the nodes in `on` to the nodes in `by`. The other direction works.
     Cut,
-    /// `permille` of the packets from these nodes to those of `by` are lost.
+    /// `permille` of the packets from the nodes in `on` to the nodes in `by` are lost.
     Lose,
-    /// `permille` of the packets from these nodes to those of `by` arrive up to `delay` later.
+    /// `permille` of the packets from the nodes in `on` to the nodes in `by` arrive up to `delay` later.
     Delay,
-    /// `permille` of the datagrams from these nodes to those of `by` arrive twice.
+    /// `permille` of the datagrams from the nodes in `on` to the nodes in `by` arrive twice.
     Duplicate,
 
     /// A node that starts during the step has no `cluster` section.
@@ -72,9 +72,9 @@ pub enum Action {
     Reload,
     /// `roundsman drain`.
     Drain,
-    /// `roundsman forget` is run for these nodes, through the API of the nodes in `by`.
+    /// `roundsman forget` is run for the nodes in `on`, through the API of the nodes in `by`.
     Forget,
-    /// These nodes send each other a short datagram, a long one and a stream message every second.
+    /// Every second, the nodes in `on` send each other a short datagram, a long one and a stream message.
     Ping,
     /// A node cannot read a discovery list.
     BadList,
@@ -100,8 +100,8 @@ pub enum Action {
     /// A job reports a failure to a node in `by`.
     Fail,
 
-    /// Targets are created or replaced with their version `edition`, through the API of a node in `by`, as
-    /// discovery does.
+    /// Targets are created or replaced through the API of a node in `by`, as discovery does. `edition`
+    /// selects the version of their definitions.
     Put,
     /// Targets are deleted through the API of a node in `by`.
     Delete,
@@ -120,8 +120,8 @@ pub enum Action {
     RespondLate,
     /// A sink responds with status 429.
     Throttle,
-    /// A sink rejects problem notifications about `targets`: at once with status 400, or, if `delay` is set,
-    /// after that time with status 500.
+    /// A sink rejects problem notifications about `targets`. If `delay` is set, the sink responds with status
+    /// 500 after that time. Otherwise it responds with status 400 at once.
     RejectProblems,
     /// Like [`Self::RejectProblems`], for the recoveries of `targets`.
     RejectRecoveries,
@@ -159,7 +159,7 @@ impl Action {
         self < Self::Standalone
     }
 
-    /// Whether a node's process must not run during it.
+    /// Whether the node's process is down for the duration of the step.
     #[must_use]
     pub const fn stops_process(self) -> bool {
         matches!(self, Self::Kill | Self::Wipe | Self::Restore | Self::Stop)

@@ -25,7 +25,7 @@ use thiserror::Error;
 
 use super::{Detail, FOREVER, Scenario, Step};
 
-/// A line that is not part of the format.
+/// The error for a line that cannot be parsed.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 #[error("cannot parse '{line}': {why}")]
 pub struct ParseError {
@@ -94,7 +94,7 @@ fn convert<T: DeserializeOwned>(value: Value) -> Result<T, String> {
     serde_json::from_value(value).map_err(|error| error.to_string())
 }
 
-/// A number, a boolean, a duration in seconds such as `1.5s`, or else text.
+/// Parses a field's value as a number, a boolean or a duration such as `1.5s`. Anything else is a string.
 fn value(text: &str) -> Value {
     let seconds = text.strip_suffix('s').and_then(|it| it.parse::<f64>().ok());
     match seconds {
@@ -115,7 +115,7 @@ fn word(value: &Value) -> String {
     }
 }
 
-/// The `key=value` words of the fields that differ from the default, except `skipped`.
+/// Formats the fields of `record` as `key=value` words. Omits default values and the fields in `skipped`.
 fn words<T: Serialize + Default>(record: &T, skipped: &[&str]) -> String {
     let (fields, default) = (json!(record), json!(T::default()));
     let fields = fields.as_object().into_iter().flatten();

@@ -1,4 +1,4 @@
-//! Every bug that can be planted. The `explore` example shares this list.
+//! The list of all bugs that tests can inject on purpose. The `explore` example shares this list.
 
 use health::Defect as Node;
 use sim::{Defect, EdgeDefect as Edge};

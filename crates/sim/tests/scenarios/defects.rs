@@ -1,11 +1,11 @@
-//! Every planted defect makes a scenario violate an invariant that holds without the defect.
+//! Tests that the simulator detects each injected bug: some invariant must fail with it, and hold without it.
 
 use sim::known::{self, KnownFailure};
 use sim::{Defect, Scenario};
 
 use crate::defect_list;
 
-/// Some defects show only with certain delays, so each scenario gets this many seeds.
+/// The number of seeds to try per scenario, because some bugs appear only with certain random delays.
 const SEEDS: u64 = 30;
 
 fn is_detected(entry: &KnownFailure, defect: Defect) -> bool {

@@ -3,8 +3,8 @@
 
 use crate::script::Script;
 
-/// A script for nodes that are counted from 0. A config file is written as a string in which each letter is a
-/// target.
+/// Builds a scenario that rolls out config files. Nodes are numbered from 0. A config file is written as a
+/// string with one letter per target, so "ab" defines the targets `a` and `b`.
 struct Rollout(Script);
 
 fn names(letters: &str) -> String {
@@ -96,10 +96,10 @@ impl Rollout {
     }
 }
 
-/// The seconds after which a cluster is established. In its first minute, its config is easily replaced.
+/// The seconds to wait until a new cluster's config is settled. In the first minute, it is easily replaced.
 const SETTLED: u64 = 75;
 
-/// An established cluster whose nodes all have this file.
+/// Starts `hosts` nodes with the config `file`, and runs them for `SETTLED` seconds.
 fn cluster(seed: u64, hosts: u32, file: &str) -> Rollout {
     let mut rollout = Rollout::new(seed, hosts);
     (0..hosts).for_each(|host| rollout.start(host, file));
@@ -125,7 +125,7 @@ fn a_reload_on_one_node_applies_to_all_and_stale_files_do_not_undo_it() {
     let mut rollout = cluster(1, 5, "ab");
     rollout.reload(0, "abc");
     all_check_after(&mut rollout, 2, "abc");
-    // A log rotation makes the other nodes reload their old files.
+    // The other nodes reload their old files, as they might during a log rotation.
     (1..5).for_each(|host| rollout.reload(host, "ab"));
     all_check_after(&mut rollout, 15, "abc");
     let cluster = rollout.0.cluster();
@@ -225,7 +225,7 @@ fn a_config_rollback_survives_the_return_of_an_offline_node() {
         (0..2).for_each(|host| rollout.reload(host, file));
         rollout.run(5);
     }
-    // The deployment reaches node 2 late, so it gets the file that was rolled back.
+    // A delayed deployment now gives node 2 the file that the other nodes have already rolled back.
     rollout.start(2, "abc");
     all_check_after(&mut rollout, 20, "ab");
 }
@@ -236,7 +236,7 @@ fn a_config_rollback_survives_a_node_that_crashed_with_the_bad_file() {
         let mut rollout = cluster(40 + seed, 3, "abc");
         rollout.cut(&[2], 30);
         rollout.run(1);
-        // Only this node has read the file, and no peer has learned of it.
+        // Node 2 loads a bad file while it is cut off, and crashes before any peer learns of the file.
         rollout.reload(2, "a");
         rollout.run(1);
         rollout.kill(2);
@@ -255,7 +255,7 @@ fn the_newest_file_wins_after_rollouts_on_both_sides_of_a_partition() {
     let mut rollout = cluster(50, 5, "a");
     rollout.cut(&[3, 4], 60);
     rollout.run(20);
-    // Reloading an old file does not make it newer.
+    // Node 3 reloads its unchanged file many times. This must not make its config count as newer.
     for _ in 0..10 {
         rollout.reload(3, "a");
         rollout.run(1);
@@ -275,7 +275,7 @@ fn restarting_a_node_with_a_divergent_file_never_changes_the_config() {
         rollout.start(2, "x");
         all_check_after(&mut rollout, 10, "abc");
     }
-    // The file has no effect even while its node is the only one running.
+    // Node 2's divergent file has no effect even while node 2 is the only one running.
     rollout.stop(0);
     rollout.stop(1);
     all_check_after(&mut rollout, 30, "abc");
@@ -318,7 +318,7 @@ fn the_larger_cluster_keeps_its_file_when_two_clusters_merge() {
         small.iter().for_each(|host| rollout.reload(*host, "st"));
         rollout.run(5);
         assert_eq!(rollout.checked(small[0]), "st");
-        // The clusters find each other even after a long time.
+        // The partition ends. Although it was long, the two clusters find each other and merge.
         all_check_after(&mut rollout, 100, "lm");
         assert_eq!(rollout.seen_of_known(0), Some((5, 5)));
     }

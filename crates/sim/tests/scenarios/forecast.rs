@@ -10,7 +10,7 @@ const fn at(second: u64) -> Time {
     Time(second * 1_000_000)
 }
 
-/// Small and quick: four nodes, eight targets every second, two minutes.
+/// A quick simulation: four nodes check eight targets once per second for two minutes.
 fn small(seed: u64) -> Simulation {
     Simulation {
         nodes: 4,
@@ -160,7 +160,8 @@ fn clusters_with_extreme_settings_can_be_simulated() {
     }
 }
 
-/// A new owner checks a target with a long interval at once, which must not count as a burst.
+/// After a takeover, the new owner checks the target at once, ahead of its long interval. The `NoBurst`
+/// invariant must allow this early check.
 #[test]
 fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
     let simulation = Simulation {
@@ -175,7 +176,7 @@ fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
     assert_eq!(simulation.run().violations, []);
 }
 
-/// The survivor of a pair decides alone. While the link between the two nodes is cut, each decides alone.
+/// In a cluster of two, a node decides without votes if its peer is dead or the link between them is cut.
 #[test]
 fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
     for seed in 0..10 {
@@ -193,7 +194,7 @@ fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
     }
 }
 
-/// Handing a target over must not remove the definition that a running vote needs.
+/// A node that hands a target to another owner must keep the target's definition until its vote has ended.
 #[test]
 fn a_vote_completes_after_its_target_is_handed_over() {
     for seed in 0..30 {
@@ -238,7 +239,7 @@ fn no_outage_is_simulated_if_the_run_is_too_short_for_one() {
     assert_eq!(simulation.run().downs, 0);
 }
 
-/// `defects.rs` tests every defect. This test shows that a [`Simulation`] plants one and reports it.
+/// Tests that a [`Simulation`] can inject a bug and report the violation. `defects.rs` covers all such bugs.
 #[test]
 fn a_target_marked_down_by_a_minority_without_votes_is_reported_as_a_false_alarm() {
     let mut invariants = Vec::new();

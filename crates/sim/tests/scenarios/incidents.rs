@@ -4,8 +4,8 @@ use sim::{Run, State};
 
 use crate::script::{holds, parse, received, simulate};
 
-/// The alerts about subjects whose names start with `prefix`, each as its second of arrival and whether it is
-/// a problem (`true`) or a recovery.
+/// The alerts whose name starts with `prefix`, as (second of arrival, `true` for a problem or `false` for a
+/// recovery).
 fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
     let notifications = run.record.notifications.iter();
     let all = notifications.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
@@ -14,20 +14,20 @@ fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
         .collect()
 }
 
-/// The seconds at which sinks received recoveries of the subjects whose names start with `prefix`.
+/// The seconds at which sinks received recoveries for the names that start with `prefix`.
 fn recoveries(run: &Run, prefix: &str) -> Vec<u64> {
     let ends = alerts(run, prefix).into_iter().filter(|it| !it.1);
     ends.map(|it| it.0).collect()
 }
 
-/// The seconds at which sinks received a request that has some target as down.
+/// The seconds at which sinks received a notification that reports some target as down.
 fn downs(run: &Run) -> Vec<u64> {
     let requests = run.record.notifications.iter();
     let downs = requests.filter(|it| it.alerts.iter().any(|it| it.state == State::Down));
     downs.map(|it| it.at.0 / 1_000_000).collect()
 }
 
-/// The states in the alerts about the subjects whose names start with `prefix`.
+/// The states reported by the alerts whose name starts with `prefix`.
 fn states(run: &Run, prefix: &str) -> Vec<State> {
     received(&run.record, prefix).map(|it| it.state).collect()
 }
@@ -202,8 +202,8 @@ fn an_alert_group_is_closed_although_each_side_of_a_partition_has_resolved_only_
 
 #[test]
 fn an_uplink_that_returns_during_a_check_marks_no_target_down_even_with_fall_1() {
-    // Try many end times, so that some uplink outage ends during the first check that it affects, whatever
-    // the schedule is.
+    // The uplink must return during the first check that its outage affects. The time of that check depends
+    // on the schedule, so try many end times for the outage.
     for until in (103..170).step_by(3) {
         let run = holds(&format!(
             "end 300s\nsite a\nnode a site=a\ntarget web interval=60s timeout=10s fall=1\n\
@@ -369,7 +369,7 @@ fn a_second_gap_does_not_keep_the_start_time_of_the_first_if_a_check_completed_i
 
 #[test]
 fn no_recovery_is_sent_for_an_alert_whose_delivery_a_shutdown_cancelled() {
-    // One of these shutdowns happens during the first attempt to connect to the sink.
+    // Try many shutdown times, so that one falls within the first attempt to connect to the sink.
     for (nodes, at) in [1, 3]
         .into_iter()
         .flat_map(|it| (33..45).map(move |at| (it, at)))
@@ -399,7 +399,7 @@ fn an_alert_about_overdue_checks_stays_open_when_the_node_that_sent_it_restarts(
             "end 520s\nnode n1 concurrency=1\nnode n2\n\
              target web count=80 interval=30s timeout=20s\nsink hook\n50s.. hang web*\n{restart}"
         );
-        // Ignore violations, because the checkers assume that nodes have enough capacity.
+        // n1 is overloaded on purpose. Ignore the invariants, which assume that nodes have enough capacity.
         let run = simulate(&text);
         let all = received(&run.record, "");
         let of_node = all.filter(|it| it.key.starts_with("node/n1/outage"));
@@ -468,7 +468,8 @@ fn a_lost_uplink_marks_no_plugin_target_down_after_a_restart_or_with_only_peers_
 
 #[test]
 fn a_plugin_target_is_notified_even_if_the_only_peer_or_public_host_fails_at_the_same_time() {
-    // Without its partner, a node cannot rule out that it has lost its uplink.
+    // With two nodes, n1 loses its only peer and cannot rule out that its own uplink has failed. It therefore
+    // reports the targets as unchecked instead of down.
     for (nodes, fault, state) in [
         (2, "30s.. kill n2", State::Unchecked),
         (3, "30s.. drop web", State::Down),
@@ -627,7 +628,8 @@ fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
 
 #[test]
 fn a_restart_of_all_nodes_that_saw_an_outage_does_not_end_it() {
-    // With `confirm=1` and in a pair, the votes are tied and the outage is unconfirmed.
+    // Each case is (nodes, `confirm`, the nodes that see the outage). In the last two cases the votes are
+    // tied, so the outage is unconfirmed.
     let cases = [(5, 2, "n1,n2,n3"), (3, 1, "n1"), (2, 2, "n1")];
     let steps = ["100s..110s stop", "100s..190s stop", "100s..190s kill"];
     for ((count, confirm, by), step) in cases.into_iter().flat_map(|it| steps.map(|s| (it, s))) {

@@ -4,7 +4,7 @@ use health::State;
 
 use crate::script::{Script, received};
 
-/// A script with a job, an edition of the job that is paused, and another target.
+/// A script with the targets `job` and `other`. A second version of `job` (`edition=1`) is paused.
 fn script(nodes: u32, every: u64) -> Script {
     let job = format!("every={every}s manual=true interval=1s fall=2 rise=1");
     let targets = format!("target job {job}\ntarget job {job} edition=1 paused=true\ntarget other");
@@ -177,7 +177,8 @@ fn heartbeats_lost_with_a_full_disk_raise_no_alert() {
         script.wait(1);
         script.during(77, "full-disk *");
         for run in 0..6 {
-            // The restart has lost the heartbeats, so the job is unknown until its next one.
+            // The nodes are killed after run 3, and lose the heartbeats that the full disk did not store. The
+            // job is then unknown until its next heartbeat.
             let state = if run == 4 { State::Unknown } else { State::Up };
             expect(&mut script, 18, state);
             script.step("succeed job");
@@ -197,7 +198,7 @@ fn a_jobs_deadline_is_postponed_while_the_api_refuses_connections() {
         script.during(90, "overload *");
         expect(&mut script, 50, State::Unknown);
         assert_eq!(alerts(&script, "job"), [""; 0]);
-        // The next run could not report either, so the job cannot be checked.
+        // The API also refuses the job's next heartbeat, so the sink is told that the job is unchecked.
         expect(&mut script, 40, State::Unknown);
         assert_eq!(notified_states(&script), [sim::State::Unchecked]);
         expect(&mut script, 30, State::Down);
@@ -297,7 +298,8 @@ fn a_long_partition_or_stall_of_another_node_does_not_move_a_jobs_deadline() {
             expect_without(&mut script, Some(node), 15, State::Up);
         }
         expect(&mut script, 10, State::Up);
-        // An isolated node cannot rule out that it is the last survivor, which must alert.
+        // The partitioned node receives no heartbeats. It alerts, because it cannot tell a partition from the
+        // death of all other nodes. A stalled node sends nothing.
         let expected: &[&str] = if fault == "stall" {
             &[]
         } else {

@@ -2,8 +2,8 @@
 
 use crate::script::{has_no_new_failure, holds, parse};
 
-/// Declares one site with one node for each word of `accesses`. All nodes join through the first two.
-/// [`links_work`] replaces `LINK` with a delay and a loss.
+/// Returns scenario text with one site per word of `accesses`, and one node per site. All nodes join through
+/// the first two. The text has the placeholder `LINK`, which [`links_work`] replaces with a delay and a loss.
 fn sites(accesses: &str) -> String {
     let site = |(nth, access)| {
         format!("site s{nth} access={access} LINK\nnode n{nth} site=s{nth} join=n1,n2\n")
@@ -99,8 +99,8 @@ fn a_second_node_with_the_same_address_is_rejected_but_a_restarted_one_is_not() 
 fn a_neighbour_that_listens_at_the_address_of_a_remote_member_does_not_replace_it() {
     let neighbour = "node n4 site=s3 join=n1 alias_of=n2\n";
     links_work(&(sites("open nat nat") + neighbour), "");
-    // Now n2 and n3 both reach the wrong node at each other's address, so neither sees a failure that would
-    // make it look for a relay.
+    // Add n5, which has n3's address inside n2's site. Now n2 and n3 each reach a wrong node at the other's
+    // address, so neither sees a failure that would make it look for a relay.
     links_work(
         &(sites("open nat nat") + neighbour + "node n5 site=s2 join=n1 alias_of=n3"),
         "",

@@ -63,8 +63,8 @@ fn all_local_targets_may_go_down_at_once() {
 #[test]
 fn a_lost_uplink_marks_none_of_many_targets_down() {
     let losses = "5s..25s offline home\n35s..35.3s offline home\n40s..50s offline home";
-    // A sink or a second host that also stops responding shows that the cause is the uplink, and not one dead
-    // server.
+    // The node needs a witness: a sink or a second host. If the witness also stops responding, the node knows
+    // that its uplink has failed, and not just one server.
     for witness in ["sink hook", "target other interval=1s timeout=0.5s"] {
         let steps = format!("{witness}\n{losses}");
         assert_eq!(downs_in("count=200", 60, &steps), 0);

@@ -1,5 +1,5 @@
-//! The simulator's tests, in one executable because each further one costs a link and its own
-//! copy of the generic code. `memory` is separate: it replaces the allocator.
+//! The simulator's tests. They share one executable, because each extra executable needs its own linker run
+//! and its own copy of the generic code. Only `memory` is separate, because it replaces the allocator.
 
 mod defect_list;
 mod defects;

@@ -1,5 +1,5 @@
-//! Tests of the simulator itself: its costs match those of real nodes, and its checkers do not depend on the
-//! node.
+//! Tests of the simulator itself: simulated operations take as long as on real nodes, and the invariant
+//! checkers do not depend on the node's code.
 
 use base::{Duration, Time};
 use sim::{Cluster, Record, State};
@@ -23,7 +23,7 @@ fn a_transfer_takes_as_long_as_the_bandwidth_requires() {
             .unwrap_or(sim::NEVER)
             .since(Time(10_000_000))
     };
-    // The definitions have 800 kbit.
+    // n2 must receive 100 definitions of about 1,000 bytes each, which is 800 kbit.
     assert!(arrival(10_000) < Duration::from_secs(3));
     assert!(arrival(100) > Duration::from_secs(8));
 }

@@ -1,12 +1,12 @@
-//! Ordinary restarts and takeovers make no target stale and no uptime partial.
+//! Tests that ordinary restarts and takeovers neither mark a target as stale nor leave its uptime incomplete.
 
 use base::{Duration, Time};
 use sim::{Run, State};
 
 use crate::script::holds;
 
-/// The node, the target and the first second, from `from` on, at which a running node showed a target as
-/// stale or not up.
+/// Finds the targets that a running node showed as stale or not up, at second `from` or later. Returns (node,
+/// target, first such second).
 fn not_up(run: &Run, from: u64) -> Vec<(usize, usize, u64)> {
     let mut found = Vec::new();
     for (node, record) in run.record.nodes.iter().enumerate() {
@@ -74,7 +74,7 @@ fn the_long_absence_of_one_node_leaves_no_gap() {
         let run = holds(&format!(
             "end 300s\nnode n count=3\n{TARGETS}\n140s..200s {step}"
         ));
-        // The node that was away may have to wait for a watermark.
+        // n1 (index 0) returns at 200 s. At 205 s it may still show stale targets, until a watermark arrives.
         let is_excused = |(node, _, second): &(usize, usize, u64)| *node == 0 && *second == 205;
         assert!(not_up(&run, 205).iter().all(is_excused), "{step}");
         assert_eq!(not_up(&run, 265), [], "{step}");

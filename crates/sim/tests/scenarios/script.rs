@@ -18,7 +18,7 @@ pub(crate) fn simulate(text: &str) -> Run {
     sim::run(&parse(text), None)
 }
 
-/// The alerts that sinks received about the subjects whose names start with `prefix`, in order.
+/// The alerts that sinks received and whose name starts with `prefix`, in order.
 pub(crate) fn received<'a>(record: &'a Record, prefix: &'a str) -> impl Iterator<Item = &'a Alert> {
     let alerts = record.notifications.iter().flat_map(|it| &it.alerts);
     alerts.filter(move |it| it.name.starts_with(prefix))
@@ -57,7 +57,7 @@ pub(crate) fn has_no_new_failure(scenario: &Scenario) {
 pub(crate) struct Script {
     text: String,
     now: u64,
-    /// The steps that have not ended, with their starts.
+    /// The steps that have not ended, as (start second, step text).
     open: Vec<(u64, String)>,
 }
 
@@ -95,7 +95,7 @@ impl Script {
         }
     }
 
-    /// Runs the script so far, and returns the cluster as it is just before the steps of the current second.
+    /// Runs the script so far, and returns the cluster. Steps added in the current second have not run yet.
     pub(crate) fn cluster(&self) -> Cluster {
         let open = self
             .open

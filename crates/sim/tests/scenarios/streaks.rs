@@ -1,4 +1,4 @@
-//! A streak that a pass has ended is not continued after a restart or a handover.
+//! Tests that once a passed check has ended a streak of failures, no restart or handover resumes that streak.
 
 use sim::Cluster;
 

@@ -1,7 +1,7 @@
-//! Adapts the size of an exchange's parts to the latency of their confirmations.
+//! Chooses the size of the parts (messages) of a sync, based on how fast the receiver confirms them.
 //!
-//! The window is a fixed number of parts, so their size decides how much is queued in front of a
-//! slow link. Does not know what a part contains.
+//! A fixed number of parts may be unconfirmed, so the part size determines how many bytes queue up on a slow
+//! link. This module does not know what a part contains.
 
 use base::Duration;
 
@@ -11,9 +11,9 @@ use super::CONFIRM_EVERY;
 const INITIAL: usize = 4 << 10;
 const MIN: usize = 1 << 10;
 const MAX: usize = 64 << 10;
-/// The part size doubles while the receiver confirms a part at most this much slower than its fastest time.
+/// The part size doubles if a confirmation takes at most this much longer than the fastest one so far.
 const QUEUEING: Duration = Duration::from_millis(250);
-/// The part size does not grow if a confirmation takes longer than this, which allows for a satellite link.
+/// Parts do not grow if a confirmation takes longer than this. The value allows for satellite links.
 const SLOW: Duration = Duration::from_millis(1_200);
 /// The part size halves if a confirmation takes longer than this.
 const CONGESTED: Duration = Duration::from_millis(1_600);
@@ -22,7 +22,7 @@ const CONGESTED: Duration = Duration::from_millis(1_600);
 pub(super) struct Pace {
     size: usize,
     fastest: Duration,
-    /// The bytes by which the parts in the current group of [`CONFIRM_EVERY`] have exceeded `size`.
+    /// How many bytes over budget the current group of [`CONFIRM_EVERY`] parts is, at `size` bytes per part.
     excess: usize,
 }
 
@@ -39,8 +39,9 @@ impl Pace {
         self.size
     }
 
-    /// The bytes available to the next part. After an oversized entry, the rest of its group of
-    /// [`CONFIRM_EVERY`] parts may be empty, so that the eight parts in flight never all hold such entries.
+    /// The bytes available to the next part. An oversized entry uses up the budget of the following parts in
+    /// its group of [`CONFIRM_EVERY`], which may then be empty. This keeps the eight parts in flight from all
+    /// holding oversized entries.
     pub(super) const fn budget(&self) -> usize {
         self.size.saturating_sub(self.excess)
     }
@@ -53,7 +54,7 @@ impl Pace {
         };
     }
 
-    /// Adjusts the part size after a part that was built with the limit `size` is confirmed after `latency`.
+    /// Adjusts the part size after a confirmation that took `latency`. `size` was the confirmed part's limit.
     pub(super) fn confirmed(&mut self, size: usize, latency: Duration) {
         self.fastest = self.fastest.min(latency);
         if latency > CONGESTED {

@@ -1,8 +1,8 @@
 //! The receiving side of an exchange: requests it, merges its parts and reports a stall.
 //!
-//! A peer that has nothing to send does not respond, so a request may stay unanswered. A new
-//! request makes the sender start over, and must therefore wait for a timeout that follows the
-//! peer's latency. Does not know how parts are filled.
+//! A peer that has nothing to send does not respond, so a request may stay unanswered. A new request makes
+//! the sender start over, so the receiver first waits for a timeout, which adapts to the peer's latency. This
+//! module does not know how parts are filled.
 
 use std::collections::VecDeque;
 
@@ -23,7 +23,7 @@ const STALL: Duration = Duration::from_secs(1);
 const GIVE_UP: Duration = Duration::from_secs(10);
 /// A reset (full resync) with at least this many parts is received from only one peer at a time.
 const LARGE_RESET: u32 = 64;
-/// If an exchange brings more new entries than this, they are not pushed on to other peers.
+/// If an exchange brings more new entries than this, the receiver does not push them to other peers.
 const PUSHED_MAX: usize = 64;
 
 /// The exchanges that this node has requested from one peer.
@@ -33,10 +33,10 @@ pub(super) struct Requests {
     recent: VecDeque<Request>,
     /// The peer may still respond to the latest request.
     is_pending: bool,
-    /// About twice the time until the first part of an exchange arrives.
+    /// How long to wait for a response: about twice the measured time from a request to its first part.
     timeout: Duration,
     running: Option<Running>,
-    /// The disk transaction that holds the last entries of the latest large exchange.
+    /// The disk transaction that stores the final entries of the most recent large exchange.
     completed_in: Option<FlushId>,
 }
 
@@ -47,7 +47,7 @@ struct Request {
     is_answered: bool,
 }
 
-/// An exchange whose parts have arrived without a gap, up to `next`.
+/// An exchange in progress. All parts with a number below `next` have arrived.
 #[derive(Clone, Debug)]
 struct Running {
     exchange: u32,
@@ -57,7 +57,7 @@ struct Running {
     is_stalled: bool,
     /// The entries of a reset (full resync), which are merged only when the last part arrives.
     buffered: Entries,
-    /// In a reset, the dots of the sender's entries, if that list is split over several parts.
+    /// In a reset, the dots of the sender's entries received so far. Used if that list spans several parts.
     live: Live,
 }
 
@@ -66,7 +66,7 @@ impl Requests {
         self.recent.is_empty() && self.running.is_none()
     }
 
-    /// The peer has nothing that this node lacks, so no response is expected.
+    /// Stops waiting for a response, because the peer has nothing that this node lacks.
     pub(super) const fn expect_nothing(&mut self) {
         self.is_pending = false;
     }
@@ -114,7 +114,8 @@ impl Requests {
         self.is_pending = true;
     }
 
-    /// Removes and returns the exchange that this part starts or continues, advanced by one part.
+    /// Accepts part `number`: takes the exchange out of `self.running`, or starts one for part 0, and returns
+    /// it with `next` advanced. Returns `None` if the part is unexpected.
     fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
         let (buffered, live) = if number == 0 {
             self.measure(now, exchange).then(Default::default)?
@@ -133,13 +134,13 @@ impl Requests {
         })
     }
 
-    /// Adapts the timeout when an exchange's first part arrives. Returns false if unrequested or a duplicate.
+    /// Adapts the timeout when part 0 arrives. Returns false if the part is unrequested or a duplicate.
     fn measure(&mut self, now: Time, exchange: u32) -> bool {
         let timeout = self.timeout();
         self.is_pending &= !self.is_latest(exchange);
         let Some(request) = self.recent.iter_mut().find(|it| it.exchange == exchange) else {
             if self.recent.len() == REQUESTS {
-                // The response took so long that its request has been forgotten.
+                // The request is no longer in `recent`, so the response must be very late. Wait longer.
                 self.timeout = timeout * 2;
             }
             return false;
@@ -151,7 +152,7 @@ impl Requests {
         true
     }
 
-    /// Forgets the request for a completed exchange, and all earlier requests, which it makes redundant.
+    /// Forgets the request for a completed exchange. Earlier requests are now redundant, so they go too.
     fn finish(&mut self, exchange: u32) {
         let Some(at) = self.recent.iter().position(|it| it.exchange == exchange) else {
             return;
@@ -162,7 +163,8 @@ impl Requests {
         self.recent.shrink_to_fit();
     }
 
-    /// Drops expired state. If an exchange has stalled, returns a message that tells the sender its progress.
+    /// Drops expired state. If an exchange has stalled, returns a message that tells the sender how many
+    /// parts have arrived.
     pub(super) fn check(&mut self, now: Time) -> Option<Message> {
         let is_expired = |since| now.since(since) >= EXPIRY;
         self.running.take_if(|it| is_expired(it.advanced_at));
@@ -179,14 +181,14 @@ impl Requests {
 impl Store {
     /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is running.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        // Until a large exchange is on disk, the version vector sent to peers does not include it,
-        // so a new request would fetch it again.
+        // A request lists only the dots that are on disk. While the entries of a large exchange still wait
+        // for the disk, do not send one: it would fetch the same entries again.
         let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
         let is_writing = |it: &Peer| unwritten.is_some() && it.requests.completed_in >= unwritten;
         if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
             return;
         }
-        // Never reuse an id: parts of two exchanges could be mixed, and be taken for a complete one.
+        // Use a new random id. With a reused id, parts of two exchanges could pass for one complete exchange.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
         if !requests.is_idle(self.now, answer) {
@@ -203,8 +205,8 @@ impl Store {
         self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
-    /// Whether a large reset (full resync) from a node other than `peer` is making progress and is
-    /// past part `number`. A second one would buffer the whole store again.
+    /// Whether a node other than `peer` is sending a large reset (full resync) that is making progress and is
+    /// past part `number`. If so, callers avoid a second reset, because each one buffers the whole store.
     fn has_reset_beyond(&self, peer: NodeId, number: u32) -> bool {
         let others = self.peers.iter().filter(|(id, _)| **id != peer);
         let mut running = others.filter_map(|(_, it)| it.requests.running.as_ref());
@@ -235,8 +237,9 @@ impl Store {
             return;
         }
         let Some(mut running) = requests.advance(self.now, exchange, number) else {
-            // The part is out of order. Outside a reset, the sender has checked that this process missed no
-            // garbage-collected write, so the entries can be merged. Its version vector cannot be adopted.
+            // The part is out of order, so this exchange cannot be used to adopt the sender's version vector.
+            // Unless this is a full resync (`whole`), the entries are still safe to merge: the sender has
+            // checked that this node missed no garbage-collected write.
             if !whole && requests.contains(exchange) {
                 self.merge_part(from, &entries, true);
             }
@@ -244,8 +247,8 @@ impl Store {
         };
         let next = running.next;
         if whole {
-            // In a reset, entries may no longer name the writes that they replaced. They can be
-            // merged only with the sender's list of current entries, which comes last.
+            // In a full resync, garbage collection may have erased which writes these entries replaced.
+            // Buffer them until the last part, which lists the sender's entries and so shows what to drop.
             running.buffered.append(&mut entries);
         }
         if let Some(piece) = marker.take_if(|it| it.is_piece()) {
@@ -277,7 +280,7 @@ impl Store {
         }
     }
 
-    /// Handles a control message in the form of an empty part: a [`PROBE`] to echo, or [`UNKNOWN`].
+    /// Handles a control message (an empty part): echoes a [`PROBE`], or ends the exchange on [`UNKNOWN`].
     fn receive_signal(&mut self, from: NodeId, exchange: u32, number: u32) {
         let running = &mut self.peers.entry(from).or_default().requests.running;
         match running {

@@ -1,9 +1,9 @@
 //! The sending side of an exchange: fills parts, keeps a window of them in flight, and resends
 //! those that a broken connection has lost.
 //!
-//! A repeated confirmation may only mean that the link is slow, so the sender responds with a
-//! probe. Streams keep their order: when the probe is echoed, an earlier part that is still
-//! unconfirmed is lost. Does not know when a peer requests an exchange.
+//! A repeated confirmation can mean a lost part or just a slow link. To find out, the sender sends a *probe*,
+//! an empty part that the receiver echoes. Streams keep their order, so an earlier part that is still
+//! unconfirmed after the echo is lost. This module does not know when a peer requests an exchange.
 
 use std::collections::VecDeque;
 
@@ -19,8 +19,8 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
 /// The maximum number of dots per part when a [`Live`] list is split. A dot takes one to eight bytes.
 const LIVE_DOTS_MAX: usize = 16 << 10;
-/// The maximum number of entries that one scan for those that the peer lacks may queue. Queueing
-/// millions at once would stall the caller.
+/// The maximum number of entries that one call of `queue_missing` queues for sending. Queueing millions at
+/// once would stall the caller.
 const SCAN_MAX: usize = 1 << 15;
 /// How many entries of one origin are sent in a row.
 const RUN: usize = 64;
@@ -33,10 +33,10 @@ pub(super) struct Transfer {
     resets: bool,
     /// The entries that have not been sent yet.
     queue: VecDeque<(EntryId, Slot, u64)>,
-    /// For each origin, the dots already checked against what the peer has, and the entry at which
-    /// that scan stopped. Entries that arrive later are still queued before the last part.
+    /// The progress of `queue_missing`, per origin: the dots that need no further scan, and the entry at
+    /// which the last scan stopped. Entries that arrive after a scan are still queued before the last part.
     scanned: Vec<(Seen, Option<EntryId>)>,
-    /// The encoded final parts in the order of sending, if the [`Marker`] was too large for one part.
+    /// If the [`Marker`] is too large for one part, the encoded parts that carry it, in the order of sending.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
     confirmed: u32,
@@ -120,7 +120,8 @@ impl Store {
         });
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
-        // A receiver cannot ask for a resend until it has one part, so a one-part transfer need not be kept.
+        // Keep the transfer for resends only if it has several parts. A receiver can ask for a resend only
+        // after it has received a part, and a one-part transfer is complete by then.
         if transfer.next() > 1 {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
@@ -134,8 +135,8 @@ impl Store {
             return;
         };
         if !transfer.has_marker && !transfer.resets && self.has_missed(&transfer.has) {
-            // Writes that the receiver lacks have been garbage-collected meanwhile. Abort, so that
-            // its next request gets a full resync.
+            // Since the transfer began, this node has garbage-collected writes that the receiver lacks. Abort
+            // the transfer, so that the receiver's next request gets a full resync.
             self.signal(from, exchange, UNKNOWN);
             return;
         }
@@ -166,14 +167,14 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Resends the unconfirmed parts if the receiver has echoed a [`PROBE`] that was sent after the
-    /// first of them. Streams keep their order, so that part was lost.
+    /// Handles the echo of a [`PROBE`]. If the oldest unconfirmed part was sent before that probe, the part
+    /// was lost, because streams keep their order. The unconfirmed parts are then resent.
     fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
         let first = transfer.unconfirmed.front();
         if first.is_none_or(|part| part.probes >= probe) {
             return;
         }
-        // A final part that still waits for the local disk is not lost, and must not be sent early.
+        // `send_from_disk` may still be holding back the final part. That part is not lost, so skip it.
         let is_held = transfer.has_marker && self.deferred_markers.iter().any(|held| held.1 == to);
         let count = transfer.unconfirmed.len() - usize::from(is_held);
         for part in transfer.unconfirmed.iter_mut().take(count) {
@@ -190,8 +191,8 @@ impl Store {
         !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
     }
 
-    /// Queues the oldest entries that the peer lacks and that no earlier call has queued. If it
-    /// queues nothing, the peer lacks nothing more.
+    /// Queues the oldest entries that the peer lacks and that no earlier call has queued. If a call queues
+    /// nothing, all missing entries have been queued.
     fn queue_missing(&self, transfer: &mut Transfer) {
         (transfer.scanned).resize(self.known.len(), Default::default());
         let mut all = transfer.has.seen.iter().peekable();
@@ -266,8 +267,8 @@ impl Store {
         let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
         transfer.pace.filled(number, size);
         if transfer.queue.is_empty() {
-            // The final part carries the current version vector, so entries that arrived meanwhile
-            // must go first.
+            // The final part will carry the current version vector, which covers entries that arrived during
+            // the transfer. Queue those entries first.
             self.queue_missing(transfer);
         }
         let cut = self.cut_short(transfer, &entries);
@@ -290,7 +291,8 @@ impl Store {
         else {
             return (bytes, false);
         };
-        // Older versions read `live` only from the final part, so split it off only if it does not fit.
+        // Older releases read the `live` list only from the final part. Move the list into separate parts
+        // only if the final part would otherwise be too large.
         let Some(live) = marker.live.as_mut().filter(|_| bytes.len() > PART_MAX) else {
             return (bytes, true);
         };
@@ -306,7 +308,7 @@ impl Store {
         (part(number, entries, None).encode(), false)
     }
 
-    /// Sends an exchange's final part once all writes in the version vector that it carries are on disk.
+    /// Sends the final part of an exchange. Holds it back until all writes in its version vector are on disk.
     fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
         let is_changed = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
         let flush = if is_changed {
@@ -314,8 +316,8 @@ impl Store {
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
-        // Of the final parts that wait for this peer, keep the oldest and this one. Without the oldest, a
-        // peer that repeats its request faster than the disk writes would never get a response.
+        // Hold at most two final parts per peer: the oldest and this one. The oldest must stay, or a peer
+        // that repeats its request faster than the disk writes would never get a response.
         let mut is_oldest = true;
         self.deferred_markers
             .retain(|held| held.1 != to || std::mem::take(&mut is_oldest));
@@ -325,7 +327,7 @@ impl Store {
         }
     }
 
-    /// Takes entries until they exceed `budget` bytes. Returns them by origin, and their size.
+    /// Takes entries from the queue until they exceed `budget` bytes. Returns (entries by origin, size).
     fn fill_part(
         &self,
         transfer: &mut Transfer,
@@ -338,7 +340,7 @@ impl Store {
                 break;
             };
             if !self.table.is(at, slot, seq) {
-                // Superseded since it was queued.
+                // The entry was superseded after it was queued.
                 continue;
             }
             let origin = self.known[usize::from(slot)].origin;

@@ -1,4 +1,5 @@
-//! Regression tests from the simulator: closed origins, late copies and slow disks.
+//! Regression tests for bugs that the simulator found. Most concern *closed* origins: those whose writer is
+//! gone and whose entries have been overwritten or moved to another origin.
 
 use base::Version;
 
@@ -36,7 +37,8 @@ fn the_origin_of_a_removed_node_is_closed_and_its_values_stay_readable() {
     }
 }
 
-/// Regression test: the write was ignored, so a node reported a dot but had neither it nor its successor.
+/// Regression test: a write under a closed origin was ignored. A node then reported the write's dot as seen,
+/// but held neither that write nor one that replaced it.
 #[test]
 fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     let (mut cluster, away, origin) = closed_while_away();
@@ -57,13 +59,13 @@ fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     }
 }
 
-/// Regression test: a push did not tell the receiver that it had missed garbage-collected writes of
-/// a closed origin, so a stale entry survived next to the pushed one.
+/// Regression test: a node had missed garbage-collected writes of a closed origin, but could not tell this
+/// from a push. It merged the pushed entry, and kept a stale entry next to it.
 #[test]
 fn a_node_that_missed_the_closing_of_an_origin_ignores_pushed_entries_until_it_has_synced() {
     let (mut cluster, away, _) = closed_while_away();
-    // Overwrite and delete the offline node's entry, then let those writes be collected and their
-    // origin closed.
+    // Node 1 overwrites and deletes the offline node's entry. Then wait until both writes are
+    // garbage-collected and node 1's origin is closed.
     cluster.put(1, "k", "new");
     cluster.run(10 * SECOND);
     cluster.delete(1, "k");
@@ -93,7 +95,7 @@ fn a_node_that_missed_the_closing_of_an_origin_ignores_pushed_entries_until_it_h
     assert_eq!(cluster.store(3).entries(b"k").len(), 1);
 }
 
-/// Regression test: an entry that was moved to a new origin survived next to the write that had replaced it.
+/// Regression test: an entry was overwritten, but its copy under a new origin survived next to the new value.
 #[test]
 fn an_entry_moved_to_a_new_origin_is_dropped_if_the_original_was_overwritten_elsewhere() {
     for towards in [(1, 4), (4, 1)] {
@@ -132,8 +134,8 @@ fn an_entry_moved_to_a_new_origin_is_dropped_if_the_original_was_overwritten_els
     }
 }
 
-/// The last of `size` stores writes and deletes a key, and goes offline. The write is superseded
-/// before it is sent, so the peers receive only the delete, whose version is returned.
+/// Creates `size` stores. The last one writes a key, deletes it, and goes offline. Its peers receive only the
+/// delete, so they have a gap in that origin's sequence. Also returns the version of the delete.
 fn delete_beyond_a_gap(size: u64) -> (TestCluster, Version) {
     let mut cluster = TestCluster::new(size, 1);
     cluster.set_loss(100);
@@ -149,8 +151,8 @@ fn delete_beyond_a_gap(size: u64) -> (TestCluster, Version) {
     (cluster, delete)
 }
 
-/// Regression test: an owner's last write was taken to imply all earlier ones, so responses that
-/// lacked one of them were reported as fresh.
+/// Regression test: a node that had a target owner's last write assumed that it had all earlier ones too. It
+/// then reported its responses as fresh, although a write was missing.
 #[test]
 fn having_a_write_does_not_imply_having_the_earlier_writes_of_its_origin() {
     let (cluster, last) = delete_beyond_a_gap(2);
@@ -159,8 +161,8 @@ fn having_a_write_does_not_imply_having_the_earlier_writes_of_its_origin() {
     assert!(!cluster.store(1).claims_all_up_to(last));
 }
 
-/// Regression test: no node had the write before the delete, so the tombstone was never collected
-/// and the origin was never closed.
+/// Regression test: the write that preceded a delete had reached no other node. Because of that gap, the
+/// tombstone was never collected and the origin was never closed.
 #[test]
 fn a_delete_that_follows_a_lost_write_is_collected_and_its_origin_is_closed() {
     let (mut cluster, Version { origin, .. }) = delete_beyond_a_gap(3);
@@ -190,7 +192,7 @@ fn garbage_collection_does_not_wait_for_writes_lost_in_a_disk_rollback() {
     cluster.run(Duration::from_millis(500));
     cluster.disk(2).back_up();
     cluster.put(2, "k", "v");
-    // The peer reports its version vector, and its disk is rolled back before it can send the entries.
+    // Node 2 reports its version vector. Its disk is then rolled back before it can send the entries.
     let vector = Message::Vector {
         exchange: 1,
         answer: false,

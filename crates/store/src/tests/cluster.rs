@@ -22,7 +22,7 @@ pub(super) fn lone_store() -> Store {
     Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).expect("valid settings")
 }
 
-/// Makes these stores both the live peers and the peers that garbage collection waits for.
+/// Returns an input that makes `ids` both the live peers and the peers that garbage collection waits for.
 pub(super) fn peers(ids: &[u64]) -> Input {
     let live: Vec<NodeId> = ids.iter().copied().map(NodeId).collect();
     let frontier = live.clone();

@@ -8,7 +8,7 @@ use crate::Output;
 
 const COUNT: usize = 20_000;
 
-/// Store 2 has missed the overwriting of `COUNT` keys and the deletion of as many, and restarts.
+/// A cluster in which store 2 has just restarted, after missing `COUNT` overwrites and `COUNT` deletes.
 fn outdated() -> TestCluster {
     let mut cluster = TestCluster::new(2, 1);
     for n in 0..COUNT {

@@ -99,7 +99,7 @@ fn a_large_backlog_is_queued_in_bounded_batches_and_arrives_completely() {
         let mut most = 0;
         converge(&mut cluster, |cluster, step| {
             let queued = cluster.store(1).queued_for_transfers();
-            // Overwrite entries around number 32,768, where the sender's first scan for missing ones stopped.
+            // The sender queues at most 32,768 entries per scan. Overwrite those where the first one ends.
             if is_overwritten && most == 0 && queued > 0 {
                 (32_700..32_800)
                     .for_each(|n| cluster.put(1, &format!("{n:05}"), &step.to_string()));
@@ -253,7 +253,7 @@ fn a_transfer_is_requested_again_within_seconds_after_its_sender_restarts() {
     assert!(converge(&mut cluster, |_, _| {}) < 6 * SECOND);
 }
 
-/// Simulates a released version, which never resends lost parts, by dropping the sender's control messages.
+/// Older releases never resend lost parts. The test simulates one by dropping the sender's control messages.
 #[test]
 fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
     let mut cluster = backlog(link(1, 0), 2_000, 500, true);
@@ -266,7 +266,7 @@ fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
     assert!(has_converged(&cluster));
 }
 
-/// Released versions accept only consecutive parts, and confirm every fourth.
+/// Older releases accept only consecutively numbered parts, and confirm every fourth part.
 #[test]
 fn a_receiver_of_an_older_release_gets_all_entries_in_consecutively_numbered_parts() {
     let mut cluster = backlog(link(1, 0), 100, 20_000, false);

@@ -26,8 +26,8 @@ pub struct Packet {
 }
 
 impl<N: Node> World<N> {
-    /// Creates a world without hosts or an end. Its hosts' clocks show the simulation time, so that
-    /// a test can compare times across hosts and restarts.
+    /// Creates a world that has no hosts yet and no end time. Hosts added later have clocks that show the
+    /// simulation time, so that a test can compare times across hosts and restarts.
     #[must_use]
     pub fn scripted(seed: u64, link: Link) -> Self {
         let plan = Plan {
@@ -59,8 +59,8 @@ impl<N: Node> World<N> {
         self.machines[host.index()].address = address;
     }
 
-    /// Starts `node` on a host, replacing any previous process. It is first polled by
-    /// [`Self::act`].
+    /// Starts `node` on a host, replacing any previous process. The node is not polled here: call
+    /// [`Self::act`] to perform its first effects.
     pub fn start(&mut self, host: Host, node: N) {
         self.machines[host.index()].start(node);
         self.schedule(host);

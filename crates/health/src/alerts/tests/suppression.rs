@@ -224,7 +224,7 @@ fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize)
     {
         harness.now = harness.core.deadline().unwrap();
         assert!(harness.wall() < Wall(MINUTE));
-        // A changing silence must not restart the matching.
+        // Rewrite an unrelated silence in every turn. This must not restart the matching of the others.
         harness.silence("other", 60, Quieting::Silence);
         let calls = CALLS.take();
         (total, busiest) = (total + calls, busiest.max(calls));
@@ -250,7 +250,7 @@ fn a_clock_that_is_behind_does_not_prolong_a_silence() {
     let mut harness = Harness::new();
     harness.silence("web", 60, Quieting::Silence);
     harness.set_state("web", State::Down);
-    // A node whose clock is 58 minutes later edits the silence.
+    // A node whose clock is 58 minutes ahead edits the silence, so only 2 of its 60 minutes remain.
     let mut silence = Silence::clone(&harness.core.quiet.silences["s1"]);
     silence.updated.0 += 58 * MINUTE;
     harness.handle(Input::Stored(

@@ -54,7 +54,7 @@ fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
         let explanation = harness.node.explain(web.slot).expect("it is checked");
         assert_eq!(explanation.successes, 1, "boot {boot}");
         assert!(harness.node.view().get("made").is_some());
-        // Event sequence numbers are kept. Only the first boot ends the removed target's outage.
+        // Events keep their sequence numbers. The outage of the removed target `gone` is ended only once.
         let closed: &[&str] = if boot == 0 {
             &["gone 3 down>paused"]
         } else {
@@ -87,8 +87,8 @@ fn an_event_that_was_not_emitted_before_a_crash_is_emitted_after_the_restart() {
     assert_eq!(third.events, [""; 0]);
 }
 
-/// The node writes under a new store origin after each restart. Fails if each old origin leaves a permanent
-/// record, which a node without peers does not need.
+/// Each restart gives the node a new origin in the store. Fails if every old origin leaves a record on disk
+/// forever. A node without peers does not need such records.
 #[test]
 fn the_disk_does_not_grow_with_the_number_of_restarts() {
     let mut disk = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The core interprets a probe only through [`ProbeKinds`].
+//! Tests that the node treats a probe as opaque, and interprets it only through [`ProbeKinds`].
 
 use super::*;
 use crate::{ProbeKinds, ProbeSpec};

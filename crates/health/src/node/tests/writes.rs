@@ -9,8 +9,8 @@ fn start(disk: BTreeMap<Key, Vec<u8>>, result: CheckResult) -> Harness {
     harness
 }
 
-/// Other tests limit a disk commit to 40 kB, so 800 commits write 32 MB. Of the budget of 50 MB of disk
-/// writes per day, that leaves 18 MB for history.
+/// The budget for disk writes is 50 MB per day. Other tests limit a commit to 40 kB, so 800 commits write at
+/// most 32 MB, which leaves 18 MB for history.
 #[test]
 fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() {
     let targets: Vec<_> = (0..50).map(|n| definition(&format!("t{n}"))).collect();

@@ -57,8 +57,8 @@ fn nodes_that_swap_addresses_keep_their_identities() {
     }
 }
 
-/// Regression: peers were still probing the previous node at this address. The new node did not add them as
-/// members, and dropped their packets, which had the previous node's wire version.
+/// Regression: peers kept pinging the node that had this address before, in that node's wire version. The new
+/// node dropped those packets, and did not add their senders as members.
 #[test]
 fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
     for wire in [WIRE, WIRE_OLDEST] {
@@ -71,8 +71,8 @@ fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
     }
 }
 
-/// Regression: peers used the dead node's wire version, because they suspected that node only
-/// later.
+/// Regression: peers did not suspect the killed node yet, so they kept using its wire version for packets to
+/// its address.
 #[test]
 fn a_node_that_reuses_the_address_of_a_just_killed_node_gets_packets_in_its_own_wire_version() {
     let mut cluster = TestCluster::new(4, 8);
@@ -91,7 +91,8 @@ fn a_node_that_reuses_the_address_of_a_just_killed_node_gets_packets_in_its_own_
     assert_eq!(cluster.cluster_view(0).seen_of_known(), (3, 4));
 }
 
-/// Regression: the node trusted its only peer's watermark, although it lacked the other owners' statuses.
+/// Regression: the restarted node trusted the watermark of the one peer that it reached, although it had not
+/// received the current statuses from the other owners.
 #[test]
 fn a_restarted_node_that_reaches_only_one_peer_shows_no_outdated_status_as_fresh() {
     for open in 1..6 {

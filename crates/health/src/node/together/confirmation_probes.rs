@@ -1,4 +1,4 @@
-//! Probes that a node runs to vote for another node, while its own checks of the target begin and end.
+//! Confirmation probes, which a node runs to vote at another node's request, during changes of ownership.
 
 use super::*;
 use crate::cluster::VoteRequest;
@@ -14,8 +14,8 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
     cluster.inject(requester, at, &Section::VoteRequest(request));
 }
 
-/// Fails if a node that hands a target over makes the agent drop the target's definition while a probe for
-/// another node's vote still uses it.
+/// A node that hands a target over tells the agent to drop the target's definition. Fails if it does so while
+/// a probe for another node's vote still needs the definition.
 #[test]
 fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     let mut cluster = TestCluster::new(3, 1);
@@ -35,8 +35,8 @@ fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     assert!(cluster.hosts[owner].names.is_empty());
 }
 
-/// Each owner in turn is the only node that sees the target fail, and yields it. In the second part, the node
-/// that took the target over dies.
+/// First, three successive owners each see the target fail while no other node does, so each yields it. Then
+/// one owner yields the target again, and the node that takes it over dies.
 #[test]
 fn a_yielded_target_is_taken_back_if_all_nodes_yielded_it_or_its_new_owner_dies() {
     let mut cluster = TestCluster::settled(3, 6);

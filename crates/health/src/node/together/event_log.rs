@@ -57,8 +57,8 @@ fn transitions_during_a_nodes_downtime_are_emitted_after_its_restart() {
     assert_eq!(cluster.hosts[0].events, ["t1 2 down"]);
 }
 
-/// An early release stored an origin and a sequence number, but not the events. In a cluster these values do
-/// not match the events that the node emitted, so they must not be continued.
+/// An early release stored the event log's origin (ID) and sequence number, but not its events. In a cluster,
+/// that number does not match the events that the node emitted, so the node must start a new log.
 #[test]
 fn the_event_stream_gets_a_new_origin_if_its_events_are_not_on_disk() {
     let mut cluster = TestCluster::settled(2, 3);

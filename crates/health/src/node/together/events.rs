@@ -37,7 +37,7 @@ fn transitions_that_arrive_together_with_their_target_are_emitted() {
         cluster.run(5);
         cluster.all_see("new", REFUSED);
         cluster.run(100);
-        // The second restart must repeat nothing.
+        // Boot twice: the second boot must not emit the events again.
         for _ in 0..2 {
             cluster.boot(2);
             cluster.run(10);

@@ -34,8 +34,8 @@ fn hosts(count: usize, defect: Option<Defect>) -> TestCluster {
     cluster
 }
 
-/// The last `old` hosts have run with the real file for over a minute. The new hosts come first by name,
-/// which makes them responsible for deleting unused entries from the store.
+/// A cluster whose last `old` hosts have run with `real_file` for over a minute. The first `new` hosts have
+/// not started. Their names sort first, so once they join, they delete the store's unused entries.
 fn established(new: usize, old: usize, defect: Option<Defect>) -> TestCluster {
     let mut cluster = hosts(new + old, defect);
     (new..new + old).for_each(|at| boot_with(&mut cluster, at, real_file()));
@@ -47,7 +47,7 @@ fn set_link(cluster: &mut TestCluster, from: usize, to: usize, link: Option<Link
     cluster.world.network.set(host(from), host(to), link);
 }
 
-/// Boots the first `new` hosts, and runs until some of the data of host `new` has reached host 0.
+/// Boots the `new` new hosts, and runs until host 0 has part of the data of the first established host.
 fn begin_sync(cluster: &mut TestCluster, new: usize) {
     let slow = Link {
         bytes_per_second: 150_000,

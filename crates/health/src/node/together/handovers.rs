@@ -32,8 +32,8 @@ fn the_previous_owner_keeps_checking_for_one_interval_also_in_a_second_handover(
     assert!(cluster.now().since(from) >= Duration::from_secs(30));
 }
 
-/// A standby keeps a limited number of streaks. Those of targets that failed once and recovered must not use
-/// up the limit.
+/// A standby stores a limited number of the owner's streaks. Outdated streaks, such as those of targets that
+/// failed once and recovered, must not crowd out new ones.
 #[test]
 fn a_standby_still_accepts_streaks_after_receiving_many_stale_ones() {
     use crate::cluster::Streak;

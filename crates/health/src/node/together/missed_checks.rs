@@ -96,7 +96,7 @@ fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
     cluster.run(33);
     let (gap, name) = cluster.longest_gap(from);
     assert!(gap < Duration::from_millis(10_100), "{name}: {gap:?}");
-    // After each change of ownership, both nodes check for one interval plus a second.
+    // Allow for extra checks: after each change of owner, both nodes check for one interval plus a second.
     for target in cluster.file.clone() {
         let starts = cluster.starts(&target.name, from).len();
         assert!(starts <= 5 + 2 + 3, "{}: {starts}", target.name);

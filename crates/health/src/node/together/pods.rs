@@ -6,7 +6,7 @@ const AFTER: Duration = Duration::from_secs(10);
 /// Enough seconds to detect dead nodes, to wait for `AFTER`, and to gossip that they are forgotten.
 const SETTLE: u64 = 40;
 
-/// Runs for `seconds`, while the DNS name resolves to the hosts `listed` on the hosts `on`.
+/// Runs for `seconds`. Meanwhile, the hosts in `on` resolve the DNS name to the hosts in `listed`.
 fn run_listing(cluster: &mut TestCluster, on: &[usize], listed: &[usize], seconds: u64) {
     let records = listed.iter().map(|at| cluster.world.address(host(*at)));
     let records: Vec<SocketAddr> = records.collect();
@@ -48,7 +48,7 @@ fn members(cluster: &TestCluster, at: usize) -> (usize, usize) {
     cluster.cluster_view(at).seen_of_known()
 }
 
-/// Also asserts that the remaining members still have a quorum to confirm an outage.
+/// Asserts that exactly the running nodes are members, and that they have a quorum to confirm an outage.
 #[track_caller]
 fn assert_only_running_nodes_are_members(cluster: &mut TestCluster) {
     let running = cluster.running();
@@ -185,8 +185,8 @@ fn a_failed_dns_lookup_restarts_the_wait_before_unlisted_members_are_forgotten()
 
 #[test]
 fn a_member_that_was_never_listed_in_dns_is_not_forgotten() {
-    // A member that DNS never listed is kept after its death if it is in another zone, or if it is in the
-    // same zone and was alive for a while without being listed.
+    // DNS never lists n2, so n2 must stay a member after it dies. There are two cases: n2 is in another zone,
+    // or n2 is in the same zone and has run unlisted for a while.
     for (zone, seconds) in [("office", 4), ("", 20)] {
         let mut cluster = pods(2, 1, |at, agent| {
             agent.zone = if at == 2 { zone } else { "" };

@@ -36,8 +36,8 @@ fn run_to_a_check(cluster: &mut TestCluster, at: usize, name: &str) {
     }
 }
 
-/// Regression: the node miscounted the targets that the next watermark was waiting for, and never published a
-/// watermark again.
+/// Regression: the node miscounted how many targets still needed a check before its next watermark, and so
+/// never published a watermark again.
 #[test]
 fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() {
     let mut cluster = TestCluster::new(1, 3);
@@ -79,8 +79,8 @@ fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded
     }
 }
 
-/// Fails if the second reload reuses the revision number of the first, and omits the entries that are the
-/// same as before the first reload.
+/// The second reload restores the original file. Fails if it reuses the first reload's revision number, and
+/// skips the entries that match the original file although the first reload has changed them.
 #[test]
 fn a_second_reload_takes_effect_everywhere_although_the_first_is_not_on_disk_yet() {
     for rise in 3..12 {
@@ -169,7 +169,7 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
     }
 }
 
-/// An owner that has not learned of the deletion may write the status once more.
+/// Covers an owner that has not learned of the deletion, and writes the old target's status once more.
 #[test]
 fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
     let mut cluster = TestCluster::new(3, 0);

@@ -1,4 +1,4 @@
-//! Reloads that take many slices, and interruptions of them.
+//! Config reloads that are spread over many ticks, and what happens when they are interrupted.
 
 use super::*;
 
@@ -94,8 +94,8 @@ fn a_second_reload_supersedes_a_running_one() {
             // Interrupt the reload in each phase: comparing the files, writing targets and deleting them.
             for ticks in [0, 25, 45] {
                 let mut cluster = new_cluster(hosts);
-                // Load a different file first, so that loading the old file again is a change for this node
-                // too.
+                // Node `second` will load the last file, which may be the old one. Give that node a different
+                // file first, or it would not see the old file as a change.
                 if second != 0 {
                     cluster.load_file(second, file(0..61, 2));
                     cluster.run(5);

@@ -1,5 +1,5 @@
-//! API writes during a *reset*: a node's store is resynchronized, in slices, from a peer that has already
-//! garbage-collected deletions which the node missed.
+//! API writes during a *reset*. A node resets its store, by copying a peer's in slices, if it has missed
+//! deletions whose tombstones the peer has already garbage-collected.
 
 use super::*;
 

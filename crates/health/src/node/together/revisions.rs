@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster::{definition_key, sum_of};
 
-/// Fails if each definition that arrives after its revision logs that revision again.
+/// Definitions can arrive after the revision that they belong to. Fails if each one logs the revision again.
 #[test]
 fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
     for split_ms in [200, 500, 900, 1_300, 2_000] {
@@ -23,8 +23,8 @@ fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
     }
 }
 
-/// Asserts that a node's checksum and count of the config file's targets match its store. The node updates
-/// both incrementally, mostly from hashes that only the rows keep.
+/// Asserts that a node's checksum and count of the config file's targets match the values recomputed from its
+/// store. The node itself only updates them incrementally, mostly from hashes kept in the rows.
 fn assert_checksum(cluster: &TestCluster, at: usize) {
     let state = &cluster.node(at).shared.cluster;
     let store = &state.store;
@@ -38,8 +38,8 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
     assert!(revisions.is_complete(), "n{at}");
 }
 
-/// Fails if a node cannot roll a partly received file back, because it did not record the previous value of
-/// an overwritten definition, or that there was none.
+/// A node that has received part of the losing file must roll that part back. Fails if the node did not
+/// record what each overwritten definition was before, or that the target did not exist.
 #[test]
 fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     let mut winners = BTreeSet::new();
@@ -83,8 +83,8 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     assert_eq!(winners.len(), 2, "each side wins once");
 }
 
-/// Fails if an incomplete revision is repaired only by a node whose own file is in effect, or if a target's
-/// status is removed before the deletion of the target takes effect.
+/// The older file's entries leave the newest revision incomplete. Fails if only the node that loaded that
+/// revision can repair it, or if a target loses its status before its deletion takes effect.
 #[test]
 fn an_older_file_from_a_partition_removes_no_target_even_if_the_node_with_the_newest_file_is_dead()
 {

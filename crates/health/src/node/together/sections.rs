@@ -15,7 +15,7 @@ fn write(agent: &mut Agent, file: &str) {
     agent.file_sections = (file != "-").then_some(section).into_iter().collect();
 }
 
-/// A cluster that has run for over a minute, after which nodes that join must adopt its config.
+/// A cluster that has run for over a minute. From that age on, joining nodes must adopt the cluster's config.
 fn new_cluster(files: [&str; 3]) -> TestCluster {
     let mut cluster = TestCluster::with_agents(3, Vec::new(), |at, agent| write(agent, files[at]));
     cluster.run(70);

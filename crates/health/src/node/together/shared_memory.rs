@@ -3,7 +3,7 @@
 use super::*;
 use crate::cluster::{definition_key, status_key};
 
-/// Lists the data that rows do not share with the store, or the view with the rows.
+/// Lists what a node holds twice: row data that is copied from the store, or rows that the view has copied.
 fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
     let node = cluster.node(at);
     // `share` needs a mutable store. A clone refers to the same allocations as the original.
@@ -45,7 +45,8 @@ fn rows_share_memory_with_the_store_and_the_view_after_a_restart_and_a_change() 
     }
 }
 
-/// Fails if a rewritten definition or status is skipped because its value is unchanged.
+/// Fails if a row keeps its old allocation when the store rewrites a definition or status with an equal
+/// value.
 #[test]
 fn rows_still_share_memory_with_the_store_after_a_forgotten_nodes_entries_are_rewritten() {
     let mut cluster = TestCluster::settled(3, 40);

@@ -4,8 +4,8 @@ use super::*;
 use crate::cluster_view::Basis;
 use crate::definition::{DownIf, Locations};
 
-/// A cluster with a slice size of 2 targets. Read-only scans are cheaper, so they visit 64 targets per tick
-/// at that size. A target goes down only after 30 failures.
+/// A cluster that changes 2 targets per tick. Read-only scans are cheaper, and visit 64 targets per tick. A
+/// target goes down only after 30 failures.
 fn sliced(is_standalone: bool) -> TestCluster {
     let file = edited(numbered(400, 0), |it| (it.rule.fall, it.rule.of) = (30, 30));
     let hosts = if is_standalone { 1 } else { 2 };
@@ -63,8 +63,8 @@ fn streaks_are_saved_a_slice_per_tick_and_all_at_shutdown() {
     assert_eq!(saved(node, now, Input::Tick), 0);
 }
 
-/// Runs a node with slices of 2 targets through the loss and the arrival of a zone. Returns the final
-/// `measure`, and its largest change in one step.
+/// Kills the only node of zone `us`, then restarts it in the new zone `ap`, with slices of 2 targets. Returns
+/// the final value of `measure` on node 0, and the largest change of that value in one step.
 fn largest_step(from: &Locations, measure: fn(&Node) -> usize) -> (usize, usize) {
     let file = edited(numbered(40, 0), |it| it.from = Some(from.clone()));
     let mut cluster = TestCluster::with_agents(3, file, |at, agent| {

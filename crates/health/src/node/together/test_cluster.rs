@@ -193,7 +193,7 @@ impl TestCluster {
             seeks,
             forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
-            // Used if the disk holds no node id. A host at a new address must not reuse its first id.
+            // The ID to use if the disk holds none. A host that has moved gets a different ID than at first.
             fresh_id: match self.world.address(host(at)) == address(at) {
                 true => NodeId(at as u64 + 1),
                 false => NodeId(at as u64 + 101),
@@ -296,7 +296,7 @@ impl TestCluster {
                 let name = Arc::clone(&agent.names[&check.slot]);
                 self.probes.push((self.world.now(), at, Arc::clone(&name)));
                 let seen = self.seen.get(&(at, Arc::clone(&name)));
-                // A check that times out takes as long as the timeout that `target` defines.
+                // A check that times out takes 500 ms, which is the timeout that the `target` helper sets.
                 let times_out = seen == Some(&TIMEOUT);
                 let takes = if times_out { 500 } else { self.probe_ms } * MS;
                 self.reply(takes, at, Reply::Probed(check.slot, check.ticket, name));

@@ -33,7 +33,7 @@ fn an_unresponsive_voter_is_replaced_by_another_live_node() {
     assert_eq!(cluster.state(owner, "t1").0, State::Down);
 }
 
-/// The newer status has reached the owner's store, but not yet its disk.
+/// The owner has received a newer status from a peer, and holds it in memory, but not yet on disk.
 #[test]
 fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_received() {
     let mut cluster = TestCluster::settled(3, 9);
@@ -104,7 +104,7 @@ fn two_of_five_nodes_confirm_no_outage_although_one_has_lost_its_disk() {
     assert_eq!(cluster.state(2, "t0").0, State::Down);
 }
 
-/// With long intervals, an owner's watermark does not change every second.
+/// With long check intervals, an owner's watermark rarely changes. Its targets must not look stale meanwhile.
 #[test]
 fn rarely_checked_targets_stay_fresh_between_watermark_updates() {
     for (hosts, interval) in [(4, 30), (6, 30), (12, 5), (13, 30)] {

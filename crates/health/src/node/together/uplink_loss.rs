@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// A settled cluster with remote targets. `confirm` returns the setting of each target, by index.
+/// A cluster with remote targets that has run for 10 s. `confirm(i)` is the `confirm` setting of target `i`.
 fn with_confirm(hosts: usize, targets: usize, confirm: impl Fn(usize) -> u8) -> TestCluster {
     let file = (0..targets).map(|i| target(&format!("t{i}"), confirm(i)));
     let mut cluster = TestCluster::with_file(hosts, file.collect());
@@ -119,7 +119,7 @@ fn a_node_without_an_uplink_abstains_from_votes_on_timeouts() {
     assert_eq!(cluster.state(2, &name).0, State::Unknown, "one against one");
 }
 
-/// A tied vote confirms nothing, but shows which node has a working uplink.
+/// In a pair, the vote is one against one. That confirms no outage, but shows which node's uplink works.
 #[test]
 fn in_a_pair_the_node_without_an_uplink_hands_its_targets_to_the_other() {
     let mut cluster = with_confirm(2, 60, |_| 2);
@@ -178,8 +178,8 @@ fn a_node_without_an_uplink_hands_its_targets_over_although_most_need_no_votes()
     assert_all_are(&cluster, 1, State::Up);
 }
 
-/// Timeouts do not count while the uplink is in doubt, and are added afterwards. Fails if they are also added
-/// to a local target, which does not depend on the uplink.
+/// A node holds timeouts back while it doubts its uplink, and counts them later. Fails if it then also counts
+/// them against a local target, which does not depend on the uplink.
 #[test]
 fn timeouts_of_remote_targets_do_not_make_a_local_target_go_down_early() {
     let targets = 60;
@@ -227,8 +227,8 @@ fn nodes_with_a_restored_uplink_take_over_when_the_last_other_node_loses_its_own
     }
 }
 
-/// The two nodes without an uplink can mark a target as down with their votes. Nodes that reach the target
-/// then take it over and mark it as up.
+/// The two nodes without an uplink may briefly mark a target as down, by confirming each other's timeouts. A
+/// node that reaches the target must then take it over and mark it as up.
 #[test]
 fn two_of_five_nodes_that_lose_their_uplinks_at_once_cause_no_lasting_outage() {
     for confirm in [1, 2, 3] {
@@ -241,8 +241,8 @@ fn two_of_five_nodes_that_lose_their_uplinks_at_once_cause_no_lasting_outage() {
     }
 }
 
-/// Timeouts do not count while the uplink is in doubt, and are added afterwards. Fails if they are also added
-/// to a target that did not exist then.
+/// A node holds timeouts back while it doubts its uplink, and counts them later. Fails if it then also counts
+/// them against a target that was added after they happened.
 #[test]
 fn a_target_added_during_a_mass_outage_does_not_go_down_after_one_check() {
     let mut cluster = with_confirm(3, 60, |_| 2);

@@ -1,12 +1,12 @@
-//! When a node may trust a watermark. No node may show a target as up and fresh as of a time after the target
-//! began to fail.
+//! Tests of when a node may trust a watermark. The invariant: once a target has begun to fail, no node may
+//! claim that the target was checked and found up after that time.
 
 use super::*;
 use crate::cluster::{NodeOrigins, origins_key, status_key};
 use crate::status_entry::StatusEntry;
 
-/// Runs while asserting that no node shows the target as up and checked after `failed`, the start
-/// of its permanent failure.
+/// Runs for `ms`. The target has been failing since `failed`, so asserts throughout that no node shows it as
+/// up with a check time later than `failed`.
 fn run_asserting_freshness(
     cluster: &mut TestCluster,
     ms: u64,
@@ -91,7 +91,7 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
     assert!(!cluster.is_stale(1, &name));
 }
 
-/// Fails if a watermark counts before the statuses from its owner's earlier boots have arrived.
+/// An owner's watermark vouches for statuses that it wrote before a restart, so peers need those first.
 #[test]
 fn a_watermark_is_not_trusted_until_the_statuses_from_its_owners_earlier_boots_have_arrived() {
     let (mut cluster, name) = without_votes(2);
@@ -111,7 +111,8 @@ fn a_watermark_is_not_trusted_until_the_statuses_from_its_owners_earlier_boots_h
     assert!(!cluster.is_stale(1, &name));
 }
 
-/// Fails if a watermark covers a target before the view shows the verdict that another node wrote for it.
+/// Another node has marked the target as down. Fails if a watermark makes the old `up` status look fresh
+/// before the view shows that verdict.
 #[test]
 fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_the_view() {
     for ms in (1_000..4_000).step_by(125) {
@@ -134,14 +135,14 @@ fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_t
         }
         let case = format!("{ms} ms after it failed");
         for _ in 0..30 {
-            // A view is published only after pending disk writes, such as this one.
+            // Keep a disk write pending, because that delays the publication of the next view.
             write(&mut cluster, 1, b"zfuture".to_vec(), Vec::new());
             run_asserting_freshness(&mut cluster, 300, (&name, failed), &case);
         }
     }
 }
 
-/// Fails if the age of a watermark that waited in a socket buffer counts from when it was read.
+/// Fails if a watermark's age is measured from when the node read it, ignoring its time in the socket buffer.
 #[test]
 fn a_watermark_that_was_buffered_during_a_stall_includes_the_stall_in_its_age() {
     let (mut cluster, name) = without_votes(2);

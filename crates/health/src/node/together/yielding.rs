@@ -15,7 +15,7 @@ fn all_unable(defect: Option<Defect>) -> TestCluster {
     cluster
 }
 
-/// The nodes that check `t0` at every interval of the next five seconds.
+/// Runs for five seconds, and returns the nodes that checked `t0` regularly in that time.
 fn checkers(cluster: &mut TestCluster) -> Vec<usize> {
     cluster.probes.clear();
     cluster.run(5);
@@ -99,8 +99,8 @@ fn a_yielded_target_that_is_limited_to_a_zone_is_retried_only_in_that_zone() {
     assert_eq!(cluster.state(2, "t0").0, State::Down);
 }
 
-/// A node of an older release never retries a target that it has yielded, even if the newer nodes regard it
-/// as the owner.
+/// All nodes have yielded the target. The newer node must retry it even if an older node is the owner,
+/// because older releases never retry a yielded target.
 #[test]
 fn a_newer_node_among_older_ones_keeps_retrying_a_target_that_all_have_yielded() {
     for newer in 0..3 {

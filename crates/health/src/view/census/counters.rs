@@ -40,7 +40,6 @@ impl Counters {
         self.count(shown, row, flags, 1);
     }
 
-    /// Reverts [`Self::add`].
     pub(super) fn remove(&mut self, shown: Shown<'_>, row: &Row, flags: Flags) {
         self.count(shown, row, flags, -1);
     }

@@ -14,7 +14,7 @@ use crate::{Observer, Reason, Recency, Row, State, View};
 
 /// How far the wall clock may move against the monotonic clock before all [`Evidence`] is discarded.
 const DRIFT: Duration = Duration::from_millis(500);
-/// The class index of a row that has no [`Class`], such as a paused target, and so no shared evidence.
+/// Marks a row that belongs to no [`Class`], such as a paused target.
 const NO_CLASS: u16 = u16::MAX;
 
 /// A target's check interval and timeout.
@@ -60,10 +60,10 @@ fn second_of(time: Time) -> u32 {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// The row is known to be recent until this second, from its status or from this node's own check.
+    /// The row is recent until this second of the monotonic clock, judging by its status or a local check.
     until: u32,
     class: u16,
-    /// The low bits of the target's name hash, to test that a watermark does not exclude the target.
+    /// The low 16 bits of the target's name hash. Watermarks list the targets that they exclude by hash.
     name: u16,
 }
 
@@ -71,7 +71,8 @@ struct Entry {
 #[derive(Debug)]
 struct Class {
     pace: Pace,
-    /// How long a result stays recent. Omits the allowance for the time between watermarks, which can shrink.
+    /// How long a result certainly stays recent. The full limit also adds the time between watermarks, but
+    /// that time can shrink, so it is left out here.
     recent_for: Duration,
     is_last_run_recent: bool,
     /// Each owner's watermark if it is recent, by the owner's index in the list of node names.
@@ -119,7 +120,7 @@ impl Evidence {
             State::Unknown if is_unchecked() => (0, NO_CLASS),
             State::Unknown | State::Up | State::Down => {
                 let pace = row.pace();
-                // Add a margin: the wall clock may move by `DRIFT` either way, plus one `DRIFT` for rounding.
+                // Overestimate the age: two `DRIFT`s for clock movement either way, and one for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;
                 let left = cluster_view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))

@@ -1,9 +1,8 @@
-//! The two barrier strategies, which stop all work at each plan, as published by Rebalanser for
-//! .NET.
+//! The two barrier strategies, which stop all work for each new plan. They come from Rebalanser for .NET.
 //!
-//! Every plan starts a round. A member first stops and releases all its resources. With the global
-//! barrier, it reports that and waits for all other members. It then acquires its new resources,
-//! and starts work only once it holds all of them.
+//! Every plan starts a round. A member first stops and releases all its resources. With the global barrier,
+//! it then reports that it has stopped, and waits until all other members have too. Finally it acquires its
+//! new resources, and starts work only once it holds all of them.
 
 use super::{Member, Phase};
 use crate::protocol::{Defect, Strategy};

@@ -1,9 +1,11 @@
 //! The coordinator deletes the keys of removed resources and departed members.
 //!
-//! A lock holds its resource's last fencing token. The write that deletes locks therefore records their
-//! largest token as the group's *floor*, and a new lock starts above the floor. A lock is deleted only while
-//! its resource is absent, and is created only while the resource's record is unchanged, so the creating
-//! member has seen every floor that matters to it.
+//! A lock holds its resource's last fencing token, and tokens must never decrease. A write that deletes locks
+//! therefore saves their largest token as the group's *floor*, and a new lock starts above the floor.
+//!
+//! A member cannot create a lock from an outdated floor. A lock is deleted only while its resource is absent.
+//! Adding the resource again changes its record, and only a member that has seen that record can create a
+//! lock.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -17,9 +19,11 @@ use crate::protocol::record::{self, Floor, Lock, RecordId};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::{Defect, Versioned};
 
-/// The delay from a change to the scan for unused keys. A scan visits all keys, so changes share one.
+/// How long after a change the scan for unused keys starts. A scan visits all keys, so the delay lets one
+/// scan cover many changes.
 const SCAN_DELAY: Duration = Duration::from_secs(1);
-/// The maximum number of absent members that stay drained, as during maintenance. The oldest are forgotten.
+/// A drained member stays drained while it is absent, for example during maintenance. At most this many drain
+/// records of absent members are kept; the oldest are deleted.
 const DRAINED_KEPT: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
@@ -49,7 +53,7 @@ impl Member {
         if collector.queue.is_empty() && collector.scan.take_if(|at| *at <= now).is_some() {
             self.coordinator.collector.queue = self.garbage();
         }
-        // Deleting a lock takes three comparisons, where other writes take two.
+        // The batch size assumes two comparisons per key, but deleting a lock takes three.
         let mut budget = BatchBudget::new((self.rejections.batch(now) * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut floor = 0;
@@ -74,7 +78,7 @@ impl Member {
         if write.changes.is_empty() {
             return None;
         }
-        // If the write is not applied, the next scan finds these keys again.
+        // Schedule another scan, which finds these keys again if the write is not applied.
         self.coordinator.collector.schedule(now);
         Some(write)
     }
@@ -110,7 +114,8 @@ impl Member {
                         .holder
                         .is_none_or(|session| !view.has_session(session))
                 };
-                // A member of version 0.1.0 ignores `Floor`, so it could recreate the lock with an old token.
+                // Keep all locks while a member of version 0.1.0 is present. That version ignores `Floor`, so
+                // it could recreate a deleted lock with an old token.
                 view.all_read_floor()
                     && !view.resources.contains_key(name)
                     && view.locks.get(name).is_some_and(is_free)

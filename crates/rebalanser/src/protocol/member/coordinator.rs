@@ -1,7 +1,7 @@
 //! The coordinator's tasks: planning, removing absent members and ending a new group's startup delay.
 //!
-//! Every write of a plan checks that the epoch in the coordinator's record (`lead`) is unchanged. If two
-//! members both act as coordinator, only one can write.
+//! Each new coordinator increments the epoch in the coordinator record (`lead`). Every write of a plan checks
+//! that this record is unchanged. If two members both act as coordinator, only one can therefore write.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::view::{ReplanTrigger, Versioned};
 use crate::protocol::{LogEvent, Strategy};
 
-/// The delay between successive members' attempts to become coordinator.
+/// Members try to become coordinator one after another, in order of rank and this far apart.
 const STAGGER: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
@@ -34,7 +34,7 @@ pub(super) struct Coordinator {
     renewed: Duration,
     /// Since when each member has been absent.
     absent: BTreeMap<Name, (Revision, Duration)>,
-    /// When this member first saw that the group is in its startup delay, and the revision of those settings.
+    /// During a new group's startup delay: the revision of the group settings, and when it was first seen.
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
@@ -110,9 +110,9 @@ impl Member {
         due.into_iter().flatten().chain(absent).min()
     }
 
-    /// Tries to become coordinator if there is none. Members wait [`STAGGER`] longer for each step in rank.
-    /// Also replaces an unresponsive coordinator that cannot be evicted (`Silence::Wait`), so that the other
-    /// resources are still planned. The new epoch makes the old coordinator's writes fail.
+    /// Tries to become coordinator if there is none, after waiting [`STAGGER`] per member that ranks earlier.
+    /// Also replaces an unresponsive coordinator that cannot be evicted (`Silence::Wait`), so that planning
+    /// continues. The new epoch makes the old coordinator's writes fail.
     fn candidacy(&mut self) -> Option<WriteRequest> {
         let lead = self.view.lead.clone();
         let holder = lead.as_ref().map(|lead| lead.value.life);
@@ -166,7 +166,7 @@ impl Member {
         }
     }
 
-    /// Lets a new group start work, once this member has seen it in its startup delay for a whole TTL.
+    /// Ends a new group's startup delay, one TTL after this member first saw the group's settings.
     fn open_group(&mut self) -> Option<WriteRequest> {
         let settings = self.view.charter.clone().filter(|c| !c.value.open);
         let Some(Versioned { value, revision }) = settings else {
@@ -313,7 +313,8 @@ impl Member {
         Some(write)
     }
 
-    /// Handles the outcome of a write of assignments. `None` means that it was rejected, so plan again.
+    /// Handles the outcome of a write of assignments. `changes` is the number of keys written. If it is
+    /// `None`, the write was rejected, and the plan is computed again.
     pub(super) fn planned(&mut self, changes: Option<usize>) {
         match changes {
             Some(written) => {
@@ -328,7 +329,7 @@ impl Member {
         }
     }
 
-    /// Whether this member releases its resources even if they have no next owner.
+    /// Whether this member is leaving, and releases its resources without waiting for them to be reassigned.
     pub(super) fn is_emptying(&self) -> bool {
         let Some(since) = self.leaving else {
             return false;

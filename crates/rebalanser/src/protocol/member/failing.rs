@@ -1,8 +1,8 @@
 //! Reports resources whose work keeps failing on this member, so that the coordinator moves them elsewhere.
 //!
-//! The member writes one [`Failing`] record per failing resource. It deletes the record when the work has run
-//! for a while or, if the resource has moved, after a backoff. The group is then balanced again, which gives
-//! this member another try.
+//! The member writes one [`Failing`] record per failing resource. If the resource stays here, the record is
+//! deleted once the work has run for a while. If the resource moves away, the record is deleted after a
+//! backoff. The coordinator then rebalances, which gives this member another try.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,12 +17,13 @@ use crate::protocol::sequencer::{Purpose, WriteRequest};
 
 /// After this many consecutive failures, the member reports a resource as failing.
 pub(super) const FAILURES: u32 = 3;
-/// Work that ends sooner than this without reporting a result has failed.
+/// Work counts as failed if it ends within this time and reports no result.
 pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
-/// A failure after a run of this length resets the count of consecutive failures. It exceeds Linux's TCP
-/// timeouts: two minutes for a connection attempt, and about 15 for an unresponsive connection.
+/// If work ran this long before it failed, the count of consecutive failures restarts. The value exceeds
+/// Linux's TCP timeouts: 2 minutes for a connection attempt, and about 15 for an unresponsive connection.
 const LONG_RUN: Duration = Duration::from_secs(20 * 60);
-/// A member gets work back after `BACKOFF_TTLS` TTLs. Repeated failures double that, up to `DOUBLINGS` times.
+/// After a failing resource moves away, the member waits `BACKOFF_TTLS` TTLs before it is given work again.
+/// The wait doubles each time that the new work fails too, at most `DOUBLINGS` times.
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;
 
@@ -46,9 +47,9 @@ pub(super) struct Failures {
     marks: BTreeMap<Name, Mark>,
     /// The resources whose entry in `marks` has changed and must still be written or deleted.
     unwritten: BTreeSet<Name>,
-    /// How often the backoff has doubled. It is per member, because a retry may assign it any resource.
+    /// How often the backoff has doubled. Not kept per resource, because a retry may bring any resource here.
     doublings: u32,
-    /// The last entry of `marks` whose backoff ended, so that this member was given work again.
+    /// The entry of `marks` whose backoff ended most recently. If work fails again soon, the backoff doubles.
     retried: Option<Mark>,
     pub(super) total: u64,
 }
@@ -110,8 +111,8 @@ impl Member {
         if count < FAILURES {
             return;
         }
-        // Require two more failures for each member that already gave the resource up. Restarts back off, so
-        // a resource that fails everywhere moves more and more slowly.
+        // Ask to move the resource after `FAILURES` failures, plus two for each member that already gave it
+        // up. Restarts back off, so a resource that fails everywhere moves less and less often.
         let others = self.view.released_by(name);
         let others = others.into_iter().filter(|member| **member != self.name);
         let release = (count - FAILURES) as usize >= 2 * others.count();
@@ -149,13 +150,13 @@ impl Member {
         if self.failures.mark(name).is_none() {
             return;
         }
-        // A resource that has moved back to this member has a `Failing` record but no count of failures.
+        // A resource that moved away and back still has its `Failing` record, but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
         if self.now.long < healthy {
             return self.work.wake_at(healthy, name);
         }
-        // Keep the count of failures, in case the work only takes a little longer to fail this time.
+        // Delete the record but keep the count of failures: the work may only be taking longer to fail.
         self.failures.unmark(name);
     }
 

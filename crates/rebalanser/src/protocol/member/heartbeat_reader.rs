@@ -1,9 +1,9 @@
 //! Reads the other members' heartbeats.
 //!
-//! Three members, including the coordinator, watch the heartbeats. In a larger group the
-//! coordinator rewrites its record every second, which all members receive. When that record is
-//! late, all members read the heartbeats, so the TTLs of the three watchers start to run even if
-//! they failed together. The first three members that are still alive then evict them.
+//! Normally only three members, the *watchers*, read the heartbeats. The coordinator is one of them. All
+//! three could fail together, so in a larger group the coordinator rewrites its record every second, and all
+//! members receive that update. If the update is late, all members start to read the heartbeats and to time
+//! their TTLs. The first three members that are still alive then evict the failed ones.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub(super) struct HeartbeatReader {
     pending: Pending<()>,
     /// When the last read was sent.
     last: Option<Duration>,
-    /// The other session that was last logged as using this member's name.
+    /// The session in the last `NameTaken` log event, so that each name conflict is logged only once.
     taken: Option<SessionId>,
     /// The revision of the coordinator's record, and when it was first seen.
     lead: Option<(Revision, Duration)>,
@@ -96,7 +96,8 @@ impl Member {
         if self.phase != Phase::Present {
             return None;
         }
-        // A coordinator of version 0.1.0 (`!reads_floor`) rewrites its record only three times per TTL.
+        // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so allow it more time.
+        // Only later versions set `reads_floor`, so that flag identifies the version.
         let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
         let late = self.reader.lead?.1
             + if is_current {
@@ -107,8 +108,8 @@ impl Member {
         let Some(last) = last.filter(|last| *last >= late) else {
             return Some(late);
         };
-        // Members of later rank read less often. Otherwise, after a registry outage, all n members would read
-        // n heartbeats each second.
+        // The coordinator record is late, so all members read. Those further down the ranking read less
+        // often. Otherwise, after a registry outage, each of n members would read n heartbeats every second.
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
         let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
         Some(last + (self.read_interval() * tier).min(longest))
@@ -178,7 +179,8 @@ impl Member {
         }
     }
 
-    /// Whether this member's own writes are applied. If they are not, the others' may not be either.
+    /// Whether this member has had a write applied recently. If not, the registry may be failing for all
+    /// members, so a missing heartbeat proves nothing.
     fn own_writes_succeed(&self) -> bool {
         let since = self.now.long.saturating_sub(self.sequencer.renewed());
         since <= self.config.ttl / 2

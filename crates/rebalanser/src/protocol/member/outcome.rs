@@ -28,7 +28,8 @@ impl Member {
             Outcome::SessionEnded { went_back } => self.end_session(went_back),
             Outcome::Failed(purpose, why) => {
                 self.retry_at = self.now.long + self.timing.retry_delay;
-                // Even a write for just one lock failed. Delay that lock, so that it blocks no others.
+                // The batch size is already 1, so the write failed for this one lock. Postpone the lock for a
+                // TTL, so that other locks can be acquired.
                 if let Purpose::Acquire(names) = &purpose
                     && self.rejections.batch(self.now.long) == 1
                 {
@@ -58,7 +59,7 @@ impl Member {
     }
 
     fn renewed(&mut self) {
-        // Work that is still stopping from an earlier session keeps its old deadline.
+        // Extend the deadline only after joining. Work from an earlier session must stop by its old deadline.
         if self.phase == Phase::Present && !self.work.is_idle() {
             self.outputs
                 .push_back(Output::Until(self.sequencer.until()));
@@ -82,7 +83,7 @@ impl Member {
         self.applied(write.purpose == Purpose::Heartbeat);
         let count = write.changes.len();
         let mut trigger = ReplanTrigger::Nothing;
-        // Apply the write to the view before the watch delivers it.
+        // Update the view now, without waiting for the watch to deliver this write.
         for change in write.changes {
             if let Change::Put(key, value) = change {
                 self.mark_dirty(&key);
@@ -163,7 +164,8 @@ impl Member {
             holders_live |= matches!(compare, Compare::Absent(_))
                 && entry.is_some()
                 && self.keys.session_of(key).is_some();
-            // One write may evict several members. Restart the TTL only of those whose heartbeat changed.
+            // One write may evict several members, and is refused if any of their heartbeats has changed.
+            // Forget only the changed heartbeats, so that the TTLs of the others keep running.
             if let (Compare::Unchanged(_, seen), Some(session)) =
                 (compare, self.keys.session_of(key))
                 && entry.as_ref().is_none_or(|entry| entry.revision != *seen)
@@ -186,8 +188,9 @@ impl Member {
         }
     }
 
-    /// Re-evaluates resources whose locks could not be acquired. `holders_live` means that a holder which the
-    /// view shows as gone is alive. The retry is then delayed, so that the watch can update the view.
+    /// Re-evaluates resources whose locks could not be acquired. `holders_live` means that the view is stale:
+    /// it shows a lock's holder as gone, but the holder is alive. The retry is then delayed, so that the
+    /// watch can update the view first.
     fn reconsider(&mut self, names: &[Name], holders_live: bool) {
         for name in names {
             if holders_live {

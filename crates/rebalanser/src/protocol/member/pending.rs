@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::protocol::Ticket;
 
-/// The number of attempts that are remembered. Each times out after a fifth of the TTL, so a
-/// response is accepted for more than a TTL.
+/// How many attempts are remembered. A new attempt starts every fifth of a TTL, so a response that is more
+/// than a TTL late is still accepted.
 const REMEMBERED: usize = 8;
 
 /// The outstanding requests for one registry read. A timeout starts another attempt, but a late response

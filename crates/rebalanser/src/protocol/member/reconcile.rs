@@ -13,8 +13,7 @@ use super::{Member, Phase};
 use crate::protocol::record::{Name, RecordId, SessionId};
 use crate::protocol::{Defect, LogEvent, Output, Silence, Strategy};
 
-/// How long a stopped resource waits for others that were stopped with it, so that one write
-/// releases them all.
+/// How long a release is delayed while other work is still stopping, so that one write can release it all.
 const RELEASE_BATCH_DELAY: Duration = Duration::from_millis(2);
 
 /// The result that work reported when it ended.
@@ -28,7 +27,7 @@ pub(super) enum End {
 /// The state of the application's work on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Run {
-    /// Preparing or prepared for the assignment with this revision.
+    /// Preparing to take over, or done if `ready`. `target` is the revision of the resource's assignment.
     Preparing { target: Revision, ready: bool },
     /// Running since the given time.
     Running { token: u64, since: Duration },
@@ -128,7 +127,6 @@ impl Work {
         self.timers.insert((until, name.clone()));
     }
 
-    /// Schedules a re-evaluation of the resource.
     pub(super) fn wake_at(&mut self, at: Duration, name: &Name) {
         self.timers.insert((at, name.clone()));
     }
@@ -141,7 +139,6 @@ impl Work {
         maps.iter().chain(&more).sum::<usize>() + self.timers.len()
     }
 
-    /// Forgets that a held resource was started.
     #[cfg(test)]
     pub(super) fn forget_start(&mut self, name: &Name) {
         self.started.remove(name);
@@ -161,7 +158,6 @@ impl Work {
 }
 
 impl Member {
-    /// Re-evaluates all resources.
     pub(super) const fn mark_all_dirty(&mut self) {
         self.work.all_dirty = true;
     }
@@ -232,7 +228,8 @@ impl Member {
             self.work.ended.remove(name);
             self.work.held_back.remove(name);
         }
-        // Check the plan itself: a barrier strategy briefly releases even the resources that stay here.
+        // Detect whether the resource has left this member. Use the plan instead of `planned_owner`, because
+        // with a barrier strategy `planned_owner` is briefly `Other` even for resources that stay here.
         let target = self.view.targets.get(name).map(|seen| &seen.value.to);
         if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
             self.review_departed(name);
@@ -297,22 +294,23 @@ impl Member {
         }
     }
 
-    /// Whether a fencing token was issued over a TTL ago. The registry may have been restored since, and
-    /// other members may have used newer tokens. Normally work starts as soon as a resource is acquired.
+    /// Whether a fencing token is more than a TTL old, which is rare: work normally starts right after the
+    /// lock is acquired. Such a token is unsafe, because the registry may have been restored from a backup,
+    /// and other members may have used newer tokens.
     fn is_stale_token(&self, token: u64) -> bool {
         let age = self.next_token(token) - token;
         Duration::from_micros(age) > self.config.ttl
     }
 
-    /// Whether the plan gives this member more resources than its limit, because it was made for an earlier
-    /// session with a higher limit. The member then waits for the next plan.
+    /// Whether the plan gives this member more resources than its limit. This happens if the plan was made
+    /// for an earlier session with a higher limit. The member then waits for the next plan.
     fn is_planned_beyond_limit(&self) -> bool {
         let beyond = |most: u32| self.view.share_of(&self.name).nth(most as usize);
         self.config.most.and_then(beyond).is_some()
     }
 
-    /// Whether the resource's record is newer than what the watch has delivered. The view may then lack the
-    /// latest `Floor`, the largest token of a deleted lock, which a new lock's token must exceed.
+    /// Whether the view may lack the latest `Floor`: the largest token of any deleted lock, which a new lock
+    /// must exceed. This is possible if the resource's record is newer than the last event from the watch.
     fn may_miss_floor(&self, name: &Name) -> bool {
         let resource = self.view.resources.get(name);
         resource.is_none_or(|resource| resource.revision > self.view.synced_revision())
@@ -495,7 +493,8 @@ impl Member {
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token: of, since }) if of == token => {
                 let ran = now.saturating_sub(since);
-                // Work that ends as soon as it begins must not keep the registry busy.
+                // Back off before the restart. Each restart needs a write, so work that keeps ending
+                // immediately would flood the registry.
                 let ended = self.work.ended.entry(name.clone()).or_default();
                 if ran >= SHORT_RUN {
                     *ended = 0;

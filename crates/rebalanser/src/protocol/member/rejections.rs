@@ -1,8 +1,8 @@
 //! Keeps a write that the registry rejects from blocking heartbeats and other writes.
 //!
-//! A member sends one write at a time, and only an applied write renews its lease. Three rules apply after a
-//! rejection: the heartbeat goes first, a kind of write that is rejected repeatedly is delayed, and batches
-//! shrink in case the registry limits their size.
+//! A member sends one write at a time, and only an applied write renews its lease. After a rejection, a
+//! heartbeat therefore takes priority over other writes. A kind of write that is rejected repeatedly is
+//! delayed. After an error, batches also shrink, in case the registry limits their size.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,14 +27,14 @@ pub(super) enum Rejection {
 
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    /// The kind of the last write that was more than a heartbeat.
+    /// The kind of the last write sent, not counting plain heartbeats.
     sent: Option<Kind>,
     next_kind: Kind,
-    /// The most recent rejection, until a write is applied.
+    /// The most recent rejection; cleared when a write is applied.
     last: Option<Rejection>,
     /// For each kind of write, its number of consecutive rejections and the earliest time to retry.
     delays: BTreeMap<Kind, (u32, Duration)>,
-    /// A smaller batch size, and when the normal one is tried again.
+    /// The reduced batch size after an error, and the time until which it applies.
     batch: Option<(usize, Duration)>,
 }
 
@@ -67,13 +67,13 @@ impl Rejections {
         ends.filter(|at| *at > now).min()
     }
 
-    /// Records an applied write. Returns whether writes of one kind have repeatedly timed out and
-    /// been replaced by a heartbeat.
+    /// Records an applied write. Returns `true` if it is a heartbeat that was sent because another write
+    /// timed out, and that kind of write keeps failing.
     pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
         let sent = self.sent;
         if is_heartbeat {
-            // If a larger write preceded this heartbeat, it timed out and can no longer be applied. Count
-            // that as an error, because it may be too large for the registry to apply in time.
+            // If `sent` is still set, that write timed out and can no longer be applied. Count the timeout as
+            // an error, because the write may be too large for the registry to apply in time.
             self.rejected(Rejection::Error, now, ttl);
         } else if let Some(kind) = self.sent.take() {
             self.delays.remove(&kind);
@@ -88,7 +88,8 @@ impl Rejections {
         let Some(kind) = self.sent.take() else {
             return;
         };
-        // Halve the batch size. An outage does so only once, because only heartbeats follow an error.
+        // Halve the batch size after an error. A registry outage halves it only once: after the first error
+        // the member sends only heartbeats, and their errors return above.
         if rejection == Rejection::Error {
             self.batch = Some(((self.batch(now) / 2).max(1), now + ttl * 3));
         }

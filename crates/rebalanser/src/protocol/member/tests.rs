@@ -84,7 +84,7 @@ impl Cluster {
         cluster
     }
 
-    /// Ann and Ben, once they share these resources.
+    /// Creates a group of two members, ann and ben, and runs it until they share `resources`.
     fn pair(resources: &[&str]) -> Self {
         let mut cluster = Self::new(resources, &[config("ann"), config("ben")]);
         cluster.advance(SECOND * 2);
@@ -472,7 +472,7 @@ fn a_leaving_member_first_hands_over_all_resources_in_one_write() {
         let mut writes: Vec<_> = locks.collect();
         writes.sort_unstable();
         writes.dedup();
-        // The locks have two revisions: one write handed over all of ann's, and one had acquired ben's own.
+        // Expect two writes: ann's handover of all her locks, and ben's earlier acquisition of his own.
         assert_eq!(writes.len(), 2, "{writes:?}");
     }
 }
@@ -542,7 +542,7 @@ fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
 #[test]
 fn a_member_that_stopped_reading_heartbeats_does_not_try_to_evict_others() {
     let mut cluster = Cluster::new(&["a"], &[]);
-    // Some new members rank before those that read the heartbeats, and take over that task.
+    // Only the three first-ranked members read heartbeats. Some new members displace one of those three.
     for nth in 0..20 {
         cluster.join(config(&format!("m{nth}")));
         cluster.advance(Duration::from_secs(2));

@@ -1,4 +1,4 @@
-//! Chooses the next write. A member sends one at a time, and each is a heartbeat as well.
+//! Chooses the next write. A member sends one write at a time, and every write also updates its heartbeat.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ impl BatchBudget {
 
     pub(super) fn try_add(&mut self, key: &Key) -> bool {
         self.keys += 1;
-        // A name occurs in up to two comparisons and one change.
+        // Estimate the size: a key occurs in up to two comparisons and one change.
         self.bytes += 3 * key.len() + 100;
         self.keys <= self.limit && self.bytes <= 300 * 1024
     }
@@ -75,7 +75,8 @@ impl Member {
             return None;
         }
         let now = self.now.long;
-        // A joining member waits for its reads, or for the delay after a failure.
+        // Before its first heartbeat, a joining member needs a timer only to retry a failed write. Otherwise
+        // it is waiting for the response to a read.
         if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
             return Some(self.retry_at).filter(|at| *at > now);
         }
@@ -83,7 +84,8 @@ impl Member {
             return Some(self.retry_at);
         }
         let delayed = self.rejections.deadline(now);
-        // If renewing the coordinator record is overdue but delayed by rejections, wait for `delayed`.
+        // A coordinator task may be overdue only because its write is delayed after rejections. In that case,
+        // wake up when the delay ends instead of immediately.
         let lead = self.lead_due().filter(|at| *at > now || delayed.is_none());
         [Some(self.heartbeat_due()), lead, delayed]
             .into_iter()
@@ -136,12 +138,11 @@ impl Member {
         self.sequencer.renewed() + self.timing.heartbeat
     }
 
-    /// A heartbeat, if one is due.
     fn due_heartbeat(&self) -> Option<WriteRequest> {
         (self.now.long >= self.heartbeat_due()).then(|| WriteRequest::new(Purpose::Heartbeat))
     }
 
-    /// A comparison that holds if the key is unchanged since it was seen.
+    /// A comparison that holds if the key still has `revision`, or is still absent if `revision` is `None`.
     pub(super) fn unchanged(&self, id: &RecordId, revision: Option<Revision>) -> Compare {
         let key = self.keys.at(id);
         match revision {
@@ -167,9 +168,9 @@ impl Member {
         }
     }
 
-    /// The writes of a session before it has joined. The first is a heartbeat, which the join
-    /// compares like every later write. An abandoned join therefore cannot be applied after the
-    /// session has ended, when both its name and its heartbeat key are free again.
+    /// The next write of a session that has not joined yet. The first write creates the heartbeat, and the
+    /// join requires that heartbeat to be unchanged. Otherwise a delayed join could be applied after its
+    /// session has ended, because the name and the heartbeat key are then both free again.
     fn joining_write(&mut self, after: Duration) -> Option<WriteRequest> {
         if self.config.defect == Some(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
             self.renew_session_id();
@@ -209,14 +210,14 @@ impl Member {
         self.first_of(&[|member| member.join()])
     }
 
-    /// Whether `session`, which has this member's name, is known to do no work any more.
+    /// Whether `session`, an earlier holder of this member's name, is known to have stopped all work.
     fn has_ended(&self, session: SessionId) -> bool {
         let own = self.past_sessions.contains(&session) && self.work.is_idle();
         own || self.config.replaces == Some(session)
     }
 
-    /// Whether `session` keeps this member's name however long it is silent, because it may only be
-    /// paused.
+    /// Whether this member must wait for `session` to give up the name that both use. A session with the
+    /// `Wait` policy keeps its name however long it is silent, because it may only be paused.
     pub(super) fn waits_for(&self, session: SessionId) -> bool {
         let silence = self.heartbeats.get(session).map(|last| last.silence);
         let broken = self.config.defect == Some(Defect::TakesNameInUse);
@@ -304,7 +305,7 @@ impl Member {
     fn departure_changes(&self, name: &Name, record: &MemberRecord) -> Vec<Change> {
         let key = self.keys.at(&RecordId::Member(name.clone()));
         if record.grace_ms == 0 {
-            // A randomly generated name is never used again, so delete the record that it is drained.
+            // A randomly generated name is never used again, so delete its drain record too.
             let is_generated = record
                 .life
                 .is_some_and(|session| session.to_string() == **name);
@@ -329,8 +330,8 @@ impl Member {
             .collect()
     }
 
-    /// Returns a fencing token above `last` and all earlier ones. It is based on the wall clock, so this
-    /// holds even if the registry has lost them.
+    /// Returns a fencing token above `last`. The token is at least the wall-clock time in microseconds, so it
+    /// also exceeds earlier tokens that the registry has lost.
     pub(super) fn next_token(&self, last: u64) -> u64 {
         let micros = u64::try_from(self.now.long.as_micros()).unwrap_or(u64::MAX);
         (last + 1).max(self.boot_info.wall_micros.saturating_add(micros))
@@ -342,13 +343,13 @@ impl Member {
         for (name, needed) in releases {
             let lock = self.view.locks.get(&name)?;
             let to = match needed {
-                // With the `Wait` policy, a next owner that is already dead would keep the lock
-                // forever. The next owner therefore acquires the free lock itself.
+                // Normally the lock passes directly to the next owner. With the `Wait` policy, release it to
+                // nobody instead: if the next owner is already dead, it would keep the lock forever.
                 PendingWrite::Release(to) if self.config.silence != Silence::Wait => to,
                 _ => None,
             };
             let last = lock.value.token;
-            // The next owner starts with a new token, without a write of its own.
+            // Give the next owner a new token now, so that it can start without a write of its own.
             let token = to.map_or(last, |_| self.next_token(last));
             let id = RecordId::Lock(name.clone());
             write
@@ -434,8 +435,8 @@ impl Member {
         let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
         let (mut sessions, mut write) = (Vec::new(), WriteRequest::new(Purpose::Heartbeat));
         for (session, last) in self.heartbeats.silent(self.now.short) {
-            // Members with the `Wait` policy are not evicted, except a heartbeat without a member record.
-            // That has no work: its session never joined, or its first write was applied late.
+            // Members with the `Wait` policy are not evicted. A heartbeat without a member record is deleted
+            // anyway, because its session does no work: it never joined, or its first write was applied late.
             if session == self.session
                 || (last.silence == Silence::Wait && self.view.has_session(session))
             {

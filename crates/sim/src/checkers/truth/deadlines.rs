@@ -33,13 +33,14 @@ impl Truth<'_> {
         limits.max().unwrap_or_default()
     }
 
-    /// The alert deadline of a target: the time to a verdict plus 60 s, with the slowest of its definitions.
+    /// The alert deadline of a target: the time to a verdict plus 60 s. If the target has several versions of
+    /// its definition, the one with the longest time counts.
     pub(crate) fn limit(&self, target: usize) -> Duration {
         self.longest(target, |it| verdict_time(it).max(recovery_time(it))) + SECOND * 60
     }
 
-    /// How long the nodes may take to notice that one of them is gone: with good links, with bad
-    /// ones, and without a majority that can confirm a suspicion.
+    /// How long the nodes may take to notice that a node is gone, in three cases: [with good links, with
+    /// lossy links, without a majority to confirm that the node is gone].
     pub(crate) fn detection_times(&self) -> [Duration; 3] {
         let has_moves = self.env.effects_of(&[Action::Move]).next().is_some();
         let is_hard = self.runs.len() > 10 || has_moves;
@@ -47,7 +48,7 @@ impl Truth<'_> {
         seconds.map(|it| SECOND * it + self.distance() * 20 + self.transfer_time())
     }
 
-    /// The longest one-way delay between two sites, with a relay if some site is behind NAT.
+    /// The longest one-way delay between two sites. If a site is behind NAT, this includes a relay.
     pub(crate) fn distance(&self) -> Duration {
         let sites = self.env.sites.iter();
         let hops = if sites.clone().all(|it| it.access.is_dialable()) {
@@ -98,7 +99,7 @@ impl Truth<'_> {
     /// The time that the slowest link and the slowest node may need to transfer and apply all definitions, in
     /// whole seconds. It is zero in all but large scenarios.
     pub(crate) fn transfer_time(&self) -> Duration {
-        // Each definition has a status of about the same size.
+        // Double the size, because each target also has a status of about the same size as its definition.
         let bits = self.config_bytes() * 2 * 8 * AMPLIFICATION * self.runs.len() as u64;
         let (sites, nodes) = (&self.env.sites, &self.env.scenario.nodes);
         let kbits = sites.iter().map(|it| it.kbits).filter(|it| *it > 0).min();

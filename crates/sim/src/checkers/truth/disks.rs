@@ -15,7 +15,7 @@ const DISK_FAULTS: [Action; 4] = [
 ];
 
 impl Truth<'_> {
-    /// When a disk was replaced, or refused writes that a later exit may have lost.
+    /// When data may have been lost: a disk was wiped or restored, or it refused writes before an exit.
     pub(crate) fn data_losses(&self) -> Spans {
         let exits_after = |it: &Effect| {
             let mut boots = it.on.iter().flat_map(|&it| &self.record.nodes[it].boots);

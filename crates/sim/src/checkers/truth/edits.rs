@@ -18,9 +18,9 @@ impl Truth<'_> {
         self.edits_by(target, |_| 0)
     }
 
-    /// When a step changes this target, through the API or in a config file. Once two files have differed in
-    /// the target, every later file counts as a change. Two editions differ if `version` maps them to
-    /// different values.
+    /// When a step changes this target, through the API or in a config file. Once two config files have
+    /// disagreed about the target, every later reload or deployment counts as a change. `version` maps an
+    /// edition (a version of the definition) to the value to compare, so a constant ignores mere edits.
     fn edits_by(&self, target: usize, version: fn(u32) -> u32) -> Spans {
         let env = self.env;
         let in_file = |(names, edition): (&Names, u32)| {

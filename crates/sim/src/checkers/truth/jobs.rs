@@ -7,9 +7,8 @@ use crate::scenario::{Action, Target};
 use crate::spans::{NEVER, Spans};
 
 impl Truth<'_> {
-    /// When no node has received a job's heartbeat for a whole period, and no process or fault began or ended
-    /// in that period. The job then needs an alert even if a fault lasts, because it is either late or cannot
-    /// be checked.
+    /// When no node has received a job's heartbeat for a whole period, during which no process or fault began
+    /// or ended. The job is then either late or impossible to check, so an alert is due even during a fault.
     pub(crate) fn without_heartbeat(&self, job: usize, edition: &Target) -> Spans {
         if !edition.is_job() {
             return Spans::default();
@@ -21,7 +20,7 @@ impl Truth<'_> {
             .held(edition.every + Target::GRACE)
     }
 
-    /// When a job may be reported as down, and when it must be.
+    /// Returns [when the job may be reported as down, when it must be reported as down].
     pub(super) fn lateness(&self, job: usize) -> [Spans; 2] {
         let (settings, runs) = (self.env.original(job), &self.record.runs[job]);
         let listings = self
@@ -60,7 +59,8 @@ impl Truth<'_> {
         let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
         let late = |at: Time| {
             let (every, grace) = (settings.every, Target::GRACE);
-            // The first heartbeat, and the first after a reset, may be sent at any time.
+            // After a run, the next heartbeat is due at a multiple of the period (`has_rhythm`). The job's
+            // first heartbeat, and the first after a reset, may come at any time within a period.
             let is_run = at != created;
             let lost_until = unreachable
                 .around(at)
@@ -75,8 +75,8 @@ impl Truth<'_> {
                 } else {
                     (from, from + every)
                 };
-                // The heartbeat may have been sent while no node was reachable, so the nodes wait for the
-                // job's next run.
+                // If no node was reachable when the heartbeat was due, the heartbeat may have been lost. The
+                // nodes then wait for the job's next run, so move the deadline.
                 let missed = unreachable
                     .iter()
                     .filter(|it| it.0 <= due + grace && sent <= it.1);

@@ -16,9 +16,9 @@ const OUTAGES: [Action; 4] = [Action::Drop, Action::Refuse, Action::Hang, Action
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sight {
     pub(crate) can_pass: bool,
-    /// The target really fails. A failure that the node's own uplink causes does not count.
+    /// The probe may fail because of the target. A failure that the node's own uplink causes does not count.
     pub(crate) can_fail: bool,
-    /// The node has a working path, so exactly one of `can_pass` and `can_fail` is set.
+    /// The result is certain, as the node's network works: exactly one of `can_pass` and `can_fail` is set.
     pub(crate) is_clear: bool,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Sight {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Up,
-    /// The target fails from some zones, but from too few for its `down_if`.
+    /// The target fails from some zones, but fewer than its `down_if` setting requires to count as down.
     Partial,
     Down,
     /// None of the nodes is in the target's zones.
@@ -66,7 +66,7 @@ impl<'a> Truth<'a> {
         without_pass.collect::<Spans>().complement() - &self.lacks_witness(node, target)
     }
 
-    /// When a node may have no results from one of the zones of a target with `each`.
+    /// For a target that each zone checks separately: when `node` may lack the results of one of those zones.
     pub(crate) fn lacks_zone(&self, node: usize, edition: &Target) -> Spans {
         if edition.each.is_none() {
             return Spans::default();
@@ -125,9 +125,9 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether an uplink outage ends before the node can detect it, so that a timed-out check takes a target
-    /// with `fall: 1` down. The node tests its uplink one second into the check, or at the timeout if that is
-    /// below 2 s. The test may start up to a second late.
+    /// Whether the node's uplink is lost at `at`, but returns before the node tests it. The node then blames
+    /// a timeout on the target, which takes a target with `fall: 1` down. The test is due one second into the
+    /// check, or at the timeout if the timeout is below 2 s. It may start up to a second late.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
             return false;
@@ -156,8 +156,8 @@ impl<'a> Truth<'a> {
         !edition.is_restricted() || is_inside && !self.is_older(node, at)
     }
 
-    /// The key of the group of nodes whose results count together: the node's zone for a target with `each`,
-    /// and otherwise `""` for all nodes.
+    /// The key by which the nodes' results for a target are grouped. It is the node's zone if each zone
+    /// checks the target separately, and otherwise `""` for all nodes.
     pub(crate) fn group(&self, edition: &Target, node: usize) -> &'a str {
         edition.each.map_or("", |_| self.zone(node))
     }

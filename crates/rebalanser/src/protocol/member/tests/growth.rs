@@ -34,7 +34,7 @@ fn removed_resources_leave_no_keys_or_state_behind() {
     }
 }
 
-/// `Cluster` checks at every start that the token is above all earlier ones.
+/// The assertion is in `Cluster`, which checks that the token has increased whenever work starts.
 #[test]
 fn fencing_tokens_increase_after_a_lock_is_deleted_even_if_the_next_holders_clock_is_far_behind() {
     let mut cluster = Cluster::of(1, 1, |config| config);
@@ -55,7 +55,8 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
     cluster.rejects = |op| format!("{op:?}").contains("/lock/");
     cluster.add(&["a"]);
     cluster.advance(SECOND);
-    // Unseen by the member, the resource is used elsewhere, removed with its lock, and added again.
+    // Without notifying the member, write the state that results if another member uses the resource, it is
+    // removed together with its lock, and it is added again.
     let keys = Keys::new("g");
     cluster.tokens.insert("a".to_owned(), 9_000_000_000);
     let floor = Change::Put(
@@ -66,7 +67,8 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
     let compares = Vec::new();
     cluster.state.apply(&Op::Write { compares, changes });
     cluster.rejects = |_| false;
-    // Deliver no watch events, which would be out of order. The member learns of the change by its next read.
+    // The member has missed that write, so later watch events would be out of order. Advance time without
+    // delivering any. The member learns of the change from its next read.
     let ticks = |cluster: &mut Cluster| {
         cluster.now += SECOND;
         cluster.members[0].core.handle(cluster.now, Input::Tick);

@@ -116,9 +116,9 @@ fn constant_restarts_on_a_slow_network_do_not_delay_a_takeover() {
     assert_eq!(cluster.members[0].core.view().share_size("m0"), 200);
 }
 
-/// The first heartbeat of a session only checks that its key is absent. A paused server may
-/// therefore apply it again after the session has left. If that session was the coordinator, no
-/// other member can become coordinator until the heartbeat is evicted.
+/// The write of a session's first heartbeat only requires that the key is absent. A paused registry server
+/// may therefore apply it again after the session has left. If that session was the coordinator, the stray
+/// heartbeat blocks the election of a new one until the heartbeat is evicted.
 #[test]
 fn a_heartbeat_that_reappears_after_its_member_left_is_evicted_and_stops_no_work() {
     for silence in ["fence", "wait"] {
