@@ -54,7 +54,7 @@ pub(crate) enum Effect {
     FilesChanged,
     /// An operator has reloaded the file of a cluster member.
     Reloaded,
-    /// A standalone node has applied its file. `has_targets` is false if the file has no `targets` key.
+    /// A node that never had peers has applied its file. `has_targets` is false if the file has no `targets` key.
     Applied { has_targets: bool },
     /// Report the result of a load.
     Loaded(Diff),

@@ -291,7 +291,7 @@ impl Incidents {
     ///
     /// This applies in two cases. A node that starts without some peers does not know which outages they saw,
     /// so it waits while `is_checking` returns true. A node whose uplink has just returned waits until each
-    /// failing target has a verdict.
+    /// failing target with an unreported gap has a verdict.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,

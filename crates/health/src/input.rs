@@ -56,7 +56,7 @@ pub enum Input {
     Received(SocketAddr, Way, Vec<u8>),
     /// The current addresses of the join list (the configured peers), after name resolution.
     Join(Vec<SocketAddr>),
-    /// The result of resolving the whole join list again. `None` if the addresses do not include this node's
+    /// The join list, resolved again. `None` if an entry is unresolved, or no address is this node's
     /// own.
     Listed(Option<Vec<SocketAddr>>),
     /// This node's advertised address has changed.

@@ -147,7 +147,7 @@ impl Staging {
         *pending_owners = (owned, pending_owners.1 + 1);
     }
 
-    /// Closes the batch of changes from the current input, and returns its disk writes, if it has any.
+    /// Closes the batch of changes made since the last call, and returns its disk writes, if it has any.
     pub(crate) fn seal(&mut self, version: Version) -> Option<Output> {
         if self.open.is_empty() {
             return None;

@@ -83,7 +83,8 @@ impl StatusEntry {
         self.votes.as_ref()?.sole_voter(self.status.state)
     }
 
-    /// Reads only `by` from a valid encoded entry; `None` if `is_chosen` is set.
+    /// The node that observed the status in a valid encoded entry. `None` if the entry was rewritten to resolve
+    /// concurrent writes, because its writer may not have observed the status.
     pub(crate) fn observer_in(bytes: &[u8]) -> Option<&str> {
         let mut r = Reader::new(bytes);
         let mut by = "";

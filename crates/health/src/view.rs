@@ -99,7 +99,7 @@ const CHUNK: usize = 2 * rows::CHUNK;
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
-    /// The status page notices. Open ones come before closed ones, each with the latest update first.
+    /// The status page notices: open ones, then resolved ones, each group with the last updated first.
     pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,

@@ -58,7 +58,7 @@ pub struct Definition {
 }
 
 impl Rule {
-    /// The longest time from a target's last passed check until it is marked as down, at this `interval`.
+    /// How long checks at this `interval` can fail after a passed one before the rule calls for `down`.
     pub fn verdict_time(self, interval: Duration) -> Duration {
         interval * u32::from(self.of.max(self.fall))
     }
@@ -84,7 +84,7 @@ impl Definition {
         }
     }
 
-    /// The longest time from the target's last passed check until it is marked as down.
+    /// How long checks can fail after a passed one before the target's rule calls for `down`.
     pub fn verdict_time(&self) -> Duration {
         self.rule.verdict_time(self.interval)
     }

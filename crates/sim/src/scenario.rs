@@ -225,7 +225,7 @@ pub struct Target {
     pub of: u16,
     /// The number of passed checks after which the target is up again.
     pub rise: u16,
-    /// The number of other nodes that must confirm an outage.
+    /// The number of other nodes that vote before the target goes down.
     pub confirm: u8,
     /// Whether the config pauses the target.
     pub paused: bool,
@@ -313,7 +313,7 @@ pub struct Sink {
     pub name: String,
     /// Where it runs.
     pub site: String,
-    /// The name of the sink's site.
+    /// Whether only the nodes of the sink's site can reach the sink.
     pub private: bool,
     /// If set, the sink receives alerts only about targets whose label `team` has this value.
     pub team: String,

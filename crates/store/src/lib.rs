@@ -66,7 +66,7 @@ pub struct Held<'a> {
     pub version: Version,
     /// `None` for a delete.
     pub value: Option<&'a [u8]>,
-    /// The size of the entry's causal context: the number of other origins whose writes the entry replaces.
+    /// The number of other origins whose writes the entry's causal context lists; 0 once it is collected.
     pub context: usize,
     /// If the entry was moved here from a former origin: the original write, and the number of moves.
     pub copy_of: Option<(Version, u64)>,

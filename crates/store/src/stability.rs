@@ -95,7 +95,7 @@ impl Store {
     }
 
     /// Whether garbage collection waits for a peer that has not reported any dots yet. If so, only
-    /// the writes of closed origins can be collected.
+    /// the writes of closed origins are stable. Other tombstones are collected only after [`DELETE_MAX`].
     fn has_peer_without_claims(&mut self) -> bool {
         while let Some(id) = self.maybe_without_claims {
             if self

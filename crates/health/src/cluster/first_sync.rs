@@ -216,9 +216,8 @@ impl Cluster {
                 || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
 
-    /// Whether this node has the config of an established cluster: one with more than one recorded member,
-    /// and synced from a peer that accepts targets. The first sync can then end without any unreachable
-    /// peers.
+    /// Whether this node has a complete config whose manifest records several members, and has synced with a live
+    /// peer that accepts targets. If so, the first sync need not wait for unreachable peers.
     fn has_established_config(&self) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable

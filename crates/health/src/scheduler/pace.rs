@@ -209,7 +209,7 @@ impl Pace {
     /// Millionths of a check that the bucket gains per second.
     ///
     /// While there is a backlog, the rate rises by a quarter of the steady rate. Making up for a dead owner's
-    /// missed checks then takes no longer than detecting its death did. The worst case is a two-node cluster:
+    /// missed checks must fit within the detection time. The worst case is a two-node cluster:
     /// the survivor must make up for 5 seconds of checks, for half of all targets.
     fn gain(&self) -> u64 {
         let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {

@@ -15,7 +15,7 @@ pub(crate) use crate::definition::phase;
 
 /// A check that would start later than this is skipped, because the process must have stalled.
 pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
-/// The delay before a check is skipped is at least this many microseconds per scheduled target. `TOO_LATE`
+/// A check may be this many microseconds late per scheduled target, up to a tenth of its interval. `TOO_LATE`
 /// alone is too short for a large node, which stays busy for longer during a reload or a mass outage.
 const LATE_PER_TARGET: u64 = 20;
 /// A late check is skipped only if the target's next check is due within this time.

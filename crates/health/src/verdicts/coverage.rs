@@ -21,7 +21,7 @@ const CUT_OFF: Duration = Duration::from_secs(10);
 const LATE_MIN: Duration = Duration::from_secs(20);
 /// How often to review all targets for gaps while an owner's watermarks are overdue. One review is not
 /// enough, because its targets become stale one by one. Each target adds `REVIEW_PER_TARGET` to this
-/// interval.
+/// interval, and to the minimum time between two reviews when the set of late owners changes.
 const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
 const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 

@@ -33,7 +33,8 @@ impl Verdicts {
             return None;
         }
         let votes = entry.votes.as_ref().map_or(&[][..], |it| &it.votes);
-        // The outage is unconfirmed only because votes were missing, so this pass counts as a vote.
+        // If no voter saw the target pass, nothing suggests that the unconfirmed outage concerns some nodes
+        // only. A pass on this node then proves the recovery.
         if row.state() != State::Down && !votes.iter().any(|it| it.passed == Some(true)) {
             return None;
         }

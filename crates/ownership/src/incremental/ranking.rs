@@ -55,7 +55,7 @@ impl Pass {
     }
 }
 
-/// The best scores so far, best first.
+/// The best candidates so far to own one target: (standing, cost, name, index). The smallest wins.
 #[derive(Default)]
 struct Best<'a>([Option<(Standing, u64, &'a str, u16)>; TOP]);
 

@@ -507,7 +507,7 @@ impl Member {
         }
     }
 
-    /// Stops work when the lease expires, and resumes work when it is renewed. With [`Silence::Exit`], exits
+    /// Stops work `stop_budget` before the lease expires, and resumes on renewal. With [`Silence::Exit`], exits
     /// the process if work is still running at its deadline.
     fn enforce_lease(&mut self) {
         let may_work = self.may_work();

@@ -417,7 +417,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it: &Probe| it.node)
             .collect::<BTreeSet<_>>()
             .len();
-        // Find the members that could have voted. Assume none if a member has recently left, or if a node has
+        // Find the possible voters. Assume none if a member was ever removed or just stopped, or if a node has
         // lost its disk and may not know all members yet.
         let members = truth.members(from - SECOND * 10).filter(|&it| {
             truth.is_eligible(edition, it, at)

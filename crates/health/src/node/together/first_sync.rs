@@ -123,7 +123,7 @@ fn two_new_nodes_do_not_mistake_each_other_for_the_existing_cluster() {
 }
 
 #[test]
-fn new_nodes_wait_for_a_peer_that_died_during_the_first_sync_even_after_a_restart() {
+fn new_nodes_publish_no_config_while_the_peer_they_synced_from_is_dead_even_if_they_restart() {
     for (new, restarts) in [(1, false), (1, true), (2, false), (2, true)] {
         let mut cluster = established(new, 1, None);
         begin_sync(&mut cluster, new);

@@ -22,7 +22,7 @@ pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
 /// If work ran this long before it failed, the count of consecutive failures restarts. The value exceeds
 /// Linux's TCP timeouts: 2 minutes for a connection attempt, and about 15 for an unresponsive connection.
 const LONG_RUN: Duration = Duration::from_secs(20 * 60);
-/// After a failing resource moves away, the member waits `BACKOFF_TTLS` TTLs before it is given work again.
+/// A failing resource that moved away may return `BACKOFF_TTLS` TTLs after its last failure on this member.
 /// The wait doubles each time that the new work fails too, at most `DOUBLINGS` times.
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;
