@@ -43,7 +43,7 @@ pub struct Router {
     tick_at: Time,
     /// Connections that are open or being dialed.
     connections: usize,
-    /// Incremented whenever a connection opens, which speeds up the searches for relays.
+    /// Counts opened connections. A relay search that sees a new value retries sooner.
     topology: u64,
     /// Until this time, UDP probes are not rate-limited, because UDP to some peer has recently failed.
     unbudgeted_until: Time,

@@ -232,7 +232,7 @@ impl Table {
         self.expiries.first().copied()
     }
 
-    /// The number of dead, departed and forgotten members.
+    /// The number of dead, departed and removed members whose entries have not expired yet.
     pub(crate) fn remembered(&self) -> usize {
         self.expiries.len()
     }
