@@ -38,8 +38,10 @@ const PRODUCTS: [Product; 2] = [ROUNDSMAN, REBALANSER];
 const FEATURES: &str = "rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
 /// Links the C library statically, and calls `getrandom` directly: a static binary cannot look the
-/// symbol up at run time, and an empty root has no /dev/urandom.
-const FLAGS: [&str; 2] = [
+/// symbol up at run time, and an empty root has no /dev/urandom. Packed relocations save 2 MB, and
+/// need glibc 2.36 at build time.
+const FLAGS: [&str; 3] = [
+    "'-Clink-arg=-Wl,-z,pack-relative-relocs'",
     "'-Ctarget-feature=+crt-static'",
     "'--cfg=getrandom_backend=\"linux_getrandom\"'",
 ];
@@ -126,23 +128,14 @@ pub(crate) fn build() -> Result<PathBuf> {
     let host = host.context("the output of `rustc -vV` contains no host")?;
     // With an explicit target, the flags do not apply to build scripts and procedural macros.
     let flags = format!("target.{host}.rustflags=[{}]", FLAGS.join(", "));
-    // Panic messages include the file and line even without symbols.
-    let strip = "profile.release.strip=\"symbols\"";
-    let mut build = cargo(&["build", "--release", "--locked", "--target", host]);
-    build.args([
-        "--config",
-        &flags,
-        "--config",
-        strip,
-        "--features",
-        FEATURES,
-    ]);
+    let mut build = cargo(&["build", "--profile", "dist", "--locked", "--target", host]);
+    build.args(["--config", &flags, "--features", FEATURES]);
     for Product { package, .. } in PRODUCTS {
         build.args(["--package", package]);
     }
     // Releases always contain the vendored OpenSSL.
     run(build.env_remove("OPENSSL_NO_VENDOR"))?;
-    Ok(target_directory()?.join(host).join("release"))
+    Ok(target_directory()?.join(host).join("dist"))
 }
 
 fn target_directory() -> Result<PathBuf> {
