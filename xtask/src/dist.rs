@@ -128,14 +128,17 @@ pub(crate) fn build() -> Result<PathBuf> {
     let host = host.context("the output of `rustc -vV` contains no host")?;
     // With an explicit target, the flags do not apply to build scripts and procedural macros.
     let flags = format!("target.{host}.rustflags=[{}]", FLAGS.join(", "));
-    let mut build = cargo(&["build", "--profile", "dist", "--locked", "--target", host]);
-    build.args(["--config", &flags, "--features", FEATURES]);
+    // Panic messages include the file and line even without symbols.
+    let strip = "profile.release.strip=\"symbols\"";
+    let mut build = cargo(&["build", "--release", "--locked", "--target", host]);
+    build.args(["--config", &flags, "--config", strip]);
+    build.args(["--features", FEATURES]);
     for Product { package, .. } in PRODUCTS {
         build.args(["--package", package]);
     }
     // Releases always contain the vendored OpenSSL.
     run(build.env_remove("OPENSSL_NO_VENDOR"))?;
-    Ok(target_directory()?.join(host).join("dist"))
+    Ok(target_directory()?.join(host).join("release"))
 }
 
 fn target_directory() -> Result<PathBuf> {

@@ -159,7 +159,11 @@ fn half_public() -> Arc<NodeHandle> {
     fake::label(&handle, "shop-eu-0000", "status_page", "Web <shop>");
     configure(&handle, |settings| {
         private(settings);
-        settings.readers.as_mut().unwrap().basic = None;
+        settings
+            .readers
+            .as_mut()
+            .expect("`private` sets them")
+            .basic = None;
     });
     record_history(&handle, 50);
     handle
