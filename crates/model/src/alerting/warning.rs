@@ -77,8 +77,8 @@ impl Warning {
                     w.number(u64::from(*passed));
                 }),
                 // Tag 3 is reserved: the `health` crate appends the `cert_valid_for` setting under it.
-                Self::Partial(since) => w.field(4, |w| w.signed(since.0)),
-                Self::Slow(since, took, most) => w.field(2, |w| {
+                Self::Partial(since) => w.field(tag_of(Condition::Partial), |w| w.signed(since.0)),
+                Self::Slow(since, took, most) => w.field(tag_of(Condition::Slow), |w| {
                     w.signed(since.0);
                     for span in [took, most] {
                         w.number(u64::try_from(span.as_micros()).unwrap_or(u64::MAX));
@@ -93,22 +93,34 @@ impl Warning {
     pub fn decode_all(bytes: &[u8]) -> Result<Arc<[Self]>, DecodeError> {
         let (mut r, mut warnings) = (Reader::new(bytes), Vec::new());
         while let Some((tag, mut field)) = r.field()? {
-            match tag {
-                1 => {
+            let condition = Kind::ALL.iter().find_map(|kind| match *kind {
+                Kind::Condition(it) if tag_of(it) == tag => Some(it),
+                _ => None,
+            });
+            match condition {
+                None if tag == 1 => {
                     let (ends, passed) = (Wall(field.signed()?), field.small("steps")?);
                     let passed: u8 = passed;
                     warnings.push(Self::Certificate(ends, passed.min(100)));
                 }
-                2 => {
+                Some(Condition::Slow) => {
                     let since = Wall(field.signed()?);
                     let mut span = || field.number().map(Duration::from_micros);
                     warnings.push(Self::Slow(since, span()?, span()?));
                 }
-                4 => warnings.push(Self::Partial(Wall(field.signed()?))),
-                _ => {}
+                Some(Condition::Partial) => warnings.push(Self::Partial(Wall(field.signed()?))),
+                None => {}
             }
         }
         Ok(warnings.into())
+    }
+}
+
+/// The tag of a condition's field in the store.
+const fn tag_of(condition: Condition) -> u64 {
+    match condition {
+        Condition::Slow => 2,
+        Condition::Partial => 4,
     }
 }
 
@@ -159,6 +171,7 @@ mod tests {
         let all = [
             Warning::Certificate(Wall(-5), 3),
             Warning::Slow(Wall(7), second, second / 2),
+            Warning::Partial(Wall(9)),
         ];
         let back = Warning::decode_all(&Warning::encode_all(&all));
         assert_eq!(back.as_deref(), Ok(&all[..]));
