@@ -199,7 +199,7 @@ impl PauseStore {
     }
 
     /// Whether a pause has expired. The monotonic clock is always trusted, but counts the pause's duration
-    /// anew after each boot. A wrong wall clock would end the pause on all nodes, so the wall clock is used
+    /// again after each boot. A wrong wall clock would end the pause on all nodes, so the wall clock is used
     /// only if this node set the pause, or if the node that set it is gone.
     fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
         let Some(received) = self.received.get(selector) else {

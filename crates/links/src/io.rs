@@ -19,7 +19,7 @@ pub struct Connection {
 pub enum Input {
     /// The local node wants to send these bytes to a peer.
     Send(SocketAddr, Way, Vec<u8>),
-    /// A datagram for the local node arrived. The router is told only its source, as evidence that UDP works.
+    /// A datagram for the local node arrived. The router receives only its source, as evidence that UDP works.
     Heard {
         /// The source address.
         from: SocketAddr,

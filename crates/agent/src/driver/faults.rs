@@ -23,7 +23,7 @@ const LISTED_MAX: usize = 5;
 /// What the driver keeps to detect faults.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
-    /// What the node was last told.
+    /// What was last reported to the node.
     reported: BTreeMap<Fault, Option<Arc<str>>>,
     /// The secret files of the config file in effect.
     pub(super) secret_files: SecretFiles,

@@ -234,7 +234,7 @@ impl Evaluation<'_> {
         counts && self.is_for_sink(subject, incident)
     }
 
-    /// Drops a target's outage alert if a dependency is down too, and the sink was or is being told of that.
+    /// Drops a target's outage alert if a dependency is down too, and the sink was or is being notified of it.
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.explained.clear();
         let subjects = self.subjects;

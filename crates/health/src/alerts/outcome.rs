@@ -63,7 +63,7 @@ impl Alerts {
         self.record(sink, delivery, wall, batch, answer);
         if delivery.retries.streak > 0 || *answer != Answer::Delivered {
             // A failure, or the first success after one, regroups the alerts to retry. Drop the queued
-            // retries, so that they are batched anew.
+            // retries, so that they are batched again.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);

@@ -198,7 +198,7 @@ fn a_jobs_deadline_is_postponed_while_the_api_refuses_connections() {
         script.during(90, "overload *");
         expect(&mut script, 50, State::Unknown);
         assert_eq!(alerts(&script, "job"), [""; 0]);
-        // The API also refuses the job's next heartbeat, so the sink is told that the job is unchecked.
+        // The API also refuses the job's next heartbeat, so the sink is notified that the job is unchecked.
         expect(&mut script, 40, State::Unknown);
         assert_eq!(notified_states(&script), [sim::State::Unchecked]);
         expect(&mut script, 30, State::Down);

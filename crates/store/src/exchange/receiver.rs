@@ -53,7 +53,7 @@ struct Running {
     exchange: u32,
     next: u32,
     advanced_at: Time,
-    /// No part has arrived for [`STALL`], and the sender has been told so.
+    /// No part has arrived for [`STALL`], which was reported to the sender.
     is_stalled: bool,
     /// The entries of a reset (full resync), which are merged only when the last part arrives.
     buffered: Entries,
