@@ -3,8 +3,8 @@
 /// A 64-bit hash of `bytes`. It must never change, because check schedules and ownership depend on
 /// it.
 ///
-/// FNV-1a (Fowler, Noll, Vo) followed by the finaliser of SplitMix64 (Steele, Lea, Flood 2014),
-/// because FNV alone leaves similar names close together. Not cryptographic.
+/// The algorithm is FNV-1a (Fowler, Noll, Vo), followed by the finaliser of SplitMix64 (Steele, Lea, Flood
+/// 2014). FNV alone would give similar names similar hashes. The hash is not cryptographic.
 #[must_use]
 pub fn hash64(bytes: &[u8]) -> u64 {
     hash64_of([bytes, &[]])

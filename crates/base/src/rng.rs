@@ -2,9 +2,9 @@
 
 use crate::hash::mix;
 
-/// A small seeded generator; fast, reproducible, not for secrets.
+/// A small, fast random number generator whose output depends only on its seed. Do not use it for secrets.
 ///
-/// SplitMix64 (Steele, Lea, Flood 2014).
+/// The algorithm is SplitMix64 (Steele, Lea, Flood 2014).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rng(u64);
 

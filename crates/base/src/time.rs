@@ -51,12 +51,12 @@ impl fmt::Display for Time {
     }
 }
 
-/// Milliseconds since the Unix epoch, for display; no decision compares two of them.
+/// A wall-clock time in milliseconds since the Unix epoch. The clock may jump, and may differ between nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Wall(pub i64);
 
 impl Wall {
-    /// This moment moved by `micros`, forward or back.
+    /// Adds `micros` microseconds, which may be negative, to this time.
     #[must_use]
     pub fn plus_micros(self, micros: i64) -> Self {
         Self(self.0.saturating_add(micros / 1_000))

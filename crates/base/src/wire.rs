@@ -78,7 +78,7 @@ impl Writer {
         self.0.is_empty()
     }
 
-    /// Length-prefixed bytes.
+    /// Appends the length of `bytes`, and then the bytes.
     pub fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         self.0.extend_from_slice(bytes);
@@ -153,7 +153,7 @@ impl<'a> Reader<'a> {
         Ok((n >> 1).cast_signed() ^ -((n & 1).cast_signed()))
     }
 
-    /// A number that must fit `T`; `what` names it in the error.
+    /// Reads a number and converts it to `T`. If the number does not fit, the error refers to it as `what`.
     pub fn small<T: TryFrom<u64>>(&mut self, what: &'static str) -> Result<T, DecodeError> {
         let value = self.number()?;
         T::try_from(value).map_err(|_| DecodeError::Unknown { what, value })
@@ -184,7 +184,7 @@ impl<'a> Reader<'a> {
         self.raw(need)
     }
 
-    /// Length-prefixed text.
+    /// Reads length-prefixed UTF-8 text.
     pub fn text(&mut self) -> Result<&'a str, DecodeError> {
         std::str::from_utf8(self.bytes()?).map_err(|_| DecodeError::NotText)
     }

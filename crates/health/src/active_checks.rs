@@ -47,10 +47,9 @@ pub(crate) struct ActiveCheck {
     pub(crate) responses: Responses,
     /// The last check went to a private address outside the node's subnet.
     pub(crate) is_routed: bool,
-    /// Why this node checks the target.
     pub(crate) role: Role,
-    /// The last round in which the target was checked and left with no verdict pending. A round is one pass
-    /// over all owned targets of an interval; `cluster/rounds.rs` derives watermarks from rounds.
+    /// The owner checks its targets in rounds, from which `cluster/rounds.rs` derives watermarks. This is the
+    /// last round in which a check of this target left no verdict pending.
     pub(crate) stamp: Stamp,
     /// The start time of the last check that had a result.
     pub(crate) checked: Carried,
@@ -59,8 +58,8 @@ pub(crate) struct ActiveCheck {
 }
 
 impl ActiveCheck {
-    /// Whether the last check had a result and began at most two intervals ago. An older result dates from
-    /// before a stall of this process.
+    /// Whether the last check had a result and began at most two intervals ago. A target is checked once per
+    /// interval, so an older result means that this process has stalled since.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {
         self.has_result && now.since(self.last_start) <= self.interval * 2
     }
@@ -76,7 +75,8 @@ pub(crate) enum Role {
     Owner,
     /// This node owned the target until recently, and the new owner may not know of the change yet.
     HandingOver,
-    /// This node is the standby of an owner that is suspected to be dead, or it retries a target it yielded.
+    /// This node checks the target but does not write its status. Either this node is the standby and the
+    /// owner is suspected to be dead, or this node has yielded the target and is trying it again.
     ActiveStandby,
 }
 
@@ -91,8 +91,8 @@ pub(crate) struct ActiveChecks {
     /// For unchecked slots, reads return `empty` and writes go to `discarded`.
     empty: ActiveCheck,
     discarded: ActiveCheck,
-    /// The first `Ticket` (check number) for a new entry. It is higher than the tickets of all removed
-    /// entries, so a late result for a removed target is not mistaken for that of a new target in its slot.
+    /// The `Ticket` (check number) at which a new entry starts. It is higher than the tickets of all removed
+    /// entries. If a slot is reused, a late result for the old target thus cannot match the new target.
     last: u32,
     /// The most entries that one call of `part` has covered. Tests use it to verify that work is sliced.
     #[cfg(test)]

@@ -58,12 +58,12 @@ const CATCH_UP: Duration = Duration::from_secs(4);
 const MERGE: Duration = Duration::from_secs(2);
 /// The time that a newly started node needs to learn which alerts its peers have not delivered yet.
 const FIRST_SYNC: Duration = Duration::from_secs(5);
-/// A peer's delivery record may arrive before the incident that it describes, which looks like a recovery. No
-/// recovery is sent for up to this long. Over a lossy link, it can take that long for the incident to arrive,
-/// or for the record's deletion if the peer's attempt failed.
+/// A peer's record of a sent alert may arrive before the incident itself, so that the incident seems to have
+/// ended. This node then withholds the recovery for up to this long. A lossy link can take that long to
+/// deliver the incident, or the deletion of the record if the peer failed to send the alert.
 const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
-/// The minimum time between two searches for due alerts, and the time per tracked target or node. The longer
-/// of the two applies.
+/// Searches for due alerts are at least `EVALUATE_EVERY` apart. They are also at least `EVALUATE_PER_SUBJECT`
+/// times the number of tracked targets and nodes apart.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// Finding due alerts and matching silences are done in slices. This pause between them lets checks run.
@@ -79,8 +79,8 @@ pub(crate) enum Input {
     Plan(Arc<Plan>),
     /// The live members, each with the sinks that it can send to.
     Members(Vec<(Member, Able)>),
-    /// The current state of a target or node; `None` if it was removed. Only subjects with a current or past
-    /// incident are tracked.
+    /// The current state of the target or node with this id; `None` if it was removed. The state is kept only
+    /// while the target or node has an incident or a delivery record.
     Subject(Arc<str>, Option<Arc<Subject>>),
     /// Every target and node with an incident has now been passed in as [`Input::Subject`].
     Complete,
@@ -90,7 +90,7 @@ pub(crate) enum Input {
     Safe(u64),
     /// The result of an attempt to deliver a message.
     Answered(u64, Answer),
-    /// The sinks' servers that this node cannot reach in its uplink tests. It must not send to them.
+    /// These servers of sinks have failed this node's uplink tests, so this node must avoid sending to them.
     Avoid(Avoided),
     /// This process was stalled.
     StoodStill,
@@ -156,10 +156,10 @@ pub(crate) struct Alerts {
     members: Option<Vec<(Member, Able)>>,
     quiet: Arc<Quiet>,
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
-    /// When each flapping target will count as stable again. Monotonic, so a wrong wall clock has no effect.
+    /// When each flapping target will count as stable again. A wrong wall clock cannot affect these times.
     stable_at: BTreeMap<Arc<str>, Time>,
-    /// Some alerts may be undelivered until this time, so this node does not call any dead man's switch yet.
-    /// (That is an external monitor that raises an alarm when the calls stop.)
+    /// A dead man's switch is an external monitor that raises an alarm when this node stops calling it. The
+    /// calls are suspended until this time, because some alerts may not have been delivered yet.
     backlog_until: Time,
     silences: Silences,
     /// When this process received each silence.
@@ -175,14 +175,15 @@ pub(crate) struct Alerts {
     /// Some target is restricted to zones with `from`. Nodes whose release lacks zones must not send alerts.
     pub(crate) needs_zones: bool,
     hold_until: Time,
-    /// An input has arrived since the last evaluation.
+    /// An input has arrived since the last search for due alerts began.
     is_dirty: bool,
     evaluated_at: Time,
     wake: Option<Time>,
-    /// The most subjects that one turn evaluates per sink. The rest are evaluated at `next_slice`.
+    /// The most targets and nodes that one turn searches for due alerts, per sink. The search continues at
+    /// `next_slice`.
     slice: usize,
     next_slice: Option<Time>,
-    /// When to next send queued messages or time them out. This does not search for due alerts again.
+    /// When `dispatch` must next run, to send the queued messages or to time out those in flight.
     next_dispatch: Option<Time>,
     /// When one of the node's targets was last seen to be failing without a verdict.
     failing: Option<Time>,
@@ -299,8 +300,8 @@ impl Alerts {
         outages.map(|record| record.began).max()
     }
 
-    /// The ids of the nodes and zones with an incident, or with a delivery record whose recovery
-    /// has not been sent.
+    /// The ids of the nodes and zones that have an incident. A node or zone that this process knows only from
+    /// a delivery record is included, because its recovery has not been sent.
     pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
         let nodes = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
         let records = self.deliveries.values();
@@ -348,14 +349,15 @@ impl Alerts {
                 self.hold_until = now + CATCH_UP;
                 self.withdraw(wall);
             }
-            // A reconnection pauses sending. Ignore it during or just after such a pause, or a node that
-            // keeps reconnecting could block all alerts.
+            // Each reconnection pauses sending until `hold_until`. Ignore a reconnection during or just after
+            // a pause, so that a peer that keeps reconnecting cannot block all alerts.
             Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
             Input::Reconnected => self.hold_until = now + MERGE,
         }
     }
 
-    /// Ends the flapping incidents of targets that have been stable long enough. No input reports this.
+    /// Ends the flapping incidents of targets that have been stable long enough. This needs a timer, because
+    /// no input arrives when a target merely stays in its state.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
@@ -466,7 +468,8 @@ impl Alerts {
 
     fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
-            // Reset each entry instead of removing it: its records mirror the store, even for a removed sink.
+            // Reset each `Delivery` instead of removing it. Its delivery records must keep matching the
+            // store, even if the new config no longer has the sink.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
             delivery.queue.clear();
             delivery.evaluation = None;
@@ -712,8 +715,8 @@ impl Alerts {
         self.publish_status();
     }
 
-    /// Sets whether a config revision has yet to be applied. Meanwhile, no recovery is sent for an unknown
-    /// target, because the revision may define it.
+    /// Sets whether a config revision is waiting to be applied. While one is waiting, an unknown target does
+    /// not count as removed and gets no recovery, because the revision may define the target.
     pub(crate) const fn await_targets(&mut self, awaits: bool) {
         self.is_dirty |= self.awaits_targets && !awaits;
         self.awaits_targets = awaits;

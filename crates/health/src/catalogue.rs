@@ -138,7 +138,8 @@ impl Catalogue {
         let mut bucket = (gap + 1) & mask;
         while let Some(slot) = self.slot_at(bucket) {
             let wanted = self.hashes[slot.index()] as usize & mask;
-            // Move the entry into the empty bucket `gap` if probing from `wanted` passes `gap` on the way.
+            // A lookup of this entry starts at bucket `wanted` and stops at the first empty bucket. If the
+            // empty bucket `gap` is on that path, move the entry there so that the lookup still finds it.
             if (bucket.wrapping_sub(wanted) & mask) >= (bucket.wrapping_sub(gap) & mask) {
                 self.index[gap] = self.index[bucket].take();
                 gap = bucket;
@@ -222,7 +223,6 @@ mod tests {
     use base::{Rng, Wall};
     use std::collections::BTreeSet;
 
-    /// A catalogue with rows, as a node keeps them.
     #[derive(Default)]
     struct Fixture {
         catalogue: Catalogue,

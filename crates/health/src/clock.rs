@@ -10,7 +10,7 @@ use base::{Duration, Time, Wall};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeTime(pub(crate) u64);
 
-/// An offset from the wall clock below this many microseconds is ignored, as readings are whole milliseconds.
+/// Readings of the wall clock are whole milliseconds, so an error below this many microseconds is ignored.
 const DEAD_BAND: i64 = 5_000;
 /// An offset from the wall clock above this many microseconds is corrected at once instead of gradually.
 const JUMP: i64 = 1_000_000;

@@ -101,8 +101,8 @@ pub(crate) struct Cluster {
     pub(crate) rounds: Rounds,
     pub(crate) slice: Slice,
     pub(crate) assignments: Assignments,
-    /// For each member, the last status write of each of its earlier processes. This node accepts the
-    /// member's watermarks only once it has received these writes. See [`NodeOrigins`].
+    /// For each member, the last status write that it made before each of its restarts. This node accepts the
+    /// member's watermarks only after it has received these writes. See [`NodeOrigins`].
     pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
     pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
@@ -116,7 +116,8 @@ pub(crate) struct Cluster {
     now: Time,
     began: Option<Time>,
     is_ready: bool,
-    /// A new cluster treats all its members as draining until all are ready, but at most until this time.
+    /// While this is set, no member of a new cluster is preferred as an owner for being ready first. It is
+    /// cleared once all members are ready, or at this time at the latest.
     start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
@@ -135,8 +136,8 @@ pub(crate) struct Cluster {
     pub(crate) own_addresses: Vec<SocketAddr>,
     roster: Roster,
     live_addresses: BTreeMap<SocketAddr, NodeId>,
-    /// Set while a member's datagram is handled: (source address, advertised address). NAT may have rewritten
-    /// the source address. A datagram can be sent back to it, but a TCP stream needs the advertised address.
+    /// The source address of the datagram that is being handled, and the address that its sender advertises.
+    /// NAT may make them differ. A datagram can go back to the source, but TCP needs the advertised address.
     rewritten: Option<(SocketAddr, SocketAddr)>,
     /// Addresses at which a different cluster has responded, so that each is logged only once.
     foreign_addresses: BTreeSet<SocketAddr>,
@@ -144,9 +145,11 @@ pub(crate) struct Cluster {
     housekeeping_at: Time,
     /// The time of the last tick or packet.
     last_active: Time,
-    /// The last stall of this process: (until when incoming packets count as delayed by it, its length).
+    /// Packets may have waited in the socket while this process was stalled. A packet that is read before
+    /// this time is assumed to have waited for this duration, which is the length of the last stall.
     last_stall: (Time, Duration),
-    /// The end of the last long stall. A peer's silence counts only from then on.
+    /// When this process last resumed after a long stall. Time before that does not count when this node
+    /// measures how long a peer has sent nothing.
     stall_ended_at: Time,
     relay_at: Time,
     ping_at: Time,
@@ -158,8 +161,9 @@ pub(crate) struct Cluster {
     needs_recount: bool,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
-    /// Pending [`Effect::Suspect`]s. They are emitted after the ownership changes. Otherwise, when a
-    /// suspected owner dies, its standby would stop checking the targets just before it becomes their owner.
+    /// [`Effect::Suspect`]s that wait until all ownership changes have been emitted. A standby checks an
+    /// owner's targets while the owner is suspected. If the owner dies, the standby must become the owner
+    /// before the suspicion ends, or it would briefly stop checking.
     suspicions: VecDeque<Effect>,
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
@@ -264,8 +268,8 @@ impl Cluster {
             defect: None,
             former: BTreeMap::new(),
         };
-        // Count the zones of the members remembered on disk. Targets that are checked from every zone
-        // (`each: all`) need the zones when they are restored, which is before any member is seen.
+        // Targets are restored before any member is seen, but a target with `each: all` is checked from every
+        // zone and so needs the list of zones. Take the zones from the members remembered on disk.
         let remembered = cluster.peers.unseen(&cluster.membership);
         cluster.count_zones(remembered.into_iter().chain([me]));
         Ok(cluster)
@@ -360,8 +364,8 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // The packet's wire version is too new. The sender probably remembers a newer release that ran at
-        // this address. If this node is alone, join through the sender, which then learns our versions.
+        // The sender probably chose this wire version because a newer release once ran at this address. If
+        // this node is alone, send a join request, from which the sender learns our wire versions.
         if self.expects_peers && self.membership.living() == 1 {
             self.add_join_address(from);
         }
@@ -392,7 +396,7 @@ impl Cluster {
             }
             Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
             Section::Ping => self.send_section(sender, &Section::Pong),
-            // Nothing to do: `received` has checked the greeting, and counted the packet towards the quorum.
+            // `Self::received` has already checked any greeting, and counted the sender towards the quorum.
             Section::Pong | Section::Greeting(_) => {}
             Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
             Section::StatsRequest(stats_request) => {
@@ -404,7 +408,8 @@ impl Cluster {
                 .push_back(Effect::StatsResponse(sender, stats_response)),
             Section::History(bytes) => self.effects.push_back(Effect::History(sender, bytes)),
             Section::Watermarks(watermarks) => {
-                // The packet may have waited in the socket during a stall. Add the wait to each age.
+                // If this process has just stalled, the packet may have waited in the socket. Add the length
+                // of the stall to the age of each watermark, so that none looks more recent than it is.
                 let (until, span) = self.last_stall;
                 let waited = if now < until { span } else { Duration::ZERO };
                 for mut watermark in watermarks
@@ -445,7 +450,7 @@ impl Cluster {
     /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
         let mut first = self.housekeeping_at;
-        // Avoids an iterator chain for speed, because this function runs after every input.
+        // This function runs after every input, so it uses a closure, which is faster than an iterator chain.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
         or(self.membership.deadline());
         or(self.store.deadline());
@@ -517,8 +522,8 @@ impl Cluster {
         self.outbox.entry(to).or_default().extend(bytes);
     }
 
-    /// Sends a target's streak to its owner and standbys, and with `to_senders` to the nodes that send
-    /// alerts.
+    /// Sends a target's streak to its owner and standbys. If `to_senders` is true, the nodes that send alerts
+    /// get the streak too.
     pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
         let standbys = self.ownership.owners(slot).map(|it| &it.name);
         let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
@@ -789,8 +794,8 @@ impl Cluster {
     }
 }
 
-/// Each turn has a budget of targets that it may process. One step of recomputing owners in `ownership` costs
-/// as much of that budget as this many targets.
+/// A turn may process only a limited number of targets. One step of recomputing owners in `ownership` counts
+/// as this many targets towards that limit.
 const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.

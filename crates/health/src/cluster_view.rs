@@ -127,14 +127,14 @@ pub(crate) struct AcceptedWatermark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
-    /// No eligible node can probe the target. Its owner keeps trying, but its watermarks exclude the target.
+    /// No eligible node can probe the target. The owner keeps trying, but its watermarks exclude the target.
     pub(crate) is_fallback: bool,
-    /// This node numbers its changes of target ownership. This is the number at which the target last changed
-    /// its owner or interval, or got a status written by another node. Watermarks with a lower `epoch` do not
-    /// cover it.
+    /// The value of this node's counter of ownership changes when the target last changed its owner or
+    /// interval, or got a status written by another node. Watermarks with a lower `epoch` do not cover the
+    /// target.
     pub(crate) epoch: u32,
-    /// When this node last received a status that an earlier process of the owner wrote. In tenths of a
-    /// second on this node's clock, rounded up.
+    /// When this node last received a status that the target's owner wrote before a restart. The time is in
+    /// tenths of a second on this node's clock, rounded up.
     pub(crate) since: u32,
     /// The target's last known check time, carried over from before a change of its owner or definition. This
     /// keeps the target from becoming stale until a watermark covers it again.
@@ -142,7 +142,8 @@ pub(crate) struct Owned {
 }
 
 impl Owned {
-    /// Whether a watermark of the owner applies to the target, given its [`AcceptedWatermark`] fields.
+    /// Whether a watermark of the owner covers the target. `epoch` and `except` are from
+    /// [`AcceptedWatermark`].
     pub(crate) fn is_covered(self, name: &str, epoch: u32, except: &[u64]) -> bool {
         self.epoch <= epoch && !self.is_fallback && !except.contains(&hash64(name.as_bytes()))
     }
@@ -313,8 +314,8 @@ impl ClusterView {
     }
 }
 
-/// A restarted owner may have lost a status that it wrote, and needs up to this long to get it back from its
-/// peers. Until then, its watermarks may refer to a different status.
+/// A restarted owner needs up to this long to get back from its peers a status that it wrote and lost. Until
+/// then, the owner's watermarks may refer to a different status than the one that peers show.
 const RELEARN_TIME: Duration = Duration::from_secs(2);
 /// Whether a target last checked `age` ago (`None`: never) is stale. The API, web UI, metrics and
 /// log all use this rule. `spacing` is the time between an owner's watermarks.

@@ -26,7 +26,7 @@ pub(crate) enum Reply {
 pub(crate) struct Commits {
     /// The batches that the disk has not confirmed yet, each with the last store flush in it.
     at_disk: VecDeque<(Batch, FlushId)>,
-    /// The last store flush in the disk batch that is still being collected.
+    /// The last flush (group of store writes) in the batch that has not been handed to the disk yet.
     open: Option<FlushId>,
     /// Responses that wait for a peer to confirm their write, with their deadlines.
     waiting: BTreeMap<Version, (Time, Request, Answer)>,
@@ -65,8 +65,8 @@ impl Commits {
         self.open.is_some()
     }
 
-    /// Replaces [`Self::sealed`] for an empty batch. If earlier batches are still being written, the open
-    /// flush completes with the last of them. Otherwise the flush is already complete, and is returned.
+    /// Call this instead of [`Self::sealed`] if the batch is empty. If earlier batches are being written, the
+    /// pending flush completes with the last of them. If not, the flush is complete and is returned.
     pub(crate) fn seal_empty(&mut self) -> Option<FlushId> {
         let flush = self.open.take()?;
         let Some((_, last)) = self.at_disk.back_mut() else {

@@ -34,7 +34,7 @@ use revisions::Revisions;
 use sections::Sections;
 use update::Update;
 
-/// Staggers a write that several nodes would make: a node waits this long per node whose name sorts earlier.
+/// When several nodes would make the same write, each waits this long per node whose name sorts earlier.
 const RANK: Duration = Duration::from_millis(300);
 
 /// What the rest of the node must do.
@@ -50,7 +50,7 @@ pub(crate) enum Effect {
     Unreadable(Arc<str>),
     /// Respond to a request.
     Reply(Request, Reply),
-    /// Which members' config files match the revision in effect may have changed.
+    /// A member's config file or the revision in effect may have changed, so refresh the view of the members.
     FilesChanged,
     /// An operator has reloaded the file of a cluster member.
     Reloaded,
@@ -73,7 +73,7 @@ pub(crate) struct ConfigSync {
     update: Option<Update>,
     /// For each batch of target writes that may not be on disk yet, the version of its last write.
     in_flight: Vec<Version>,
-    /// A manifest with a new cluster id or member count that waits to be written, and when the wait began.
+    /// A revision header with a new cluster id or member count, and since when it has waited to be written.
     identity: Option<(Manifest, Time)>,
     effects: Vec<Effect>,
 }

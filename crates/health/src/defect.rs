@@ -38,7 +38,7 @@ pub enum Defect {
     WatermarkSkipsGaps,
     /// A watermark is accepted once its owner's writes have arrived, before they are on disk and in the view.
     WatermarkBeforeShown,
-    /// A new owner's watermark covers a target at once, whatever status other nodes have written.
+    /// A new owner's watermark covers a target at once, even if another node wrote the stored status.
     WatermarkHoldsAtOnce,
     /// Packets for a node that has moved go to its first address.
     FormerAddress,
@@ -48,9 +48,9 @@ pub enum Defect {
     StampsAreTrusted,
     /// A missed heartbeat is not remembered, but recomputed from the current definition and clock.
     MissIsForgotten,
-    /// A successful run overwrites a failed one that has not been shown.
+    /// A job's successful run overwrites a failed run before the failure has shown in the target's status.
     SuccessHidesFailure,
-    /// A heartbeat that could not be received counts as missed.
+    /// A heartbeat counts as missed although no node was able to receive it.
     DowntimeBlamesJobs,
     /// A new owner ignores the stored warnings.
     OwnerForgetsWarnings,
@@ -58,15 +58,15 @@ pub enum Defect {
     WarningsNeverEnd,
     /// A message is sent before its delivery record is written.
     NotifiesBeforeWriting,
-    /// A recovery is sent only if the sink has acknowledged the alert.
+    /// A recovery notification is sent only if the sink has acknowledged the alert about the outage.
     RecoveryNeedsDelivery,
     /// Every node sends to every sink.
     AllNodesSend,
     /// No other node takes over when the sender cannot reach a sink.
     NoSenderTakesOver,
-    /// A response that arrives after the timeout is ignored.
+    /// A sink's response that arrives after the timeout is ignored.
     LateResponsesIgnored,
-    /// A message that keeps failing is never split.
+    /// A notification with several alerts is never split, even if its delivery keeps failing.
     FailedBatchesStayWhole,
     /// Alerts with different incident keys are sent in one message, although the sink needs one per key.
     GroupsShareAMessage,
@@ -74,7 +74,7 @@ pub enum Defect {
     FailureNeverClears,
     /// A dependency that is down suppresses its dependents' alerts, even at sinks that get no alert about it.
     UnnotifiedCauseSuppresses,
-    /// The members of a dependency cycle suppress each other.
+    /// The targets in a dependency cycle suppress each other's alerts.
     CyclesSuppress,
     /// A silence is deleted as soon as a single node's wall clock says that it is old.
     WallClockDeletesSilences,
@@ -88,7 +88,7 @@ pub enum Defect {
     UncheckedKeepsState,
     /// A zone without recent results still counts towards a target's overall state.
     StaleZonesCount,
-    /// One zone makes a target down, regardless of `down_if`.
+    /// A target is marked as down when it is down in a single zone, regardless of its `down_if` setting.
     DownIfIgnored,
     /// A target that is down in fewer zones than `down_if` requires raises no warning.
     PartialIsSilent,

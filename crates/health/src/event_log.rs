@@ -57,7 +57,7 @@ pub(crate) enum Effect {
 /// Numbers events and keeps the latest ones on disk.
 #[derive(Debug)]
 pub(crate) struct EventLog {
-    /// The number of the latest event. `written` is the number last handed to the disk.
+    /// The number of the latest event. `written` is the latest event number that was handed to the disk.
     version: Version,
     written: Version,
     /// The time of the last emitted event of each target that has a status but no definition.
@@ -141,14 +141,15 @@ impl EventLog {
         statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
     ) -> Vec<Event> {
         if self.version.seq == 0 && !cx.cluster.is_sole {
-            // Reserve the lower numbers for earlier events learned from peers.
+            // Start at `KEPT`, so that the lower numbers are free for earlier events that peers report later.
             self.version.seq = KEPT;
         }
         let of = |event: Event| (event.transition.seq, event);
         let mut past: BTreeMap<u64, Event> = stored.into_iter().map(of).collect();
         let mut complete_after = self.version.seq.saturating_sub(KEPT);
         for (name, (status, ..)) in statuses {
-            // A status keeps only its latest transitions. If it dropped any, the log has holes before them.
+            // A status keeps only its latest transitions. If older ones were dropped, the event log is
+            // complete only from the oldest remaining transition on.
             let lost = usize::try_from(status.transition).is_ok_and(|n| n > status.recent.len());
             if let Some(oldest) = status.recent.first().filter(|_| lost) {
                 complete_after = complete_after.max(oldest.seq.saturating_sub(1));
@@ -185,7 +186,7 @@ impl EventLog {
     /// Emits the transitions of a status that arrived before its target's definition took effect.
     pub(crate) fn emit_early_transitions(&mut self, cx: &Context<'_>, name: &Arc<str>, row: &Row) {
         let emitted = self.emitted.remove(name);
-        // At boot, `replay` emits the transitions of the statuses on disk.
+        // Emit nothing at boot, because `replay` emits the transitions of the statuses on disk.
         if cx.is_booting || row.transition() == 0 {
             return;
         }

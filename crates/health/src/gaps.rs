@@ -19,7 +19,7 @@ use crate::outcome::{InconclusiveReason, Reason};
 /// The extra wait before a gap becomes an incident. It allows for a node's restart, and lets an alert about a
 /// lost zone be sent before those about the zone's targets.
 const GRACE: Duration = Duration::from_secs(25);
-/// Replaces [`GRACE`] for `push` targets, which have had their own grace period before the gap opens.
+/// The shorter [`GRACE`] for `push` targets, whose own grace period has already passed when the gap opens.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
 /// The shortest wait before a gap becomes an incident, in case a restarted node is still connecting.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
@@ -30,11 +30,11 @@ const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
-/// A key in a node's stored gaps. It records that the servers used for uplink tests have responded. Its value
-/// is a hash of those servers instead of a time.
+/// The key under which a node stores, next to its gaps, that the servers for uplink tests have responded. The
+/// value is a hash of those servers instead of a time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
 
-/// A key in a node's stored gaps. Its value is the time at which `zone` lost its last live node.
+/// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
 }
@@ -123,8 +123,8 @@ pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
     groups: BTreeMap<Arc<str>, Group>,
-    /// The groups stored before the restart, by reason, each with an expiry time. Until the expiry, a new gap
-    /// with the same reason takes over the group's start time.
+    /// The summaries of the gaps that were open before the restart, by reason, each with an expiry time.
+    /// Until the expiry, a new gap with the same reason takes over the stored start time.
     inherited: BTreeMap<Arc<str>, (Group, Time)>,
     stored: Vec<u8>,
 }
@@ -162,8 +162,9 @@ impl Gaps {
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match definition.probe.is_push() {
                 true => now + GRACE_OF_JOBS / 2,
-                // All targets become reachable at once when an uplink returns. Gaps from a lost uplink can
-                // therefore share a notification after a shorter wait than gaps from a lost zone.
+                // From `joins_at` on, this gap may share another gap's notification. The wait is shorter for
+                // a lost uplink than for a lost zone, because all targets become reachable at the same time
+                // when an uplink returns.
                 false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
                 false => now + GRACE,
             };
@@ -215,8 +216,8 @@ impl Gaps {
     }
 
     /// Returns the encoded groups of gaps and `facts`, if they changed since the last call. `facts` are other
-    /// times that must survive a restart, such as the start of a node's absence. With neither, the value is
-    /// empty.
+    /// times that must survive a restart, such as the start of a node's absence. The encoding is empty if
+    /// there are no gaps and no facts.
     pub(crate) fn take_change(
         &mut self,
         now: Time,

@@ -72,8 +72,8 @@ pub enum Input {
     Request(Question),
     /// The current members and replicas.
     Layout(Layout),
-    /// Sent every second to record that the node is running. The flag is true if each of the node's targets
-    /// that is up has a recent result.
+    /// The driver sends this every second to record that the node is running. The flag is true if each of the
+    /// node's targets that is up has a recent result.
     Running(bool),
     /// Check the next part of the file for damage.
     Verify,
@@ -95,19 +95,19 @@ pub enum Output {
 /// The state of a node's history, for metrics, readiness and shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HistoryTotals {
-    /// Targets in the file.
+    /// The number of targets in the history file.
     pub targets: usize,
-    /// Failed reads and writes.
+    /// The number of failed reads and writes of the history file.
     pub failures: u64,
-    /// Damaged or missing blocks found since the process started.
+    /// The number of damaged or missing blocks found in the history file since the process started.
     pub damaged: u64,
     /// Data was lost, and has not been restored from a peer.
     pub has_gap: bool,
-    /// Blocks that exist only in memory.
+    /// The number of blocks that have not been written to the history file yet.
     pub unwritten: usize,
     /// The number of pending replication items that peers have not acknowledged yet.
     pub backlog: usize,
-    /// Targets whose history may not have arrived from peers yet.
+    /// The number of targets whose history may not have arrived from peers yet.
     pub incoming: usize,
     /// Milliseconds added to the local clock because most nodes disagree with it.
     pub clock_offset_ms: i64,
@@ -149,7 +149,7 @@ impl Defect {
 
 /// How often the period in progress is saved and replicated. Each save rewrites one disk page per 83 targets.
 const CHECKPOINT_EVERY: Duration = Duration::from_mins(1);
-/// A periodic save omits the last this many milliseconds, because a [`Note`] may arrive up to a second late.
+/// A periodic save leaves out this many recent milliseconds, because a [`Note`] may be up to a second late.
 const NOTES_LAG: i64 = 2_000;
 /// How often failed disk writes are retried.
 const RETRY_EVERY: Duration = Duration::from_secs(2);
@@ -178,7 +178,7 @@ pub struct History {
     checkpoint_at: Time,
     flush_at: Time,
     cleanup_at: Option<Time>,
-    /// The total of damaged blocks and of changes lost to a full disk, as of the file's last repair.
+    /// The number of damaged blocks plus changes lost to a full disk, as counted at the file's last repair.
     losses: u64,
     pending_queries: BTreeMap<u64, PendingQuery>,
     last_number: u64,
@@ -255,7 +255,8 @@ impl History {
         }
         self.cell_store.pager.now = self.wall;
         self.note_absence(silence);
-        // Notes carry earlier timestamps and may belong to a period that has ended. Record them first.
+        // Notes describe past events, which may belong to a period that has ended. Record the notes before
+        // that period is closed.
         if !matches!(input, Input::Notes(_)) {
             self.close_ended_periods(self.wall);
         }
@@ -264,8 +265,8 @@ impl History {
             Input::Received(peer, bytes) => self.receive(&peer, &bytes),
             Input::Request(question) => self.start_query(question),
             Input::Layout(layout) => self.set_layout(layout),
-            // The gaps from this node's downtime are not stored yet. Do not overwrite the previous process's
-            // stop time, which is needed to find those gaps again after a crash.
+            // The gaps from this node's downtime are not stored yet. Keep the previous process's stop time
+            // instead of writing a new `LastRun`, so that those gaps can be found again after a crash.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
                 let until = self.wall;
@@ -276,8 +277,8 @@ impl History {
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.store_gaps(true);
-                // Also update the hourly, daily and weekly cells, which serve as a second copy of the last
-                // hour. Write at most 64 blocks, to keep a shutdown short.
+                // Also update the hourly, daily and weekly totals, which serve as a second copy of the last
+                // hour's data. Write at most 64 blocks, to keep a shutdown short.
                 self.cell_store.roll_up_all(64);
                 self.flush_at = now;
             }
@@ -341,7 +342,7 @@ impl History {
     fn work(&mut self) {
         let now = self.now;
         if now >= self.checkpoint_at {
-            // All nodes save on the full minute, so that a standby can write all their updates in one go.
+            // All nodes save on the full minute, so that a standby can write all owners' updates at once.
             let periods = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
                 now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));

@@ -33,8 +33,8 @@ use warnings::Thresholds;
 
 /// A pause this long between two inputs means that the process was stalled.
 const STALL: Duration = Duration::from_millis(2_500);
-/// A node that starts without some peers delays calls to a dead man's switch until this long after its first
-/// checks have finished.
+/// If peers are missing when a node starts, the node holds back its calls to a dead man's switch for this
+/// long after its first checks have finished.
 const FIRST_RESULTS: Duration = Duration::from_secs(10);
 /// The longest wait for verdicts after a start or reconnection. Without a limit, the wait might never end:
 /// among many targets, some check is always failing.
@@ -65,7 +65,7 @@ pub(crate) struct Incidents {
     /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
-    /// The most changed targets that one turn examines. The rest are examined at `backlog_at`.
+    /// How many changed targets one turn may examine. The remaining targets are examined at `backlog_at`.
     slice: usize,
     backlog_at: Option<Time>,
     gaps: Gaps,
@@ -77,30 +77,31 @@ pub(crate) struct Incidents {
     recovering: BTreeSet<Slot>,
     /// Down targets to check again because a peer has returned, each with the time of that return.
     rechecks: BTreeMap<Slot, Time>,
-    /// Targets that are checked from each zone and are down in one, with the owner's deadline to report that.
+    /// Multi-zone targets that are down in one zone, each with the time by which its owner must report that.
     reports_due: BTreeMap<Slot, Time>,
-    /// Targets that have results again after a gap, each with the time at which its incident may end. The
-    /// delay applies only over a lossy link.
+    /// For each target that has results again after a gap, the earliest time at which the gap's incident may
+    /// end. The incident waits for this time only while the uplink loses packets.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
     pending_writes: PendingWrites<Vec<u8>>,
-    /// Writes that have not reached a second disk yet: store version to the state machine's write number.
+    /// The writes that have not reached a second disk yet. Maps each store version to `core`'s write number.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
-    /// For each zone that has or recently had no live node: when it was lost, and when to drop this entry.
+    /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
-    /// If this node's zone had no live node before this node started: since when. Learned from a peer.
+    /// When this node's zone lost its last live node before this process started, as reported by a peer.
     zone_lost_at: Option<Wall>,
     /// When this process last resumed after a stall, which leaves its knowledge of the members outdated.
     woke_at: Option<Time>,
-    /// The last time that this node's first checks were still running; `None` once it has stopped waiting.
+    /// The last time at which this node was still busy with its first checks after a start. Calls to a dead
+    /// man's switch wait for those checks. `None` once that wait has ended.
     checking_at: Option<Time>,
     /// Dead members that `membership` has forgotten, but whose incidents are still open.
     dropped: BTreeSet<Arc<str>>,
     /// Members that have recently been suspected or dead.
     unsteady: BTreeMap<Arc<str>, nodes::Unsteady>,
-    /// The `unsteady` members that are skipped as senders of alerts while this node's uplink loses packets.
+    /// Recently suspected or dead members, which may not send alerts while this node's uplink is lossy.
     passed_over: Vec<Arc<str>>,
     /// Members that report that they cannot reach any target.
     isolated: BTreeSet<Arc<str>>,
@@ -121,7 +122,7 @@ impl Incidents {
         slice: usize,
         defect: Option<Defect>,
     ) -> Self {
-        // A config revision changes `slice` targets per turn. Examine more than that to avoid a backlog.
+        // A config revision changes `slice` targets per turn. Examine four times as many to avoid a backlog.
         let slice = slice.max(1).saturating_mul(4);
         Self {
             core: Alerts::new(me, patterns, slice, defect),
@@ -328,7 +329,8 @@ impl Incidents {
         fails: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        // Wait until all changed targets are passed on. Otherwise a missing one would look like a recovery.
+        // Run the alerts state machine only once it has received every changed target. It would mistake a
+        // missing target for a recovery.
         self.backlog_at = (!self.touched.is_empty()).then(|| cx.now + alerts::SLICE_EVERY);
         if self.backlog_at.is_some() {
             return;
@@ -369,7 +371,7 @@ impl Incidents {
             .collect();
         let members = cluster.ownership.members().filter_map(|member| {
             let able = self.able.get(&member.name)?;
-            // Ignore an entry from the member's previous process: it may list sinks that no longer exist.
+            // Ignore a sink list from the member's previous process, because those sinks may no longer exist.
             let is_now = able.is_of(*incarnations.get(&*member.name)?);
             is_now.then(|| (member.clone(), able.clone()))
         });
@@ -385,8 +387,9 @@ impl Incidents {
         value: Option<Vec<u8>>,
     ) {
         let (is_delivery, key) = (matches!(key, Key::Delivery(..)), key.to_bytes());
-        // Peers' delivery records reach the state machine only once they are on disk. This write would
-        // overwrite those still on their way, and their recovery messages would never be sent. Merge them in.
+        // The store may hold delivery records from peers that the alerts state machine has not seen, because
+        // they are not on disk yet. Merge those records into this write. If they were overwritten, the
+        // recovery messages for their alerts would never be sent.
         let store = &cx.cluster.store;
         let is_unseen = |held: &&store::Held<'_>| {
             Some(held.version.origin) != store.origin()
@@ -466,8 +469,8 @@ impl Incidents {
                 let key = zone_loss(&cx.cluster.membership.me().meta.zone);
                 self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
             }
-            // Some node has notified a sink about this target. This node may have to send the next
-            // notification, so pass the target's current state to the state machine.
+            // A node has notified a sink about this target. The next notification may be this node's job, so
+            // pass the target's current state to the alerts state machine.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {
                 self.touch_named(cx, subject);
             }

@@ -56,8 +56,8 @@ pub enum Input {
     Received(SocketAddr, Way, Vec<u8>),
     /// The current addresses of the join list (the configured peers), after name resolution.
     Join(Vec<SocketAddr>),
-    /// The join list, resolved again. `None` if an entry is unresolved, or no address is this node's
-    /// own.
+    /// The configured peers' addresses after a new name resolution. `None` if a name did not resolve, or if
+    /// none of the addresses is this node's own.
     Listed(Option<Vec<SocketAddr>>),
     /// This node's advertised address has changed.
     Moved(SocketAddr),
@@ -92,7 +92,7 @@ pub enum Input {
     /// The current state of a fault of this node: a description without secrets, or `None` if the fault is
     /// known to be absent.
     Fault(Fault, Option<Arc<str>>),
-    /// This batch, and with it all earlier ones, is on disk.
+    /// This batch of writes and all earlier batches are on disk.
     Persisted(Batch),
     /// The time returned by `Node::deadline` has come.
     Tick,

@@ -34,7 +34,7 @@ impl Lifecycle {
         is_due
     }
 
-    /// Starts to hand all targets over.
+    /// Starts to leave the cluster, by handing all of this node's targets over to other nodes.
     pub(crate) fn leave(&mut self, cx: &mut Context<'_>, within: Duration) {
         self.leaving.get_or_insert((cx.now, cx.now + within));
         cx.cluster.drain_away(cx.now);

@@ -21,7 +21,7 @@ type Move = (bool, Arc<str>, &'static str);
 #[derive(Debug, Default)]
 pub(crate) struct LogLimiter {
     events: u32,
-    /// The number of targets that moved, and some of their names.
+    /// For each kind of ownership change, the number of targets that moved and some of their names.
     moved: BTreeMap<Move, (usize, Vec<Arc<str>>)>,
 }
 

@@ -66,7 +66,7 @@ pub struct Node {
 
     /// [`Input::Restored`] has arrived. Until then the node is idle.
     is_restored: bool,
-    /// Stored records that could not be read.
+    /// The number of stored records that could not be read.
     unreadable: u64,
     outputs: VecDeque<Output>,
 }
@@ -77,7 +77,7 @@ impl Node {
         if config.in_flight_max == 0 {
             return Err(ConfigError::NoCapacity);
         }
-        // A placeholder: `restore` replaces this cluster once the disk has been read.
+        // This `Cluster` is a placeholder. `restore` replaces it once the disk has been read.
         let cluster = Cluster::new(
             &config.cluster,
             Known::nobody(config.cluster.fresh_id),
@@ -119,10 +119,10 @@ impl Node {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
         let size = match input {
-            // `size` limits the targets that this input processes. The boot has no limit: no check runs yet,
-            // and the boot needs all targets to finish.
+            // `size` limits how many targets this input may process. There is no limit during the boot,
+            // because no checks run yet and the boot cannot finish without all targets.
             _ if self.shared.is_booting => usize::MAX,
-            // Only ticks continue unfinished bulk work. Otherwise every check result would run a whole slice.
+            // Only ticks continue bulk work such as a reload, or every check result would run a slice of it.
             Input::Tick => self.config.slice.max(1),
             _ if self.has_bulk_work() => 0,
             _ => self.config.slice.max(1),
@@ -348,7 +348,7 @@ impl Node {
             ..
         } = &self.shared;
         let mut first = self.lifecycle.deadline().min(cluster.deadline());
-        // Avoids an iterator chain for speed, because this function runs after every input.
+        // This function runs after every input, so it uses a closure, which is faster than an iterator chain.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| first.min(due));
         or(self.scheduler.deadline(*now, clock));
         or(self.snapshot.deadline());

@@ -52,7 +52,7 @@ impl Progress {
 pub struct Update {
     /// [`Self::FIRST`], or a random number.
     pub id: u64,
-    /// The sort key. The posting node sets it later than the key of every update that it has received.
+    /// The key that orders a notice's updates. The posting node picks a time after every key it has seen.
     pub order: Wall,
     /// The time of posting, on the posting node's wall clock. Set by the node.
     pub at: Wall,

@@ -17,21 +17,22 @@ use base::{NodeId, Origin, Version};
 use crate::cluster::{Cluster, NodeOrigins, gone_key, origins_key, reading_key};
 use crate::context::Context;
 
-/// The maximum number of origins from this node's earlier runs that stay in use. Beyond that, those with the
-/// fewest entries are retired: their entries are rewritten under the current origin.
+/// Each run of a node writes under a new origin. At most this many origins of earlier runs stay in use. Any
+/// others, those with the fewest entries, are *retired*: their entries move to the current origin.
 const EARLIER_MAX: usize = 8;
 
-/// The origins that this node has published, and the forgotten nodes whose origins await cleanup.
+/// The origins that this node has published, and the permanently removed nodes whose origins await cleanup.
 #[derive(Debug, Default)]
 pub(crate) struct Origins {
     /// This node's encoded list of origins, as this process last wrote it to the store.
     written: Option<Vec<u8>>,
     origin: Option<Origin>,
-    /// For each earlier origin: the sequence number of its last status write, and whether that is published.
+    /// Maps each origin from this node's earlier runs to the sequence number of its last status write, and to
+    /// whether this node has published that number.
     found: BTreeMap<Origin, (u64, bool)>,
     /// This node's list in the store differs from `written`, and must be rewritten.
     is_lost: bool,
-    /// Forgotten nodes that still have an origin with a writer or with entries in the store.
+    /// The permanently removed nodes that have an origin with a writer or with entries in the store.
     gone: BTreeSet<NodeId>,
 }
 
@@ -46,8 +47,8 @@ impl Origins {
         }
     }
 
-    /// The writes in `found` that are ready to be published: this node has all earlier writes of their
-    /// origin. A missing write may never arrive, and receivers of watermarks would then wait for it forever.
+    /// Returns the unpublished writes in `found` for which this node has all earlier writes of the same
+    /// origin. Peers wait for all writes up to a published one, and a missing write may never arrive.
     fn due(&self, store: &store::Store) -> Vec<Version> {
         let unpublished = self
             .found
@@ -72,9 +73,9 @@ impl Origins {
             .collect()
     }
 
-    /// Writes this node's list of origins to the store, once this process has written anything else. After
-    /// the node has caught up with its peers, the list also has the last status write of each earlier origin.
-    /// Call this before publishing watermarks, so that their receivers wait for the list.
+    /// Writes this node's list of origins to the store, once this process has made another write. After the
+    /// node has caught up with its peers, the list also includes the last status write of each earlier
+    /// origin. Call this before publishing watermarks, so that a peer accepts them only once it has the list.
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
         let now = cx.now;
         let store = &cx.cluster.store;
@@ -102,7 +103,8 @@ impl Origins {
         }
     }
 
-    /// Retires origins beyond [`EARLIER_MAX`] on a node that never had peers, where `publish` does not do so.
+    /// Takes origins beyond [`EARLIER_MAX`] out of use if the node never had peers. Other nodes use
+    /// `publish`.
     pub(crate) fn retire_earlier(&mut self, cx: &mut Context<'_>) {
         let origin = cx.cluster.store.origin();
         if cx.cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
@@ -127,7 +129,7 @@ impl Origins {
         }
     }
 
-    /// Handles a request from [`request_retirement`], which asks to clean up the origins of a forgotten node.
+    /// Handles a request from [`request_retirement`] to clean up the origins of a permanently removed node.
     pub(crate) fn retirement_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
         let now = cx.now;
         let held = cx.cluster.store.get(key).map(NodeOrigins::decode);
@@ -162,8 +164,7 @@ impl Origins {
     }
 }
 
-/// Returns the origins from this node's earlier runs that stay in use, and retires any beyond
-/// [`EARLIER_MAX`].
+/// Returns the origins of this node's earlier runs, and takes any beyond [`EARLIER_MAX`] out of use.
 fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     let store = &cx.cluster.store;
     let mut earlier = store.own_origins();
@@ -176,8 +177,8 @@ fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
     earlier.into_iter().map(|(other, _)| other).collect()
 }
 
-/// Deletes the store entries of this node's former IDs. On the live node whose name sorts first, also forgets
-/// the old ID of each member that has been replaced under a new ID.
+/// Deletes the store entries of this node's former IDs. If this node's name sorts first among the live nodes,
+/// also removes the old ID of each member that now runs under a new ID.
 pub(crate) fn delete_former_identities(cx: &mut Context<'_>) {
     let now = cx.now;
     if !cx.cluster.is_ready() {

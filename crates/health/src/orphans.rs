@@ -17,19 +17,19 @@ use crate::incidents::Incidents;
 use crate::push_targets::PushTargets;
 use crate::status::Status;
 
-/// How long a target's entries are kept without a definition. The definition may just be replicated later.
+/// How long store entries are kept for an undefined target, because its definition may be replicated later.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 
 /// Tracks the store entries that belong to no target, until they are deleted.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
-    /// Since when each status has had no definition.
+    /// For each status whose target is undefined, the time since which the definition has been missing.
     statuses: BTreeMap<Arc<str>, Time>,
     /// Since when each target name has had heartbeat or warning entries that no definition needs.
     entries: BTreeMap<Arc<str>, Time>,
     /// Statuses in an older release's format, kept during the boot until their targets are defined.
     migrated: BTreeMap<Arc<str>, Status>,
-    /// On a node that never had peers: how many statuses are kept because its config has no targets yet.
+    /// The number of statuses kept because the config has no targets. It is 0 if the node ever had peers.
     missing: usize,
 }
 
@@ -76,9 +76,9 @@ impl Orphans {
         }
     }
 
-    /// Handles a config file on a node that never had peers. At the first config that has targets, deletes
-    /// and returns the statuses of undefined targets. There is no delay, as no peer can still send a
-    /// definition.
+    /// Handles a config file on a node that never had peers. The first file that has targets deletes the
+    /// statuses of undefined targets at once, because no peer can send a definition later. Returns the
+    /// deleted statuses.
     pub(crate) fn file_applied(
         &mut self,
         cx: &mut Context<'_>,
@@ -115,8 +115,7 @@ impl Orphans {
         }
     }
 
-    /// Records whether a target name has heartbeat or warning entries that no definition needs
-    /// ([`unneeded`]).
+    /// Records whether a target name has heartbeat or warning entries that no definition needs.
     pub(crate) fn track_entries(&mut self, now: Time, name: &Arc<str>, has_any: bool) {
         track(&mut self.entries, now, name, has_any);
     }

@@ -10,7 +10,7 @@ use crate::status::State;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Data {
     Fresh,
-    /// Not fresh, but expected soon: the zone is restarting, or its verdict is pending.
+    /// Fresh data is expected soon, because the zone's nodes are restarting or their verdict is pending.
     Awaited,
     Missing,
 }
@@ -49,8 +49,8 @@ pub(crate) fn by_fresh(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State
     apply(down_if, count(State::Up), count(State::Down))
 }
 
-/// The overall state if every [`Data::Awaited`] zone keeps its last state. A zone without a state counts as
-/// up.
+/// Returns the overall state on the assumption that every [`Data::Awaited`] zone keeps its last state. A zone
+/// that has no state counts as up.
 fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
@@ -65,7 +65,8 @@ pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> 
     by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
 }
 
-/// Whether a zone that last saw the target down has no data now, and the target is down if that zone counts.
+/// Whether an outage continues although a zone has lost its data. This is true if a zone without data last
+/// saw the target down, and `down_if` gives `Down` when such zones count as down.
 pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
     let down = zones.iter().filter(|zone| zone.state == State::Down);
@@ -92,8 +93,8 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
         State::Up => "up",
         State::Unknown | State::Paused => "no data",
     };
-    // A zone that was down counts as failed here even if its data is now missing. Otherwise the loss of that
-    // zone would look like a recovery.
+    // A zone that last saw the target down counts as failed, even if the zone has no data now. This keeps the
+    // loss of a zone from looking like a recovery of the target.
     if !zones
         .iter()
         .any(|it| it.state == State::Down || it.is_unconfirmed())

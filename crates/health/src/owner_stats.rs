@@ -26,7 +26,7 @@ const AHEAD_MAX: Duration = Duration::from_hours(24);
 /// A target's progress towards its next verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// The state to which the counters below apply. Views show this state only once it is on disk.
+    /// The state from which `failures` and `successes` count. Views show this state only once it is on disk.
     pub state: State,
     /// Failures in a row, up to `fall`.
     pub failures: u16,
@@ -36,7 +36,7 @@ pub struct Explanation {
     pub window: u64,
     /// Whether a probe is running.
     pub in_flight: bool,
-    /// When the next check is due; `None` when paused, or checked elsewhere.
+    /// When the next check is due, or `None` if the target is paused or another node checks it.
     pub next_due: Option<Time>,
 }
 
@@ -75,7 +75,7 @@ pub struct RecentResults {
 pub struct OwnerStats {
     /// The owner's name.
     pub by: Arc<str>,
-    /// The progress towards the next verdict; its times are on this node's clock.
+    /// The progress towards the next verdict. Its times are on this node's clock, not on the owner's.
     pub explanation: Explanation,
     /// The owner's recent results.
     pub results: RecentResults,

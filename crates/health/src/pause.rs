@@ -22,7 +22,7 @@ pub enum Selector {
 }
 
 impl Selector {
-    /// Whether this selects the row's target. A target's per-zone checks are selected along with it.
+    /// Whether the selector matches the row's target. Selecting a target also selects its per-zone checks.
     #[must_use]
     pub fn selects(&self, row: &Row) -> bool {
         match self {
@@ -89,7 +89,7 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// The most entries in `except`. That many names of maximum length still fit in a store entry.
+    /// The maximum number of names in `except`. A pause with this many long names fits in one store entry.
     pub const EXCEPTIONS_MAX: usize = 64;
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -136,7 +136,7 @@ impl Pause {
         (self.since, self.until, &self.node) == (other.since, other.until, &other.node)
     }
 
-    /// Resolves concurrent writes. The latest pause wins, with the exceptions from all copies of it.
+    /// Merges concurrent writes. The latest pause wins, and gets the exceptions from all of its versions.
     pub(crate) fn merge<'a>(siblings: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
         let mut all: Vec<Self> = siblings.filter_map(|it| Self::decode(it).ok()).collect();
         all.sort_by_cached_key(|pause| (pause.since, pause.encode()));

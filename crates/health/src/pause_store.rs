@@ -152,7 +152,7 @@ impl PauseStore {
         version
     }
 
-    /// Reads a pause from the store.
+    /// Applies the stored value of a pause, unless a local write of that pause is pending.
     pub(crate) fn pause_stored(&mut self, cx: &Context<'_>, selector: Selector) {
         let held = cx.cluster.store.entries(&selector.to_key());
         if self.pending.settle(&selector, &held) {
@@ -198,9 +198,9 @@ impl PauseStore {
         }
     }
 
-    /// Whether a pause has expired. The monotonic clock is always trusted, but counts the pause's duration
-    /// again after each boot. A wrong wall clock would end the pause on all nodes, so the wall clock is used
-    /// only if this node set the pause, or if the node that set it is gone.
+    /// Whether a pause has expired by either clock. The monotonic clock is always used, but it counts the
+    /// pause's full duration again after each boot. The wall clock is used only if this node set the pause,
+    /// or if the node that set the pause is gone, because one wrong clock would end the pause on all nodes.
     fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
         let Some(received) = self.received.get(selector) else {
             return false;

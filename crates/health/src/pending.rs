@@ -26,7 +26,8 @@ impl<K: Ord> PendingWrites<K> {
         self.0.contains_key(key)
     }
 
-    /// Whether the values in `stored` may be applied: no write of `key` is pending, or `stored` includes it.
+    /// Returns whether the values in `stored` are safe to apply. They are safe if no local write of `key` is
+    /// pending, or if `stored` includes that write, which is then no longer pending.
     pub(crate) fn settle(&mut self, key: &K, stored: &[store::Held<'_>]) -> bool {
         let is_stored = |version: &Version| stored.iter().any(|it| it.version == *version);
         let is_settled = self.0.get(key).is_none_or(is_stored);

@@ -21,7 +21,7 @@ use crate::pending::PendingWrites;
 use crate::status::Status;
 use contact::Missing;
 
-/// For this long after an unreachable peer returns, the heartbeats that it replicates may be old.
+/// For this long after a peer becomes reachable again, heartbeats replicated from that peer may be old.
 const REJOIN: Duration = Duration::from_secs(10);
 
 /// What the rest of the node must do.
@@ -29,7 +29,7 @@ const REJOIN: Duration = Duration::from_secs(10);
 pub(crate) enum Effect {
     /// Check the target at once, if this node owns it.
     CheckNow(Slot),
-    /// Check the target again within a second of this time.
+    /// Check the target again at the given time, or up to one second later.
     Retry(Slot, Time),
     /// Test the uplink.
     TestUplink,
@@ -50,13 +50,14 @@ pub(crate) struct PushTargets {
     slots: BTreeSet<Slot>,
     /// Jobs whose timestamps have not been compared with this node's clock yet.
     unstamped: BTreeSet<Arc<str>>,
-    /// Jobs loaded at startup. Once the node is ready, it extends the deadlines that its downtime affected.
+    /// The jobs that were loaded at startup. Once the node is ready, it extends the deadlines of those jobs
+    /// whose heartbeats may have been lost while the node was down.
     restored: Vec<Arc<str>>,
     /// Since when each living member has been reachable, by the hash of its name.
     reachable: BTreeMap<u64, Time>,
     /// Until this time, a heartbeat record that arrives from a peer may have been written long ago.
     catching_up_until: Time,
-    /// Until this time, a heartbeat may still be waiting in a socket or on a peer.
+    /// Until this time, a heartbeat that was sent on time may be unread in a socket, or not yet replicated.
     draining_until: Time,
     /// When the latest long stall of this process ended.
     woke_at: Time,

@@ -34,7 +34,7 @@ impl View {
             return Reach::Shown;
         }
         let Some(cluster_view) = self.cluster() else {
-            // A view that was built directly from rows has no cluster state, so use its own version.
+            // A view that was built directly from rows has no cluster state, so compare with `self.version`.
             let own = self.version;
             return match own.origin == write.origin {
                 true if write.seq <= own.seq => Reach::Shown,

@@ -9,8 +9,8 @@ use crate::outcome::Reason;
 use crate::status::{Event, State, Status, Transition};
 use crate::verdict::Counters;
 
-/// Encodes the node's event counter, and sets the flag `is_ring_whole`: the ring buffer of events on disk has
-/// all recent events. Standalone nodes of older releases kept some events only in their statuses.
+/// Encodes the node's event counter with the flag `is_ring_whole` set. The flag says that the ring buffer on
+/// disk has all recent events. Standalone nodes of older releases kept some events only in their statuses.
 pub(crate) fn encode_version(version: Version) -> Vec<u8> {
     with_version(version, true)
 }
@@ -110,7 +110,7 @@ pub(crate) fn encode_status(status: &Status, counters: &Counters) -> Vec<u8> {
     w.finish()
 }
 
-/// Like [`encode_status`], with the time of the write.
+/// Encodes a status and its counters as [`encode_status`] does, and adds `at`, the time of the write.
 pub(crate) fn encode_streak(status: &Status, counters: &Counters, at: Wall) -> Vec<u8> {
     let mut w = Writer::new();
     w.raw(&encode_status(status, counters));

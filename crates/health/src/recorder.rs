@@ -11,7 +11,7 @@ use crate::history::{Note, Seen, Terms, name_of};
 use crate::{CheckResult, Definition, Event, MemberView, Node, Reason, Row, State};
 
 const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
-/// How late a result may be before the time since the previous one counts as unobserved.
+/// If a check result is later than this, the time since the previous result counts as unobserved.
 const LATE: Duration = Duration::from_secs(5);
 
 /// Collects [`Note`]s until [`Recorder::take`] is called.
@@ -21,8 +21,8 @@ pub struct Recorder {
     is_urgent: bool,
     /// The members in the last view, to detect membership changes, which also move targets.
     members: Arc<[MemberView]>,
-    /// For each slot, in a cluster only: whether the notes so far say that this node owns the target, and for
-    /// how long after a takeover the previous owner's state counts as valid.
+    /// Maps each slot to whether the notes so far show this node as the owner, and to how long the previous
+    /// owner's state stays valid after a takeover. The map is empty on a standalone node.
     owned: BTreeMap<Slot, (bool, Duration)>,
     /// Slots whose owner may have changed.
     moved: BTreeSet<Slot>,
@@ -70,7 +70,7 @@ impl Recorder {
         let to = counted(transition.to, transition.reason == Reason::Unconfirmed);
         let name = name_of(&event.target);
         self.notes.push(Note::StateChanged(name, transition.at, to));
-        // Pass the note on at once, because an outage that readers can see must survive a crash.
+        // Send the note to the history at once, because an outage that readers can see must survive a crash.
         self.is_urgent = true;
     }
 
@@ -147,8 +147,8 @@ impl Recorder {
             });
         }
         if is_owner && row.transition() > 0 && row.state() != State::Paused && !row.is_paused() {
-            // If the previous owner yielded the target, assume that its last check had no result, and date
-            // the note one interval earlier.
+            // If a node has yielded the target, assume that the target's last check had no result. Backdate
+            // the `Resumed` note by one interval to account for that check.
             let missed = row.pace().0 * u32::from(node.is_yielded(row));
             self.notes.push(Note::Resumed {
                 slot,
@@ -156,8 +156,8 @@ impl Recorder {
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });
-            // If the target keeps being yielded, no node owns it for long enough to notice that it goes
-            // unchecked. So record the gap now.
+            // If one node after another yields the target, no node owns it for long enough to notice that the
+            // target is not being checked. Record the gap now instead.
             if node.is_passed_around(row) && !is_maintained(row) {
                 self.notes.push(Note::Unchecked(slot));
             }
@@ -176,9 +176,9 @@ impl Recorder {
         std::mem::take(&mut self.notes)
     }
 
-    /// Takes back notes that the history could not accept. Discards all but those that add or remove targets.
+    /// Takes back notes that the history could not accept. Only the notes that add or remove a target are
+    /// kept, because the history of those targets would be wrong without them.
     pub fn put_back(&mut self, mut refused: Vec<Note>) {
-        // Without these notes, the history of the added or removed targets would be wrong.
         refused.retain(|note| matches!(note, Note::Terms(..) | Note::Gone(_)));
         refused.push(Note::Dropped);
         self.notes = refused;

@@ -28,7 +28,7 @@ pub struct Row {
     status: Arc<[u8]>,
     /// The target's index on this node.
     pub slot: Slot,
-    /// The offset of the status within `status`. The highest bits are [`FLAGS`].
+    /// The offset at which the encoded status begins in `status`. The highest bits hold [`FLAGS`] instead.
     at: u16,
     /// Where the definition comes from.
     pub source: Source,
@@ -63,7 +63,7 @@ impl std::ops::Deref for OpenRow {
 }
 
 impl OpenRow {
-    /// The target's data as alerts need it, without the warnings that its owner has found.
+    /// Returns the target's data for use in alerts. The warnings that the owner has found are left out.
     #[must_use]
     pub fn subject(&self, now: Wall, probes: ProbeKinds) -> Subject {
         Subject::of((&self.definition, &self.status), &[], now, probes)
@@ -122,12 +122,12 @@ impl Row {
         }
     }
 
-    /// This target with another status.
+    /// Returns a copy of the row with another status.
     pub(crate) fn with_status(&self, status: &Status, votes: &Option<Arc<Votes>>) -> Self {
         self.with_entry((encoded(status, votes), 0), status.state)
     }
 
-    /// This target with another status, whose encoding begins at offset `from` of `entry`.
+    /// Returns a copy of the row with another status, whose encoding begins at offset `from` of `entry`.
     pub(crate) fn with_entry(&self, (entry, from): (Arc<[u8]>, usize), state: State) -> Self {
         let from = u16::try_from(from).expect("a key has at most 801 bytes");
         Self {
@@ -138,7 +138,7 @@ impl Row {
         }
     }
 
-    /// This target with another definition.
+    /// Returns a copy of the row with another definition.
     pub(crate) fn with_definition(
         &self,
         definition: Arc<[u8]>,
@@ -183,9 +183,9 @@ impl Row {
         &self.status[usize::from(self.at & !FLAGS)..]
     }
 
-    /// A hash of the status if `owner` may not know it: another node wrote it, or it was chosen among
-    /// concurrent writes. Returns 0 if `owner` wrote it or it was never written. The value is part of the
-    /// checksum that identifies the targets of a watermark.
+    /// Returns a hash of the status if `owner` may not know the status, because another node wrote it or it
+    /// was chosen among concurrent writes. Returns 0 if `owner` wrote the status or no node did. The result
+    /// goes into the checksum that identifies the targets of a watermark.
     pub(crate) fn foreign_to(&self, owner: &str) -> u64 {
         let entry = self.status_bytes();
         match StatusEntry::observer_in(entry) {
@@ -282,7 +282,7 @@ impl Row {
         self
     }
 
-    /// The definition as the schedule uses it: `paused` includes an operator's pause.
+    /// Decodes the definition for the scheduler. `paused` is also set if an operator has paused the target.
     pub(crate) fn scheduled(&self) -> Arc<Definition> {
         let mut definition = self.definition();
         Arc::make_mut(&mut definition).paused |= self.is_suspended();

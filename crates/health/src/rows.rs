@@ -24,8 +24,8 @@ pub(crate) const fn place(slot: Slot) -> (usize, usize) {
     (slot.index() / CHUNK, slot.index() % CHUNK)
 }
 
-/// Grows a vector that is indexed by slot, so that its capacity covers `slot` plus an eighth. The usual
-/// doubling would waste too much memory with one element per target.
+/// Reserves capacity up to `slot`, plus an eighth, in a vector that is indexed by slot. Such a vector has one
+/// element per target, so the usual doubling would waste too much memory.
 pub(crate) fn grow_to<T>(entries: &mut Vec<T>, slot: Slot) {
     let needed = slot.index() + 1;
     if needed > entries.capacity() {

@@ -25,7 +25,8 @@ pub(crate) struct Saved {
     pub(crate) events: Vec<Event>,
     /// Whether `events` holds all recent events. Older releases kept some only in the statuses.
     pub(crate) is_ring_whole: bool,
-    /// Each target's saved streak counters and save time. Older releases also kept the status only here.
+    /// Each target's status and streak counters, and when they were saved. Older releases kept no other copy
+    /// of the status.
     pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
     pub(crate) definitions: Vec<Arc<Definition>>,
     pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
@@ -47,7 +48,7 @@ impl Saved {
             Key::Store(key) => {
                 let content = Some(value);
                 let record = store::Record { key, content };
-                // Skip an invalid record here, because the store would otherwise reject all records.
+                // Skip an invalid record now, because one invalid record makes the store reject all records.
                 record.check().ok()?;
                 self.store.push(record);
             }

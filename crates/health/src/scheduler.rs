@@ -49,7 +49,7 @@ pub(crate) use streaks::pass_on_streak;
 use watermarks::Hanging;
 pub(crate) use watermarks::recount;
 
-/// A scan only reads a few fields of each target, so one turn may scan this many slices of targets.
+/// One turn may scan this many slices of targets, because a scan only reads a few fields of each target.
 const SLICES_PER_SCAN: usize = 32;
 
 /// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
@@ -91,8 +91,8 @@ pub(crate) struct Scheduler {
     streaks: Streaks,
     /// For each target that has moved to a new owner, when this node stops checking it.
     handovers: Deadlines,
-    /// When the last check started, for each target that this node has recently stopped checking. This avoids
-    /// a duplicate check if the target comes back.
+    /// For each target that this node has recently stopped checking, the start of its last check. The time
+    /// prevents a duplicate check if the target is assigned to this node again.
     stopped: Deadlines,
     reviews: VecDeque<Review>,
     hanging: Scan<Hanging>,
@@ -100,7 +100,7 @@ pub(crate) struct Scheduler {
     /// The most targets that one turn may process (`slice`), and the most that it may scan (`scan_max`).
     slice: usize,
     scan_max: usize,
-    /// How many more entries may be discarded from the check queues as obsolete before the next tick.
+    /// Limits how many obsolete entries are removed from the check queues between two ticks.
     drops: Slice,
     /// The members that the failure detector suspects of being dead.
     suspects: BTreeSet<Arc<str>>,
@@ -142,8 +142,8 @@ impl Scheduler {
         crate::context::pop(&mut self.effects)
     }
 
-    /// Continues the work that did not fit into earlier turns. Call it only for ticks. If it ran for every
-    /// input, a batch of check results would be delayed by one slice of work per result.
+    /// Continues the work that did not fit into earlier turns. Call this on ticks only, because calling it on
+    /// every input would delay a batch of check results by one slice of work per result.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.drops.renew(self.scan_max);
         self.continue_flush(cx, verdicts);
@@ -162,7 +162,7 @@ impl Scheduler {
         {
             return Some(now);
         }
-        // Avoids an iterator chain for speed, because this function runs after every input.
+        // This function runs after every input, so it uses a closure instead of a slower iterator chain.
         let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),
             _ => a.or(b),

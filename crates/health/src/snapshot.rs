@@ -16,7 +16,8 @@ use crate::staging::Staging;
 
 /// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
 const EVERY: Duration = Duration::from_millis(200);
-/// Publishing a view takes longer with more targets, so views are at least this far apart for each target.
+/// The minimum time between two views is this duration times the number of targets, because publishing a view
+/// takes longer with more targets.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
 /// The timers for publishing views and rebuilding the [`ClusterView`], and cached parts of the last rebuild.
@@ -110,9 +111,8 @@ impl Snapshot {
                 epoch: held.epoch,
                 except: held.except,
             };
-            // If two node IDs share a name, keep the newer watermark. An update from the same ID is always
-            // accepted: one node's watermarks are already in order, even if jitter makes a later one look
-            // older.
+            // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
+            // ID: one node's watermarks arrive in order, even if jitter makes a later watermark look older.
             let known = self.watermarks.get(&(place, interval, basis));
             if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
                 self.watermarks

@@ -89,7 +89,7 @@ pub(crate) struct Staging {
     ready_version: Version,
     last_batch: Batch,
     view: Arc<View>,
-    /// For each slot whose owners the view does not show yet: (latest owners, number of pending changes).
+    /// Maps each slot whose owners the view does not show yet to its latest owners and pending change count.
     pending_owners: BTreeMap<Slot, (Owned, u32)>,
     /// The number of pending changes in each chunk of rows.
     pending_by_chunk: BTreeMap<usize, u32>,
@@ -369,7 +369,7 @@ mod tests {
         staging.persisted(Batch(2));
         let mut outputs = VecDeque::new();
         staging.show(&second, &mut outputs);
-        // "c" is not on disk yet, and is in the same chunk as "a".
+        // "a" and "c" are in one chunk, which the view cannot share until "c" is on disk.
         let names = |staging: &Staging| {
             let rows = staging.view().rows(None).map(|row| row.title());
             rows.collect::<Vec<_>>().join(" ")

@@ -19,7 +19,8 @@ pub(crate) struct StatusEntry {
     pub(crate) by: Arc<str>,
     /// The votes on the last verdict.
     pub(crate) votes: Option<Arc<Votes>>,
-    /// The entry was rewritten to resolve concurrent writes, so `by` may not have observed the status.
+    /// Whether the entry was rewritten to resolve concurrent writes. If so, `by` may not have observed the
+    /// status.
     pub(crate) is_chosen: bool,
 }
 
@@ -83,8 +84,8 @@ impl StatusEntry {
         self.votes.as_ref()?.sole_voter(self.status.state)
     }
 
-    /// The node that observed the status in a valid encoded entry. `None` if the entry was rewritten to resolve
-    /// concurrent writes, because its writer may not have observed the status.
+    /// Reads the name of the node that observed the status from a valid encoded entry. Returns `None` if the
+    /// entry was rewritten to resolve concurrent writes, because its writer may not have observed the status.
     pub(crate) fn observer_in(bytes: &[u8]) -> Option<&str> {
         let mut r = Reader::new(bytes);
         let mut by = "";

@@ -77,15 +77,15 @@ impl Targets {
     }
 }
 
-/// The encoded definition for a row. It shares the store's bytes if they are equal, and is a separate copy if
-/// the store has no definition or a newer one.
+/// Encodes a definition for a row. If the store holds the same bytes, the row shares the store's buffer. If
+/// the store has no definition or a newer one, the row gets its own copy.
 pub(crate) fn encode(cluster: &mut Cluster, winner: &Winner) -> Arc<[u8]> {
     let key = definition_key(winner.source, &winner.definition.name);
     let content = definition::encode(&winner.definition);
     let is_stored = cluster.store.get(&key) == Some(&content);
     let shared = is_stored.then(|| cluster.store.share(&key)).flatten();
-    // The store's buffer may hold the key before the value, but a row needs the value at offset 0. That is
-    // the usual case: the store omits the key if the value contains it.
+    // A row needs the value at offset 0, so it cannot share a buffer that begins with the store key. Such
+    // buffers are rare, because the store omits the key if the value contains the key.
     let shared = shared.filter(|(_, from)| *from == 0);
     shared.map_or_else(|| content.into(), |(bytes, _)| bytes)
 }

@@ -26,22 +26,22 @@ use witnesses::{Rank, Tests, Witnesses};
 
 /// After the uplink returns, timeouts count only for checks that start at least this much later.
 const STEADY: Duration = Duration::from_secs(2);
-/// A requested uplink test starts within this time. So if the first test to pass started later than this
-/// after the request, an earlier test must have failed.
+/// A requested uplink test starts within this time. If the first passing test started later than this after
+/// the request, an earlier test must have failed.
 const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
 /// A target that responds this many times in a row while the witnesses are silent needs no witness.
 const RESPONSES_MIN: i8 = 4;
-/// How long the witnesses must be silent before a responding target counts as independent of the uplink.
-/// Until then, the link may just be lossy. `AFTER_SLOW` applies instead if a witness server was slow or has
-/// never responded.
+/// How long the witnesses must be silent before a responding target counts as independent of the uplink. A
+/// shorter silence may mean that the link is only lossy. The longer `AFTER_SLOW` applies if a witness server
+/// was slow or has never responded.
 const SILENCE_MIN: Duration = Duration::from_secs(10);
 const AFTER_SLOW: Duration = Duration::from_mins(1);
-/// After a timeout, a target needs this many responses in addition to [`RESPONSES_MIN`], since a lossy link
-/// lets some through by chance.
+/// To count as independent of the uplink, a target that has timed out needs this many responses in addition
+/// to [`RESPONSES_MIN`], because a lossy link lets some responses through by chance.
 const RESPONSES_AGAIN: i8 = 8;
 
-/// This node's route to the targets counts as broken once peers have reached this many targets that timed out
-/// here, with no target responding in between. That holds even if the witnesses respond.
+/// This node's route to the targets counts as broken, even if the witnesses respond, once peers have reached
+/// this many targets that timed out on this node. Any response from a target resets the count.
 const OUTVOTED_MAX: u8 = 5;
 
 /// An input of [`Uplink::handle`].
@@ -53,14 +53,14 @@ pub(crate) enum Input {
     Sinks(Vec<Arc<str>>),
     /// Whether the cluster has other members, and whether it has some in other zones.
     Peers { any: bool, other_zones: bool },
-    /// The value of [`Uplink::responded_servers`] before the restart. If the same servers responded then,
-    /// their silence now means that the uplink is lost, and not that a firewall blocks them.
+    /// The value of [`Uplink::responded_servers`] before the restart. If the same servers responded before
+    /// the restart, their silence now means that the uplink is lost, and not that a firewall blocks them.
     Inherited(u64),
     /// The uplink may be lost, so test it.
     Suspicion,
-    /// Like `Suspicion`, but timeouts of the checks running now count only if the very next test passes.
+    /// Test the uplink. If the next test fails, the timeouts of the checks that are running now do not count.
     StrongSuspicion,
-    /// Test the uplink with minimal delay. A verdict on a failure other than a timeout waits for the test.
+    /// Test the uplink as soon as possible, because the verdict on a failure other than a timeout is waiting.
     Urgent,
     /// Peers have reached a target that timed out here.
     Outvoted { is_routed: bool },
@@ -73,8 +73,7 @@ pub(crate) enum Input {
 /// An output of [`Uplink::poll`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Contact this witness, and report the result as [`Input::Tested`]. No report is needed for silent
-    /// peers.
+    /// Contact this witness and report the result as [`Input::Tested`]. A silent peer needs no report.
     Test(Witness),
     /// A test has finished, so a pending timeout may be decided now.
     Progress,
@@ -99,7 +98,7 @@ pub(crate) struct Attempt {
     pub(crate) is_refusal: bool,
     /// The failure counts only once the uplink has passed a test that started at or after this time.
     pub(crate) since: Time,
-    /// The start of the previous check if that failed too, and otherwise of this one.
+    /// The start of the target's previous check if that check failed too, or else the start of this check.
     pub(crate) failing_since: Time,
 }
 
@@ -113,11 +112,11 @@ pub(crate) struct Responses {
 /// Whether a timeout counts as a failure of its target, or may have been caused by the uplink.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Proof {
-    /// It counts: the uplink worked, or the target does not depend on it.
+    /// The timeout counts, because the uplink worked or the target does not depend on the uplink.
     Given,
-    /// Undecided: no witness has been tested since the check started.
+    /// The timeout is undecided, because no witness has been tested since the check started.
     Pending,
-    /// It does not count: the uplink may have been the cause.
+    /// The timeout does not count, because the uplink may have caused it.
     Missing,
 }
 
@@ -130,14 +129,14 @@ struct Path {
     silent_since: Option<Time>,
     /// Until this time, a lost path may be dropping most packets instead of all.
     lossy_until: Time,
-    /// The sequence number of the path's current outage, or else of its next. 0 until a witness has
-    /// responded.
+    /// The sequence number of the path's current outage, or of the next outage if the path works. The number
+    /// is 0 until a witness has responded.
     silence: u16,
     /// When the path was last found to work again after an outage.
     restored: Option<Time>,
     /// The start of the latest test that passed, which means that the witness responded promptly.
     proven: Option<Time>,
-    /// Like `proven`, but only among the witnesses that are not refusing connections.
+    /// The start of the latest passed test of a witness that is not refusing connections.
     accepted: Option<Time>,
     /// Only witnesses of at least this [`Rank`] prove that this path works.
     needed: Option<Rank>,
@@ -145,14 +144,15 @@ struct Path {
     has_servers: bool,
     /// Whether the witnesses can reveal a router that resets all connections while its uplink is down.
     shows_resets: bool,
-    /// When such a router was last known to have no uplink. Checks that started earlier and were refused do
-    /// not count as failures.
+    /// When a router that resets all connections was last known to have no uplink. A refused check that
+    /// started before this time does not count as a failure.
     resets_until: Time,
-    /// The first [`Input::StrongSuspicion`] since the last passed test, and whether a test has failed since.
+    /// When the first [`Input::StrongSuspicion`] after the last passed test arrived, and whether a test has
+    /// failed since that time.
     doubted: Option<(Time, bool)>,
     /// The end of the last outage that was found after an [`Input::StrongSuspicion`]. Timeouts of checks that
-    /// started earlier do not count. `is_lost` can miss a short outage, as witnesses time out at different
-    /// times.
+    /// started before this time do not count. This field catches short outages that `is_lost` misses because
+    /// the witnesses time out at different times.
     silent_until: Time,
     hosts: Hosts,
 }
@@ -162,9 +162,10 @@ struct Path {
 enum Route {
     #[default]
     Untried,
-    /// All checks of such addresses have timed out.
+    /// Every check of a private address outside the subnet has timed out.
     Silent,
-    /// All such checks have timed out, but peers reach the targets, which must be in another site's network.
+    /// As in `Silent`, every check has timed out, but peers reach the targets. The targets must therefore be
+    /// in another site's network.
     Missing,
     Works,
 }
@@ -259,7 +260,8 @@ impl Uplink {
         self.public().restored.filter(|_| !self.is_lost())
     }
 
-    /// After an outage of the path to public targets, the earliest start of a check whose timeout counts.
+    /// Returns the time after an outage of the path to public targets from which timeouts count again. A
+    /// timeout counts only if its check started at or after that time.
     pub(crate) fn steady_at(&self) -> Option<Time> {
         Some(self.restored()? + STEADY)
     }
@@ -327,7 +329,7 @@ impl Uplink {
             public.silence = public.silence.max(1);
         }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
-            // Timeouts trigger no tests while the uplink is lost. Test now, to find the unreachable sinks.
+            // Timeouts trigger no tests while the uplink is lost, so test now to find the unreachable sinks.
             self.witnesses.request();
         }
         self.report();
@@ -346,8 +348,8 @@ impl Uplink {
         }
     }
 
-    /// Whether the uplink is lost, and the witnesses are servers that used to respond. Silent peers would not
-    /// be enough, because they may just be dead.
+    /// Whether the uplink is lost and the witnesses are servers that used to respond. The silence of peers
+    /// does not prove a disconnection, because the peers may be dead.
     pub(crate) const fn is_disconnected(&self) -> bool {
         self.is_lost() && self.has_servers()
     }
@@ -368,8 +370,8 @@ impl Uplink {
         self.public().silence > 0 && self.public().has_servers
     }
 
-    /// Whether the witnesses for public targets are nodes. A node has always responded before, when it
-    /// joined.
+    /// Whether the witnesses for public targets are nodes. Unlike `has_servers`, this needs no test for an
+    /// earlier response, because every node responded when it joined.
     pub(crate) const fn has_nodes(&self) -> bool {
         matches!(self.public().needed, Some(Rank::OtherZone | Rank::Quorum))
     }
@@ -384,7 +386,8 @@ impl Uplink {
         self.outvoted >= OUTVOTED_MAX
     }
 
-    /// Whether `location` is [`Location::Routed`] and only peers have ever reached such addresses.
+    /// Whether `location` is [`Location::Routed`], and only peers have ever reached an address in that
+    /// location.
     pub(crate) fn lacks_route(&self, location: Location) -> bool {
         location == Location::Routed && self.route == Route::Missing
     }
@@ -428,8 +431,8 @@ impl Uplink {
         let host = host.filter(|_| location == Location::Public);
         let path = &mut self.paths[location as usize];
         path.hosts.responded(now, host);
-        // If the target responds after a timeout in this outage, the link is probably lossy. Extend
-        // `lossy_until`, as after a slow test.
+        // If a target times out and then responds during the same uplink outage, the link is probably lossy.
+        // Extend `lossy_until` by as much as a slow test would.
         let has_timed_out = (so_far.silence, so_far.count) == (path.silence, -path.penalty());
         if let Some(since) = path
             .silent_since
@@ -440,8 +443,8 @@ impl Uplink {
         self.count_response(location, so_far);
     }
 
-    /// Picks a target on another host to probe as a witness. The timeout stays [`Proof::Pending`] until
-    /// another host responds.
+    /// Picks a target on another host to probe as a witness for the timeout in `attempt`. The timeout stays
+    /// [`Proof::Pending`] until another host responds.
     pub(crate) fn take_host_to_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
         let path = &mut self.paths[attempt.location as usize];
         (!path.has_servers).then(|| path.hosts.take_probe(now, attempt))?
@@ -461,8 +464,8 @@ impl Uplink {
         let count = match so_far.silence == path.silence {
             _ if !path.is_lost && path.silence > 0 => 0,
             true => so_far.count.saturating_add(1),
-            // This is the target's first response here in this outage. It may have timed out earlier on
-            // another node, so require as many extra responses as after a timeout.
+            // This is the target's first response to this node in the current uplink outage. The target may
+            // have timed out on another node, so require the same extra responses as after a timeout here.
             false => 1 - path.penalty(),
         };
         (so_far.silence, so_far.count) = (path.silence, count);
@@ -490,19 +493,20 @@ impl Uplink {
         }
         let path = &mut self.paths[attempt.location as usize];
         path.hosts.timed_out(attempt.address);
-        // If the witnesses have never responded, a firewall probably blocks them. One response from the
-        // target is then enough.
+        // If the witnesses have never responded (`silence == 0`), a firewall probably blocks them. In that
+        // case, one response from the target shows that the target does not depend on the witnesses' path.
         let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
-        // A target that keeps responding during an outage does not depend on the uplink. This is not assumed
-        // while the link may be lossy, because the responses may be chance.
+        // A target that keeps responding during an uplink outage does not depend on the uplink. Responses
+        // before `lossy_until` are not enough, because a lossy link lets some responses through by chance.
         let is_independent = responses.silence == path.silence
             && responses.count >= enough
             && now >= path.lossy_until;
         if !is_independent && path.is_lost && path.silence > 0 {
             (responses.silence, responses.count) = (path.silence, -path.penalty());
         }
-        // If the witnesses are absent or weak, also consult the hosts of other targets. Nodes are weak
-        // witnesses for public targets, because even nodes in other zones may share this node's uplink.
+        // If there are no reliable witnesses, also judge by whether the hosts of other targets respond. For a
+        // public target, nodes are unreliable witnesses, because even other zones may share this node's
+        // uplink.
         let is_public = attempt.location == Location::Public;
         let is_weak = path.needed.is_none()
             || is_public && !path.has_servers

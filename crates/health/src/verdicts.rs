@@ -82,13 +82,13 @@ pub(crate) struct Verdicts {
     /// The running checks of targets that go down at their first failure (`fall: 1`). If a check is still
     /// running at the given time, this node tests its uplink.
     decisive: VecDeque<(Time, Slot, Ticket)>,
-    /// Peers still count as alive, but their packets do not reach this node.
+    /// Whether this node receives too few packets from its peers, although it considers them alive.
     is_cut_off: bool,
-    /// The peers whose watermarks are long overdue, and when their targets were last reviewed for gaps.
+    /// The peers whose watermarks are long overdue, and when all targets were last reviewed for gaps.
     late: (Vec<Arc<str>>, Time),
     /// Since when each peer's watermarks have been overdue, however briefly.
     late_since: BTreeMap<Arc<str>, Time>,
-    /// Failing targets that a peer owns: (when the peer's report arrived, how long they had failed by then).
+    /// The failing targets that peers own. The value is (arrival of the owner's report, age of the failure).
     failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
     /// The late watermarks, as (owner, check interval).
     late_watermarks: BTreeSet<(NodeId, Duration)>,
@@ -131,7 +131,7 @@ impl Verdicts {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Once a second: repeats the checks and evaluations that had no result.
+    /// Repeats the checks and evaluations that had no result. Call it once a second.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
         self.update_contact(cx);
         self.overalls.retry();
@@ -143,8 +143,8 @@ impl Verdicts {
         self.yields.retry_at(at, slot);
     }
 
-    /// Records that this node no longer owns a target. Any verdict in progress is kept, to finish during the
-    /// handover. Otherwise a peer that keeps joining and leaving would interrupt every verdict.
+    /// Records that this node no longer owns a target. A verdict in progress is kept and finishes during the
+    /// handover. If it were dropped, a peer that keeps joining and leaving would interrupt every verdict.
     pub(crate) fn disown(&mut self, slot: Slot) {
         self.outvoted.remove(&slot);
         self.awaited.remove(&slot);

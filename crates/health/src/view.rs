@@ -99,7 +99,7 @@ const CHUNK: usize = 2 * rows::CHUNK;
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
-    /// The status page notices: open ones, then resolved ones, each group with the last updated first.
+    /// The status page notices. Open notices precede resolved ones, and both are sorted by newest update.
     pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
@@ -109,7 +109,7 @@ pub struct View {
     index: index::Index,
     counts: Counts,
     pauses: Arc<Pauses>,
-    /// Owner and standbys by slot, in chunks.
+    /// Each target's owner and standbys, indexed by slot and split into chunks.
     owners: Vec<Arc<[Owned; CHUNK]>>,
     cluster_view: Option<Arc<ClusterView>>,
     placement: Placement,
@@ -188,7 +188,7 @@ impl View {
 
     /// All targets and per-zone checks, in the order of their slots.
     pub fn all_rows(&self) -> impl Iterator<Item = &Row> {
-        // Slot order is roughly the order of the rows in memory, and so the fastest.
+        // Slot order roughly matches the order of the rows in memory, so it is the fastest to iterate.
         self.rows.iter().map(|(_, row)| row)
     }
 
@@ -268,11 +268,11 @@ impl View {
 
     /// Whether a target that another node checks is stale.
     ///
-    /// A watermark can take two intervals to cover a new target, so the age of the status counts too. A
-    /// recent status means that the target has just been checked or defined.
+    /// A watermark can take two intervals to cover a new target. A target with a recently written status is
+    /// therefore not stale either, because it has just been checked or defined.
     #[must_use]
     pub fn is_stale_remotely(&self, row: &Row, now: Time, wall: impl FnOnce() -> Wall) -> bool {
-        // The writer's clock may be ahead. With `abs_diff`, a time far in the future is not recent.
+        // The status's writer may have a fast clock. `abs_diff` makes a time far in the future count as old.
         let status_age = || Duration::from_millis(wall().0.abs_diff(row.since().0));
         self.freshness(row, now)
             .is_none_or(|freshness| freshness.is_stale)
@@ -315,7 +315,7 @@ impl View {
         self
     }
 
-    /// A token that changes with the definitions, owners and members, which decide where history is kept.
+    /// A token that changes with the definitions, owners or members. These decide which nodes keep history.
     #[must_use]
     pub const fn placement(&self) -> &Placement {
         &self.placement
@@ -438,7 +438,7 @@ impl View {
             next.placement = Placement::default();
         }
         if !renamed.is_empty() {
-            // The name index costs O(n), so a mere status change must not rebuild it.
+            // Rebuilding the name index costs O(n), so do it only if a name was added or removed.
             next.by_name = next.merged(self, &renamed, false);
             next.zone_checks = next.merged(self, &renamed, true);
         }
@@ -453,8 +453,8 @@ impl View {
 
     /// The name index, updated for the `renamed` slots. O(n + r log r) for n targets and r renamed slots.
     fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
-        // Discovery applies many small batches to a large index. To keep that cheap, search for each edit's
-        // position, and copy the entries between edits without reading their names.
+        // Service discovery makes many small changes to a large index. To keep them cheap, search for the
+        // position of each edit, and copy the entries between edits without reading their names.
         let removed = renamed
             .iter()
             .filter_map(|&slot| Some((before.row(slot)?.name(), None)));
@@ -473,8 +473,8 @@ impl View {
         }
         let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
-        // Each name that the search reads costs a cache miss. To read few, make the first step of the
-        // exponential search the mean distance between edits.
+        // The loop below finds each edit's position by exponential search. Every name that it reads costs a
+        // cache miss, so its first step is the mean distance between edits, which needs few reads.
         let distance = (rest.len() / edits.len()).max(1);
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
@@ -538,7 +538,7 @@ mod tests {
             [row(0, "a", State::Up), row(64, "b", State::Up)],
         );
         let new = old.with(Version::default(), [row(64, "b", State::Down)]);
-        // Of the three chunks, one is empty and one has changed.
+        // The views share two of three chunks: the chunk of "a" and the empty chunk after it.
         assert_eq!(new.shared_with(&old.rows), 2);
         assert!(Arc::ptr_eq(&old.by_name, &new.by_name));
         assert_eq!(old.get("b").map(|r| r.state()), Some(State::Up));

@@ -10,7 +10,7 @@ pub struct Connection {
     /// The address that was dialed. For an accepted connection, the peer's cluster address, which is the
     /// address that it advertises to other nodes.
     pub peer: SocketAddr,
-    /// Unique within this process.
+    /// A number that no other connection of this process has.
     pub number: u64,
 }
 
@@ -19,7 +19,7 @@ pub struct Connection {
 pub enum Input {
     /// The local node wants to send these bytes to a peer.
     Send(SocketAddr, Way, Vec<u8>),
-    /// A datagram for the local node arrived. The router receives only its source, as evidence that UDP works.
+    /// A datagram for the local node arrived. The router gets only its source, as evidence that UDP works.
     Heard {
         /// The source address.
         from: SocketAddr,

@@ -20,7 +20,7 @@ pub use io::{Connection, Input, Link, Output, Route};
 pub use message::{Echo, Message, OVERHEAD_MAX};
 use peer::{Budget, Peer, RETENTION};
 
-/// The maximum number of peers whose routes are tracked. Others get no TCP or relay fallback.
+/// The maximum number of peers whose routes are tracked. Further peers get no TCP or relay fallback.
 const PEERS_MAX: usize = 8_192;
 /// No connection is dialed while this many are open or being dialed.
 pub const CONNECTIONS_MAX: usize = 192;
@@ -43,7 +43,7 @@ pub struct Router {
     tick_at: Time,
     /// Connections that are open or being dialed.
     connections: usize,
-    /// Counts opened connections. A relay search that sees a new value retries sooner.
+    /// The number of connections opened so far. When it changes, searches for a relay are repeated sooner.
     topology: u64,
     /// Until this time, UDP probes are not rate-limited, because UDP to some peer has recently failed.
     unbudgeted_until: Time,
@@ -153,8 +153,8 @@ impl Router {
         Some(Link { route, ..link })
     }
 
-    /// Returns `route` with the relay identified by its cluster address, which may differ from the dialed
-    /// one. If the relay turns out to be `peer` itself, returns `Route::Tcp`.
+    /// Replaces the dialed address of the relay in `route` with the cluster address that the relay
+    /// advertises. If the relay turns out to be `peer` itself, returns `Route::Tcp`.
     fn resolve(&self, peer: SocketAddr, route: Route) -> Route {
         let Route::Relay(via) = route else {
             return route;
@@ -187,7 +187,7 @@ impl Router {
         } else {
             self.active.remove(&address);
         }
-        // A peer with a connection is kept even beyond `PEERS_MAX`; the driver limits the connections.
+        // Keep a connected peer even if the table is full. The driver limits the number of connections.
         if fits || peer.tcp.is_pinned() {
             self.peers.insert(address, peer);
         }
@@ -202,8 +202,8 @@ impl Router {
                     router.datagram_diverted(peer, len);
                 }
                 Way::Datagram => {
-                    // If a different node answers at the peer's address (`listener`), prefer TCP or a relay.
-                    // Keep probing UDP either way, to detect when the peer itself answers there.
+                    // If a different node (`listener`) answers at the peer's address, prefer TCP or a relay.
+                    // Keep probing UDP in that case too, to detect when the peer itself answers there.
                     if peer.listener.is_none() || !router.divert(to, peer, way, &bytes) {
                         router.outputs.push_back(Output::Datagram(to, bytes));
                     }
@@ -230,8 +230,8 @@ impl Router {
     /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
     fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
         let data = || Message::Data(way, bytes).encode();
-        // Without a working connection to the peer or a relay, use any open connection. It may have gone
-        // silent only because it is slow. It may also lead to a different node at the peer's address.
+        // If there is neither a working connection to the peer nor a relay, use any open connection. A silent
+        // connection may only be slow. The connection may even lead to another node at the peer's address.
         let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
         let last_resort = peer.tcp.any().filter(|_| is_usable);
         match (peer.tcp.verified(), peer.next_relay(self.now), last_resort) {
@@ -350,8 +350,8 @@ impl Router {
     }
 }
 
-/// Whether a node that advertises `own` is the node expected at `address`. If that node has not chosen an IP
-/// address yet, only the ports are compared.
+/// Whether a node that advertises the address `own` is the node expected at `address`. If the IP address in
+/// `own` is unspecified (not chosen yet), only the ports are compared.
 fn is_same(own: SocketAddr, address: SocketAddr) -> bool {
     let ip = own.ip().to_canonical();
     own.port() == address.port() && (ip.is_unspecified() || ip == address.ip().to_canonical())

@@ -36,7 +36,8 @@ pub enum Message<'a> {
         /// The random id of the responder's process.
         instance: u64,
     },
-    /// Keeps a connection alive and measures its round-trip time: (send time, sender needs the connection).
+    /// Keeps a connection alive and measures its round-trip time. The fields are the send time and whether
+    /// the sender needs the connection.
     Ping(Time, bool),
     /// The response to a ping.
     Pong(Time),

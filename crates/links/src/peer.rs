@@ -13,7 +13,7 @@ use crate::udp::Udp;
 const DEMAND: Duration = Duration::from_secs(5);
 /// How long a peer's connection and routing state are kept after the last message to it.
 pub(crate) const RETENTION: Duration = Duration::from_secs(600);
-/// A switch from UDP to TCP or a relay is logged once it has lasted this long. A peer's restart is shorter.
+/// A switch from UDP to TCP or a relay is logged only after this time, so a peer's restart is not logged.
 const LOG_AFTER: Duration = Duration::from_secs(3);
 const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
@@ -23,10 +23,10 @@ pub(crate) struct Peer {
     pub(crate) used: Time,
     /// Whether the peer's last datagram came from an older release, without two-way connections or relays.
     pub(crate) is_legacy: bool,
-    /// Set if the node that answers at this peer's address advertises a different address, which is stored
-    /// here. That node may be the peer under an alias, such as a join address. It may also be an unrelated
-    /// node, if the peer is in another private network that reuses the address. It therefore gets the peer's
-    /// messages only while there is no route to the peer itself.
+    /// The address that the node answering at this peer's address advertises, if the two addresses differ.
+    /// The answering node may be the peer under an alias, such as a join address. It may also be an unrelated
+    /// node, if the peer is in another private network that reuses the address. The answering node therefore
+    /// gets the peer's messages only while there is no route to the peer itself.
     pub(crate) listener: Option<SocketAddr>,
     pub(crate) udp: Udp,
     pub(crate) tcp: Tcp,
@@ -52,8 +52,8 @@ impl Peer {
         }))
     }
 
-    /// The relay for the next message. If a different node answers at the peer's address, a relay
-    /// that has just timed out is still used: it may only be slow, and it leads to the right node.
+    /// Returns the relay for the next message. If a different node answers at the peer's address, returns
+    /// even a relay that has just timed out. That relay may only be slow, and it leads to the right node.
     pub(crate) fn next_relay(&self, now: Time) -> Option<SocketAddr> {
         let stale = self.relay.stale.filter(|&(_, until)| now < until);
         let stale = self.listener.and(stale).map(|(via, _)| via);
@@ -120,15 +120,15 @@ impl Peer {
 pub(crate) struct Rtt(Option<Duration>);
 
 impl Rtt {
-    /// Longer samples measure a stalled process, not the network.
+    /// A round-trip sample above this limit measures a stalled process, not the network.
     const MAX: Duration = Duration::from_secs(2);
 
     pub(crate) const fn get(self) -> Option<Duration> {
         self.0
     }
 
-    /// Adds a sample. A much lower one replaces the estimate, because the first sample may include
-    /// a handshake.
+    /// Adds a sample to the moving average. A sample far below the average replaces it, because the average
+    /// may come from a first sample that included a handshake.
     pub(crate) fn add(&mut self, sample: Duration) {
         if sample <= Self::MAX {
             let before = self.0.filter(|&before| sample * 3 > before * 2);

@@ -14,7 +14,7 @@ use crate::{Output, Router};
 
 /// Each search for a relay asks up to this many connected peers, and up to this many unconnected ones.
 const CANDIDATES: usize = 4;
-/// The interval between searches, for the first [`QUICK_SEARCHES`] and afterwards.
+/// The interval between searches for a relay: [for the first [`QUICK_SEARCHES`] searches, for later ones].
 const SEARCH: [Duration; 2] = [Duration::from_millis(400), Duration::from_secs(10)];
 const QUICK_SEARCHES: u8 = 8;
 /// The interval between pings through a relay that is in use.
@@ -64,8 +64,8 @@ impl Router {
             peer.tcp.want_for_relay(router.now);
             match peer.tcp.any() {
                 Some(connection) => router.write(peer, connection, frame),
-                // No connection is open yet. Drop datagrams instead of queueing them: some contain an age,
-                // which would be wrong after a delay.
+                // No connection is open yet. Drop a relayed datagram instead of queueing it, because some
+                // datagrams state an age, which would be wrong after a delay.
                 None if carries_datagram(&frame) => {}
                 None => router.hold(to, crate::Held::Frame(frame)),
             }
@@ -82,8 +82,8 @@ impl Router {
     }
 
     /// Handles `from`'s search for a relay to `target`. This node offers to relay if it is connected to
-    /// `target`, or if it is `target` and `from` reached it at another address. Otherwise it tries to connect
-    /// to `target`, to be ready for the next request.
+    /// `target`. It also offers if it is `target` itself, reached at another address. If it cannot offer, it
+    /// tries to connect to `target`, to be ready for the next request.
     pub(crate) fn relay_requested(&mut self, from: SocketAddr, target: SocketAddr) {
         let peer = self.peers.get(&target);
         if target == self.address || peer.is_some_and(|peer| peer.tcp.verified().is_some()) {

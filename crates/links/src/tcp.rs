@@ -27,13 +27,13 @@ const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(
 const REDIAL: Duration = Duration::from_secs(60);
 /// The interval between datagrams that ask a peer to connect to this node, when dialing it fails.
 const REQUEST: Duration = Duration::from_secs(1);
-/// Distinguishes a duplicate address from a restart. If the old process still responds this long after a new
-/// one appeared at its address, both are running.
+/// If a process responds this long after a newer process appeared at the same cluster address, both are
+/// running. The address is then a duplicate, and the newer process is not a restart.
 const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Tcp {
-    /// Oldest first.
+    /// The open connections to the peer, oldest first.
     open: Vec<Open>,
     pub(crate) rtt: Rtt,
     /// The last attempt to connect to the peer failed.
@@ -67,8 +67,8 @@ pub(crate) struct Open {
 }
 
 impl Tcp {
-    /// The oldest working connection to the peer itself, not to a node that advertises another address. If a
-    /// second node claims the peer's address, its connection is newer, so it receives nothing.
+    /// The oldest working connection to a node that advertises the peer's address. If a second node claims
+    /// that address, the second node receives nothing, because its connection is newer.
     pub(crate) fn verified(&self) -> Option<Connection> {
         let open = self.open.iter().find(|it| !it.is_stale && !it.is_alias);
         open.map(|open| open.connection)
@@ -168,7 +168,7 @@ impl Router {
         if connection.peer == self.address && !is_dialed {
             return self.reject(peer, connection);
         }
-        // A node dials again only to replace a connection. Close any earlier one that the same dialer opened.
+        // A node dials a second time only to replace a connection, so close the dialer's earlier connection.
         self.close_if(peer, |open| {
             open.is_dialed == is_dialed && (is_dialed || open.instance == instance)
         });
@@ -220,8 +220,8 @@ impl Router {
         }
     }
 
-    /// Handles a pong. If it shows that two live processes share the peer's address, rejects one of them.
-    /// Only a pong proves that a process is alive: the kernel may retransmit other frames after an exit.
+    /// Handles a pong, and rejects one process if two live processes share the peer's address. Only a pong
+    /// proves that a process is alive, because the kernel may retransmit other frames after an exit.
     pub(crate) fn on_pong(&mut self, peer: &mut Peer, connection: Connection, sent: Time) {
         peer.tcp.rtt.add(self.now.since(sent));
         let Some(open) = peer.tcp.find(connection).filter(|it| !it.is_alias) else {
@@ -263,8 +263,8 @@ impl Router {
             peer.tcp.want(now);
         }
         let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_likely_failing();
-        // An alias connection leads to a different node, but its frames are attributed to the peer. Close it
-        // as soon as there is a route to the peer itself.
+        // A connection with `is_alias` leads to a node that advertises another address, but its frames are
+        // attributed to the peer. Close such a connection as soon as there is a route to the peer itself.
         let is_found = peer.fallback().is_some();
         self.close_if(peer, |open| {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
@@ -298,8 +298,8 @@ impl Router {
         let due = match tcp.healthy() {
             None if is_shadowed => tcp.dial_at + REDIAL,
             None => tcp.dial_at,
-            // A connection works, but the last dial failed. Retry occasionally: a successful dial shows that
-            // one-way streams work again.
+            // A connection works, but the last dial failed. Dial again occasionally: a successful dial shows
+            // that one-way TCP connections to the peer work again.
             Some(_) if tcp.is_undialable && !peer.udp.has_failed => tcp.dial_at + REDIAL,
             Some(_) => return,
         };

@@ -20,12 +20,12 @@ pub(crate) const PING_MAX: usize = 1_400;
 const LARGE_VALID: Duration = Duration::from_secs(3);
 /// After a probe succeeds, small datagrams trigger no further probe for this long.
 const SMALL_VALID: Duration = Duration::from_secs(20);
-/// A round-trip time that is new or has changed much is measured again this soon, because it may
-/// include a handshake or a stall.
+/// A round-trip time that is new or has changed a lot is measured again after this delay, because the sample
+/// may include a handshake or a stall.
 const REMEASURE: Duration = Duration::from_secs(2);
 /// How long probes are exempt from their rate limits after a message was rerouted because UDP failed.
 const UNBUDGETED_PERIOD: Duration = Duration::from_secs(60);
-/// A datagram sent this soon after one was received may be a response, so no reply to it is expected.
+/// A datagram that is sent this soon after one from the peer may be a response, so no reply is expected.
 const RESPONSE_WINDOW: Duration = Duration::from_secs(1);
 /// The interval between probes after UDP has failed: at first, and once the failure has persisted.
 const RETRY: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(5)];
@@ -35,7 +35,7 @@ const RECOVERY: u8 = 3;
 #[derive(Debug, Default)]
 pub(crate) struct Udp {
     pub(crate) has_failed: bool,
-    /// The failure began with a large probe, so the path may drop large TCP segments too.
+    /// Whether the first lost UDP probe was a large one. If so, the path may drop large TCP segments too.
     pub(crate) is_narrow: bool,
     pub(crate) rtt: Rtt,
     is_rtt_steady: bool,
@@ -50,7 +50,7 @@ pub(crate) struct Udp {
     largest: u16,
     test: Test,
     retry_at: Time,
-    /// While UDP has failed: how many probes in a row have succeeded, and whether one awaits its response.
+    /// After a UDP failure, these count the successful probes in a row and mark an unanswered probe.
     successes: u8,
     is_awaited: bool,
 }
@@ -60,11 +60,11 @@ pub(crate) struct Udp {
 enum Test {
     #[default]
     None,
-    /// A probe follows at this time, unless a datagram arrives first.
+    /// A datagram is unanswered. A probe is sent at this time, unless the peer sends a datagram first.
     Listening(Time),
     /// A probe of this size times out at this time.
     First(u16, Time),
-    /// The first probe was lost, and two more were sent.
+    /// The first probe was lost. Two more probes of this size were sent, and they time out at this time.
     Last(u16, Time),
 }
 
@@ -141,10 +141,10 @@ impl Router {
         }
     }
 
-    /// Records a sent stream message of `len` bytes, and tests UDP in two cases. First, a short message
-    /// follows an unanswered datagram. It is probably a retried membership ping, the earliest sign of a UDP
-    /// failure. Second, the peer has never sent a datagram. This node may then be joining, and must learn
-    /// quickly whether responses can reach it.
+    /// Records a sent stream message of `len` bytes, and tests UDP in two cases. A short message after an
+    /// unanswered datagram is probably a retried membership ping, the earliest sign of a UDP failure. If the
+    /// peer has never sent a datagram, this node may be joining the cluster, and must learn quickly whether
+    /// responses can reach it.
     pub(crate) fn stream_sent(&mut self, to: SocketAddr, peer: &mut Peer, len: usize) {
         let (now, udp) = (self.now, &peer.udp);
         if udp.is_probing() || !is_older(udp.confirmed, now, RESPONSE_WINDOW) {

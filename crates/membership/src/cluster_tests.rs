@@ -71,8 +71,8 @@ fn every_node_detects_a_crash_within_seven_seconds() {
     );
 }
 
-/// Failed probes during a partition lengthen a node's probe interval and timeouts. This test fails if they
-/// stay long after the partition has healed.
+/// Failed probes during a partition lengthen a node's probe interval and timeouts. Both must return to normal
+/// soon after the partition has healed.
 #[test]
 fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
     let mut worst = Vec::new();
@@ -100,17 +100,18 @@ fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
     );
 }
 
-/// A sole survivor waits longest, because it may be the faulty node itself.
+/// A sole survivor takes longest to declare its peers dead, because it may be the faulty node itself.
 ///
-/// Covers two rules. A member that ignores a request for an indirect probe is itself probed at once. A
-/// suspicion does not wait for confirmations from other suspects.
+/// The time limits depend on two rules. A member that ignores a request for an indirect probe is itself
+/// probed at once. A suspicion does not wait for confirmations from members that are suspects too.
 #[test]
 fn survivors_soon_detect_a_simultaneous_crash_of_most_nodes() {
     let alone = [(3, 1, 17), (4, 1, 17), (5, 1, 18)];
     let few = [(5, 2, 7), (7, 3, 8), (7, 2, 10), (10, 4, 10), (30, 10, 16)];
     for (n, left, limit) in alone.into_iter().chain(few) {
         let times = detection_times(n, left + 1..=n, 40, seconds(60));
-        // With two survivors of seven, about 3% of seeds take longer, up to 14.3 s.
+        // Allow the slowest seed 5 s more. With two survivors of seven nodes, about 3% of seeds exceed the
+        // limit and take up to 14.3 s.
 
         let is_soon = times[38] < seconds(limit) && times[39] < seconds(limit + 5);
         assert!(is_soon, "{left} of {n}: {times:?}");
@@ -151,7 +152,7 @@ fn a_stalled_node_declares_no_peer_dead_and_recovers_within_two_seconds() {
     }
 }
 
-/// Partitions `n` nodes into halves for an hour. They must converge within 10 s after it, with no new deaths.
+/// Splits `n` nodes into halves for an hour. Asserts that they then converge in 10 s, with no new deaths.
 pub(crate) fn assert_a_long_partition_heals(n: u64, seed: u64) {
     let mut cluster = TestCluster::of(n, seed);
     cluster.partition(1..=n / 2, seconds(3_600));
@@ -290,7 +291,7 @@ fn replace_dead_member(seed: u64, seeds: &[u64]) -> TestCluster {
     cluster
 }
 
-/// The cluster still pings the dead member's address. The new node there must join through such a ping.
+/// A cluster keeps pinging a dead member's address. A new node at that address must join through such a ping.
 #[test]
 fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
     for seed in 0..20 {
@@ -422,8 +423,8 @@ fn a_partition_never_heals_once_dead_members_have_expired() {
     let mut cluster = TestCluster::configured(20, 1, |config| config.remember_dead = seconds(30));
     cluster.partition(1..=10, seconds(200));
     cluster.run(seconds(200));
-    // Only a seed address could reconnect the halves now, because the dead members have expired. Node 1 has
-    // no seeds, and the other nodes stopped retrying theirs when node 1 first responded.
+    // Each half has forgotten the other half's members, so only a seed address could reconnect them. Node 1
+    // has no seeds. The other nodes have only node 1 as a seed, and stopped retrying it when it responded.
     cluster.run(seconds(10));
     assert!(!cluster.is_converged());
 }
@@ -440,7 +441,7 @@ fn without_stall_detection_a_stalled_node_declares_healthy_peers_dead() {
             });
             cluster.set_loss(40);
             for _ in 0..20 {
-                // The node stalls with suspicions pending, for longer than their timeout.
+                // Packet loss makes node 3 suspect healthy peers. The pause outlasts the suspicion timeout.
                 cluster.pause(3, seconds(15));
                 cluster.run(seconds(18));
             }
@@ -505,7 +506,6 @@ fn a_flood_of_fake_members_is_capped_and_evicts_no_real_member() {
     }
     assert_eq!(cluster.node(2).members().count(), 11);
     assert_eq!(cluster.node(2).counters().over_bounds, 1_000 - 8);
-    // The fake members never respond; the real ones stay alive.
     cluster.run(seconds(60));
     for id in 1..=3 {
         let state = |other| cluster.node(id).member(NodeId(other)).map(|m| m.state);

@@ -12,13 +12,13 @@ use crate::message::{MAX_NAME, MAX_ZONE};
 /// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// This node as advertised to its peers. Derive the initial incarnation from the wall time at
-    /// startup, so that it exceeds that of any earlier run.
+    /// The member entry that this node advertises to its peers. Derive its initial incarnation number from
+    /// the wall time at startup, so that the number is higher than in any earlier run.
     pub me: Member,
     /// The seed of the random number generator.
     pub seed: u64,
-    /// The maximum size of a membership datagram in bytes. Default 1,200; 512 to 65,000, so that
-    /// the longest name always fits.
+    /// The maximum size of a membership datagram in bytes, from 512 to 65,000. The default is 1,200. The
+    /// lower bound ensures that the longest member name fits.
     pub packet_size: usize,
     /// The probe interval (SWIM's protocol period). Default 1 s; 10 ms to 60 s. The protocol's
     /// other intervals and timeouts scale with it.

@@ -14,8 +14,9 @@ const FAN_OUT: usize = 3;
 /// The maximum number of queued updates considered for one packet. A 1,200-byte packet holds fewer.
 const MAX_CANDIDATES: usize = 48;
 
-/// How many times to gossip an update that arrived in a large table sync. Periodic table comparisons spread
-/// it further. Without this limit, 1,000 nodes that start together would each send 1,000 updates 16 times.
+/// How many times to gossip an update that arrived in a large table sync. Periodic comparisons of member
+/// tables spread the update further. Without this limit, 1,000 nodes that start together would each send
+/// 1,000 updates 16 times.
 const BULK_TRANSMISSIONS: u32 = 2;
 
 /// The gossip queue and its schedule.
@@ -23,7 +24,7 @@ const BULK_TRANSMISSIONS: u32 = 2;
 pub(crate) struct GossipState {
     pub(crate) queue: GossipQueue,
     fresh: bool,
-    /// A large table sync is being merged: see [`BULK_TRANSMISSIONS`].
+    /// Whether a large table sync is being merged. Its updates are sent only [`BULK_TRANSMISSIONS`] times.
     pub(crate) in_bulk: bool,
     last: Time,
     due: Option<Time>,

@@ -10,7 +10,7 @@ use base::NodeId;
 /// Transmissions of each update per decimal digit of the cluster size (SWIM's lambda).
 const LAMBDA: u32 = 4;
 
-/// Members with a pending update, and its transmission count.
+/// The members about which an update must be gossiped, and how often each update has been sent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GossipQueue {
     pending: BTreeMap<NodeId, (u32, u64)>,
@@ -67,10 +67,9 @@ impl GossipQueue {
     }
 }
 
-/// How many times each node transmits an update in a cluster of `n`: 4 below 10 nodes, 8 below 100, 12 below
-/// 1,000. Gossip then misses a fraction of about n^-6 of the nodes. They catch up by comparing member tables.
+/// How many times each node sends an update in a cluster of `n`: 4 below 10 nodes, 8 below 100, 12 below
+/// 1,000. A fraction of about n^-6 of the nodes then misses the update, and learns it by comparing tables.
 pub(crate) fn limit(n: usize) -> u32 {
-    // The number of decimal digits equals the ceiling of log10(n + 1).
     LAMBDA * n.checked_ilog10().map_or(1, |digits| digits + 1)
 }
 

@@ -15,7 +15,7 @@ const MAX_SEEDS: usize = 256;
 const SEEDS_PER_ATTEMPT: usize = 3;
 /// After this many failed join attempts, which take about a second, a node considers itself alone.
 const ATTEMPTS_UNTIL_ALONE: u32 = 3;
-/// The backoff stops growing after this many attempts.
+/// The delay between join attempts stops growing after this many attempts.
 const MAX_BACKOFF_EXPONENT: u32 = 5;
 
 /// The seed addresses to join through.
@@ -68,9 +68,9 @@ impl Membership {
         }
     }
 
-    /// Requests a full sync from the next few seeds that have not responded. Until one responds, the delay
-    /// between attempts doubles from a quarter of a probe interval to eight. Afterwards, the remaining seeds
-    /// are retried every thirty intervals, forever: a node that knows no peers may start there later.
+    /// Requests the member table from the next few seeds that have not responded. Until a seed responds, the
+    /// delay between attempts doubles from 1/4 to 8 probe intervals. After that, the silent seeds are retried
+    /// every 30 intervals, forever, because a node that knows no peers may start at such an address later.
     fn try_to_join(&mut self, now: Time) {
         self.seeds.due = None;
         if !self.phase.is_running() {
@@ -90,7 +90,7 @@ impl Membership {
         let random_start =
             usize::try_from(self.rng.below(unanswered as u64)).expect("below a length");
         let first = self.seeds.next.unwrap_or(random_start);
-        // After a failed attempt, most addresses may be dead. Try enough to cover the list in 16 attempts.
+        // After a failed attempt, most seeds may be dead. Try enough per attempt to cover all in 16 attempts.
         let share = if self.seeds.attempts > 0 {
             unanswered / 16
         } else {
@@ -115,8 +115,8 @@ impl Membership {
     }
 
     /// Handles a ping meant for a node that used to have this address. If this node has failed to join, its
-    /// seeds may be outdated, so it joins through the sender. If it has peers, it ignores the ping, because
-    /// the sender may belong to another cluster.
+    /// seeds may be outdated, so it joins through the ping's sender. A node that already has peers ignores
+    /// the ping, because the sender may belong to another cluster.
     pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_unknown = self.table.get(sender).is_none();
         let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
@@ -163,7 +163,8 @@ impl Membership {
         );
         if !reply {
             if mask == u64::MAX {
-                // A join was answered with the full table, which shows any other node with this name.
+                // A join response holds the full member table, so it reveals any conflict over this node's
+                // name.
                 self.settle();
             }
             return;
@@ -180,7 +181,7 @@ impl Membership {
     /// Sends the `wanted` entries of the member table from the hash buckets in `mask`, by datagram
     /// if they fit.
     ///
-    /// A join and its answer, which select all buckets, always go by stream, even if there are no entries.
+    /// A join request and its response select all buckets. They always go by stream, even without entries.
     fn send_table(
         &mut self,
         now: Time,

@@ -15,15 +15,15 @@ const MAX_ATTEMPTS: u32 = 3;
 /// This node's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Before the first input.
+    /// The node has not handled any input yet.
     New,
-    /// An active member.
+    /// The node is an active member.
     Running,
-    /// Announcing its leave, until `missing_acks` more members have acknowledged.
+    /// The node is announcing that it leaves, and waits for `missing_acks` more acknowledgements.
     Leaving { missing_acks: usize, attempt: u32 },
-    /// Has left, and ignores all packets until it joins again.
+    /// The node has left, and ignores all packets until it joins again.
     Left,
-    /// Lost a name conflict, and ignores all packets permanently.
+    /// The node has lost its name to another node, and ignores all packets permanently.
     Refused,
 }
 

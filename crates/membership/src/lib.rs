@@ -63,11 +63,12 @@ pub struct Membership {
     timers: Timers,
     phase: Phase,
     awareness: Awareness,
-    /// The round-trip estimate over all members; the default for a member without samples.
+    /// The round-trip estimate over all members. It is used for a member whose round trip is not measured.
     rtt: Rtt,
-    /// Until this time, acks to [`probe::Purpose::Pull`] pings do not improve the local health score.
+    /// Until this time, acks to the pings that compare member tables ([`probe::Purpose::Pull`]) do not
+    /// improve the local health score.
     next_health_gain_at: Time,
-    /// The number of consecutive [`probe::Purpose::Pull`] pings that were acknowledged in time.
+    /// The number of consecutive timely acks to pings that compare member tables ([`probe::Purpose::Pull`]).
     pulls_answered: u8,
     gossip: GossipState,
     probe_order: Ring,

@@ -13,52 +13,52 @@ pub struct Incarnation(pub u64);
 /// A member's state in the local view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {
-    /// Not suspected by any node.
+    /// No node suspects the member.
     Alive,
-    /// Failed a probe, and may still refute that.
+    /// The member has failed a probe, and has time left to refute the suspicion.
     Suspect,
-    /// Did not refute in time. Retained and pinged for a day by default.
+    /// The member did not refute a suspicion in time. By default, it is retained and pinged for a day.
     Dead,
-    /// Announced that it leaves.
+    /// The member has announced that it leaves.
     Left,
 }
 
 /// Whether a member accepts work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Standing {
-    /// Accepts work.
+    /// The member accepts work.
     #[default]
     Usable,
-    /// Hands its work over, and accepts work only if no other member can.
+    /// The member hands its work over, and accepts work only if no other member can.
     Draining,
 }
 
 /// The metadata that a node advertises.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Meta {
-    /// Its failure zone; empty if unset. At most 64 bytes.
+    /// The node's failure zone, of at most 64 bytes. It is empty if unset.
     pub zone: Arc<str>,
-    /// Its share of the work relative to others; 1 to 1,000.
+    /// The node's share of the work relative to other nodes, from 1 to 1,000.
     pub weight: u16,
-    /// The oldest and the newest wire version that it understands.
+    /// The oldest and the newest protocol version that the node understands.
     pub wire: (u8, u8),
-    /// Whether it accepts work.
+    /// Whether the node accepts work.
     pub standing: Standing,
 }
 
 /// A member of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// Its id, which lasts as long as its data directory.
+    /// The member's id, which lasts as long as its data directory.
     pub id: NodeId,
-    /// Unique among live members. 1 to 128 bytes.
+    /// The member's name, of 1 to 128 bytes. It is unique among live members.
     pub name: Arc<str>,
-    /// The address of its cluster port.
+    /// The address of the member's cluster port.
     pub address: SocketAddr,
-    /// Its state in the local view.
+    /// The member's state as this node sees it.
     pub state: State,
-    /// Its highest known incarnation.
+    /// The member's highest known incarnation number.
     pub incarnation: Incarnation,
-    /// The metadata that it advertises.
+    /// The metadata that the member advertises.
     pub meta: Meta,
 }

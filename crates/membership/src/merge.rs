@@ -13,7 +13,7 @@ use crate::table::{Record, Tombstone};
 use crate::timers::Timer;
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
 
-/// If a table sync has more updates than this, most members probably know them, so they are gossiped less.
+/// A table sync with more updates than this is gossiped less, as most members probably have the updates.
 const BULK: usize = 16;
 
 /// The kind of message in which a [`Claim`] arrived.
@@ -95,8 +95,8 @@ impl Membership {
         if is_late_leave && Defect::IgnoresLateLeave.is_in(self.config.defect) {
             return;
         }
-        // A synced table says that a live member is dead, as happens on both sides after a partition. Treat
-        // that as a suspicion only, so that the member can refute it.
+        // After a partition, each side's member table lists the other side as dead. If a peer's table lists a
+        // live member as dead, only suspect the member, so that it can refute the claim.
         if source != Source::Gossip && record.member.state == State::Dead && is_live {
             record.member.state = State::Suspect;
             self.merge_record(now, by, record, &[by], 0, Source::Gossip);
@@ -159,8 +159,7 @@ impl Membership {
         self.update_confirmers();
     }
 
-    /// Tells each suspicion how many peers are not suspects, so that it waits for no more confirmations than
-    /// that.
+    /// Limits the confirmations that each suspicion waits for to the number of peers that are not suspects.
     fn update_confirmers(&mut self) {
         let suspects = self.table.suspects();
         let unsuspected = self.table.size() - suspects.len();
@@ -261,7 +260,7 @@ impl Membership {
         let Some(end) = self.expiry_of(now, age_s) else {
             return;
         };
-        // A live member has taken the name, so do not list a dead one under it.
+        // A live member now has this member's name. Remove the old member, so the name is listed once.
         if self.living_named(&record.member.name, id).is_some() {
             self.tombstone_member(now, id, record.member.incarnation, age_s);
             return;
@@ -360,7 +359,7 @@ impl Membership {
             self.is_mass_loss = false;
         }
         let lost = self.losses.len();
-        // The member being counted is still listed as live.
+        // The table lists the member that just died as live, and `lost` includes it too, so subtract one.
         let of = self.table.size() + lost - 1;
         if lost >= 2 && lost * 3 > of && !self.is_mass_loss {
             self.is_mass_loss = true;
@@ -378,21 +377,21 @@ impl Membership {
         let claimed: Rank = claim.rank();
         let same = matches!(claim, Claim::About { member, .. } if member == me);
         if same || claimed < (me.incarnation, State::Alive as u8) {
-            // The claim is correct or outdated. If it is an old accusation, its sender has missed the
-            // refutation, so gossip this node's state again.
+            // The claim is correct or outdated. An outdated accusation shows that the sender has missed this
+            // node's refutation, so gossip this node's state again.
             if !same && claimed.1 != State::Alive as u8 {
                 self.gossip.add(me.id, self.table.size());
             }
             return;
         }
-        // The claim cannot be refuted: that needs an incarnation above the maximum, which peers reject.
+        // Refuting this claim would need an incarnation above the maximum, which peers reject. Ignore it.
         if claimed.0.0 >= crate::message::MAX_INCARNATION {
             self.counters.malformed += 1;
             return;
         }
         if claimed.1 != State::Alive as u8 {
             self.counters.refutations += 1;
-            // Lifeguard: being suspected is evidence that this node is slow.
+            // Being suspected suggests that this node is slow, so worsen its health score, as in Lifeguard.
             self.awareness.worse(1);
         }
         let higher = Incarnation(claimed.0.0 + 1);

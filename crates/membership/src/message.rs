@@ -24,7 +24,7 @@ pub const MAX_ACCUSERS: usize = 4;
 /// The number of hash buckets in the member table. A sync carries only the buckets that differ.
 pub const BUCKETS: usize = 64;
 
-/// The highest valid incarnation. Far above real values, so a node can always refute with a higher one.
+/// The highest valid incarnation. Real values are far lower, so a node can always raise its own to refute.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
 const PREFIX: usize = 5;
 
@@ -94,7 +94,7 @@ pub enum Message {
         /// The sequence number of the request.
         seq: u32,
     },
-    /// Has no content of its own; the packet is sent only for its [`Packet::claims`].
+    /// An empty message, whose packet is sent only for its [`Packet::claims`].
     Gossip,
     /// Hashes of the sender's member table. The receiver sends a [`Message::Sync`] of the buckets
     /// that differ.

@@ -1,9 +1,9 @@
 //! Keeps names unique among live members.
 //!
-//! A node that finds its name in use probes the other holder. If the holder does not answer, the node removes
-//! it and keeps the name. Otherwise one of the two exits. A node that has already verified that its name is
-//! unique is *settled*, and wins against one that is not. Ties go to the lower incarnation at startup, then
-//! to the lower id. A node exits only after the winner has answered it.
+//! A node that finds its name in use probes the other holder of the name. If the holder does not answer, the
+//! node removes the holder and keeps the name. If the holder answers, one of the two exits. A node that has
+//! verified that its name is unique is *settled*, and wins against an unsettled node. Ties go to the lower
+//! incarnation at startup, then to the lower id. A node exits only after the winner has answered it.
 
 use base::{NodeId, Time, Way};
 
@@ -28,7 +28,7 @@ impl Membership {
                 self.on_name_conflict(now, newcomer, is_senior);
                 return false;
             }
-            // A joining node never displaces a live member with its name, even if it seems to be older.
+            // A joining node never takes a live member's name, even if it seems to have started earlier.
             if !is_senior || joins {
                 self.counters.names_refused += 1;
                 return false;
@@ -67,8 +67,8 @@ impl Membership {
 
     /// Decides which of two nodes with the same name exits, after the other one has answered a probe.
     ///
-    /// A node that has already verified that its name is unique (`settled`) wins against one that has not.
-    /// Otherwise the node that started first wins. The loser stops answering, so the two never both exit.
+    /// A node that has verified that its name is unique (`settled`) wins against one that has not. In a tie,
+    /// the node that started first wins. The loser stops answering, so at most one of the two exits.
     pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, settled: bool) {
         let me = &self.config.me;
 

@@ -18,11 +18,14 @@ const HELPERS: usize = 3;
 const MAX_PROBES: usize = 256;
 /// The expected number of members that probe a new suspect, regardless of cluster size.
 const CONFIRMERS: u64 = 10;
-/// A helper that did not respond at all is probed at most once in this many probe intervals.
+/// A member that ignores requests for indirect probes gets at most one extra probe in this many probe
+/// intervals.
 const SILENT_HELPER_INTERVALS: u32 = 60;
-/// Helpers that did not respond are not probed while this many probes are in flight.
+/// A member that ignores a request for an indirect probe gets no extra probe while this many probes are in
+/// flight.
 const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
-/// After this many timely acks in a row to [`Purpose::Pull`] pings, such acks improve the local health score.
+/// Acks to the pings that compare member tables ([`Purpose::Pull`]) improve the local health score only once
+/// this many in a row have arrived in time.
 const PULLS_IN_A_ROW: u8 = 3;
 /// The number of peers with which to compare member tables right after this process was stalled.
 const PULLS_AFTER_STALL: usize = 3;
@@ -32,8 +35,8 @@ const PULLS_AFTER_STALL: usize = 3;
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
     Periodic,
-    /// To compare digests of the member tables, and sync the tables if they differ. If the ping times out and
-    /// this node is healthy, it is treated like a `Periodic` probe.
+    /// To compare hashes of the two nodes' member tables, and sync the tables if the hashes differ. If the
+    /// ping times out and this node is healthy, the ping is treated like a `Periodic` probe.
     Pull,
     /// To confirm another node's suspicion.
     Confirm,
@@ -95,7 +98,8 @@ impl Membership {
         if now < self.next_probe_at {
             return;
         }
-        // Poor local health lengthens the timeouts. Scale the interval too, so that probes never overlap.
+        // A node that may be slow itself uses longer timeouts. Lengthen the probe interval by the same
+        // factor, so that probes never overlap.
         (self.last_probe_at, self.next_probe_at) =
             (now, now + self.config.probe_every * self.awareness.scale());
         self.timers.set(self.next_probe_at, Timer::Probe);
@@ -174,7 +178,7 @@ impl Membership {
             return;
         };
         let scale = match purpose {
-            // Ignore local health here: an ack within the normal timeout shows that this node has recovered.
+            // Do not extend this timeout: an ack within the normal timeout shows that this node is healthy.
             Purpose::Pull => 1,
             _ => self.awareness.scale(),
         };
@@ -182,8 +186,9 @@ impl Membership {
         self.begin(Probe::new(record, purpose, now, timeout));
     }
 
-    /// Improves the local health score after timely acks to [`Purpose::Pull`] pings. Regular probes slow down
-    /// as the score worsens. If only they improved it, recovery after a partition would take 44 s.
+    /// Improves the local health score after timely acks to the pings that compare member tables
+    /// ([`Purpose::Pull`]). A bad score slows the regular probes, so relying on them alone would make
+    /// recovery after a partition take 44 s.
     fn pull_answered(&mut self, now: Time) {
         if now < self.next_health_gain_at {
             return;
@@ -259,7 +264,7 @@ impl Membership {
     ) {
         let me = self.config.me.id;
         if to != me {
-            // The ping is for a node that used to have this address. An ack would make it seem alive.
+            // The ping is for a node that used to have this address. An ack would make that node seem alive.
             self.on_misdirected_ping(now, from, sender);
             return;
         }
@@ -304,8 +309,8 @@ impl Membership {
             return;
         };
         let is_direct = sender == probe.target;
-        // Measure the round trip only for a direct UDP ping. Include late acks, or a distant peer would never
-        // be measured. Cap the sample at the timeout, because the peer may have stalled.
+        // Measure the round trip only for a direct UDP ping. Include late acks, because a distant peer's acks
+        // may all be late. Cap the sample at the timeout, because the peer may have stalled.
         if is_direct
             && way == Way::Datagram
             && let Some(rtt) = self.table.rtt(sender)
@@ -377,7 +382,8 @@ impl Membership {
         wait: Duration,
     ) -> Vec<NodeId> {
         let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
-        // Helpers get half of this node's timeout, so that their nacks have time to come back.
+        // The members that ping on this node's behalf get half of its timeout, so that their failure reports
+        // (nacks) arrive in time.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
         let (target, address) = (probe.target, probe.address);
         let message = Message::Ask {
@@ -400,20 +406,20 @@ impl Membership {
             self.name_is_free(now, probe.target, probe.incarnation);
             return;
         }
-        // Helpers send a nack even if the target is dead. If they stay silent, this node is probably at
-        // fault, so each silent helper worsens its health score.
+        // A member that was asked to ping the target (a helper) responds with a nack even if the target is
+        // dead. Silence suggests that this node is at fault, so each silent helper worsens its health score.
         let helpers = probe.helpers.unwrap_or(0);
         self.awareness.worse(if helpers == 0 {
             1
         } else {
             probe.silent.iter().flatten().count()
         });
-        // The silent members may be dead too. Probe them now, because the worse health score has
-        // just delayed their regular probes.
+        // The helpers that did not respond may be dead too. Probe them now, because this node's worse health
+        // score has just delayed its regular probes.
         for helper in probe.silent.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
-        // Do not accuse the target if its incarnation has risen: it was then alive during the probe.
+        // A target that has raised its incarnation was alive during the probe, so do not accuse it.
         let unchanged = self.table.get(probe.target).is_some_and(|record| {
             record.is_living() && record.member.incarnation == probe.incarnation
         });

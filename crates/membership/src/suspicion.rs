@@ -49,8 +49,8 @@ impl Suspicion {
         counts
     }
 
-    /// Sets how many members could still confirm. The value is at least 1: a node that suspects all its peers
-    /// may be the faulty one, so its timeout must not shrink.
+    /// Sets how many members could confirm the suspicion. The count is at least 1, because a node that
+    /// suspects all its peers may be the faulty one, and must not shorten its timeout.
     pub(crate) fn set_confirmers(&mut self, confirmers: usize) {
         self.confirmers = confirmers.max(1);
     }

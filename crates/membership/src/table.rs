@@ -79,7 +79,7 @@ pub(crate) struct Table {
     names: BTreeSet<(Arc<str>, NodeId)>,
     /// Alive and suspect members, excluding this node.
     living: Vec<NodeId>,
-    /// Dead members, which are still pinged, unlike members that left.
+    /// The dead members, which this node keeps pinging. Members that left are not included.
     dead: Vec<NodeId>,
     /// Dead members, departed members and tombstones, ordered by expiry.
     expiries: BTreeSet<(Time, NodeId)>,
@@ -317,7 +317,6 @@ impl Table {
 
 /// The hash bucket of `id`. The table is split into buckets so that a sync can send only those that differ.
 pub(crate) fn bucket(id: NodeId) -> usize {
-    // The upper six bits of the hash.
     usize::try_from(hash64(&id.0.to_le_bytes()) >> 58).expect("below 64")
 }
 

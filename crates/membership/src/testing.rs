@@ -19,7 +19,7 @@ pub(crate) fn address(id: u64) -> SocketAddr {
     SocketAddr::from(([10, b, c, d], 7_000 + u16::from(a)))
 }
 
-/// Node `id`, alive in incarnation 1,000.
+/// Returns the member with this `id`, in the alive state and with incarnation 1,000.
 pub(crate) fn member(id: u64) -> Member {
     Member {
         id: NodeId(id),
@@ -153,8 +153,8 @@ impl TestCluster {
         self.world.kill(self.host(id));
     }
 
-    /// Crashes `ids`, and returns the time until the last survivor has detected that. Asserts that within
-    /// `span` each survivor declares each of these nodes dead once, and no other node.
+    /// Crashes the nodes `ids` and runs for `span`. Returns how long it took until all survivors had detected
+    /// the crashes. Asserts that each survivor declares each crashed node dead once, and no other node.
     pub(crate) fn time_to_detect(&mut self, ids: RangeInclusive<u64>, span: Duration) -> Duration {
         let (from, earlier) = (self.now(), self.deaths().len());
         ids.clone().for_each(|id| self.crash(id));

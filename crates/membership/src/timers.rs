@@ -1,6 +1,6 @@
 //! The timer queue, and a clock that does not advance while the process is stalled.
 //!
-//! Does not know what a timer is for.
+//! This module only orders the timers. The caller decides what to do when a timer fires.
 
 use std::collections::BTreeSet;
 
@@ -76,8 +76,8 @@ impl StallFreeClock {
         }
     }
 
-    /// Converts the caller's `now` to this clock's time. Also returns the length of a stall that just ended,
-    /// which shows in how late the earliest timer (`due`) is.
+    /// Converts the caller's `now` to this clock's time. `due` is the time of the earliest timer. If that
+    /// timer is at least `STALL` late, the process has stalled, and the delay is returned too.
     pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
         let own = now - self.behind;
         let late = due.map_or(Duration::ZERO, |due| own.since(due));

@@ -53,7 +53,7 @@ fn members() -> impl Strategy<Value = Member> {
         any::<(u8, u8)>(),
         any::<bool>(),
     );
-    // Few ids and incarnations, so that updates about the same member often conflict.
+    // Use few ids and incarnations, so that updates about the same member often conflict.
     (
         0..9_u64,
         "[a-d]{1,2}",
@@ -220,7 +220,6 @@ proptest! {
         prop_assert!(decode(&bytes).is_err());
     }
 
-    /// The result of merging updates must not depend on their order.
     #[test]
     fn nodes_that_receive_the_same_updates_in_any_order_converge(
         updates in vec(members(), 1..12),

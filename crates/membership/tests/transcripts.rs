@@ -57,7 +57,7 @@ type Events = Vec<Output>;
 type Sent = Vec<(SocketAddr, Way, Packet)>;
 
 impl Script {
-    /// Alice, with Bob, Carol and Dave in her member table.
+    /// Creates the node under test, Alice, with Bob, Carol and Dave in her member table.
     fn new(defect: Defect) -> Self {
         let mut config = Config::lan(member(ALICE, State::Alive, 100), 1);
         config.defect = defect;
@@ -69,7 +69,7 @@ impl Script {
         script
     }
 
-    /// Like [`Self::new`] without a defect, once Alice is idle.
+    /// Like [`Self::new`], but injects no defect and runs until Alice is idle.
     fn with_others() -> Self {
         let mut script = Self::new(Defect::None);
         // Wait until Alice has finished gossiping about her peers, so that she sends the next update at once.
@@ -245,8 +245,8 @@ fn local_health_worsens_when_no_peer_responds() {
     assert!(script.alice.health() > 0);
 }
 
-/// A node with a bad (high) health score probes more slowly. Regression test: after a partition, slow probing
-/// once delayed failure detection to twelve seconds.
+/// A node with a high (bad) health score probes more slowly. This is a regression test: the score once stayed
+/// high after a partition, so that detecting a failure took twelve seconds.
 #[test]
 fn local_health_recovers_within_seconds_once_acks_arrive_in_time() {
     let mut script = Script::with_others();

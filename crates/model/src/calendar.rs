@@ -7,7 +7,7 @@ use crate::definition::{Push, Schedule};
 /// A job's clock may be ahead, so a heartbeat that arrives slightly before a scheduled run counts for that
 /// run. This is the upper limit of that tolerance.
 const EARLY_MAX: Duration = Duration::from_mins(2);
-/// The lower limit of the tolerance. Even correctly set clocks can differ by this much.
+/// The lower limit of the tolerance for early heartbeats. Even correctly set clocks can differ by this much.
 const EARLY_MIN: Duration = Duration::from_secs(3);
 
 /// A pure function that returns the last run of a schedule at or before a time, and the first run
@@ -38,7 +38,7 @@ impl Calendar {
             return Some(push.every);
         };
         let (previous, mut next) = self.0(schedule, at)?;
-        // A heartbeat slightly before `next` counts for that run, so the following run is due next. Frequent
+        // A heartbeat slightly before `next` counts for that run, so advance `next` by one run. Frequent
         // schedules get less tolerance, so that a late heartbeat is not mistaken for an early one.
         let idle = between(previous, next).saturating_sub(push.grace);
         if between(at, next) <= (idle / 20).clamp(EARLY_MIN.min(idle / 2), EARLY_MAX) {

@@ -30,21 +30,21 @@ pub use secret::{SecretSource, get_source, put_source};
 /// A target: its name, probe, schedule and thresholds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// Unique; 1 to 200 characters, no control characters.
+    /// The target's unique name. It has 1 to 200 characters and no control characters.
     pub name: Arc<str>,
     /// How the target is checked.
     pub probe: ProbeSpec,
     /// Time between two checks. Default 10 s; at least [`Definition::INTERVAL_MIN`].
     pub interval: Duration,
-    /// Time for one probe. Default 2 s, or the interval if that is shorter; at most the interval.
+    /// The timeout of one probe, at most the interval. Default 2 s, or the interval if that is shorter.
     pub timeout: Duration,
     /// How many failed or passed checks change the status.
     pub rule: Rule,
     /// The number of other nodes that must confirm `down`. Default 2; a single node needs none.
     pub confirm: u8,
-    /// Not checked at all, and shown as paused.
+    /// Whether the target is paused. A paused target is not checked.
     pub paused: bool,
-    /// Labels for filters; sorted by key, no key twice, at most [`Definition::LABELS_MAX`].
+    /// Up to [`Definition::LABELS_MAX`] labels for filtering. They are sorted by key, and keys are unique.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The group in the web UI and in the summary.
     pub group: Option<Arc<str>>,
@@ -58,7 +58,8 @@ pub struct Definition {
 }
 
 impl Rule {
-    /// How long checks at this `interval` can fail after a passed one before the rule calls for `down`.
+    /// The longest time from the last passed check until this rule marks a failing target as `down`, if
+    /// checks run every `interval`.
     pub fn verdict_time(self, interval: Duration) -> Duration {
         interval * u32::from(self.of.max(self.fall))
     }
@@ -84,7 +85,7 @@ impl Definition {
         }
     }
 
-    /// How long checks can fail after a passed one before the target's rule calls for `down`.
+    /// The longest time from the last passed check until the rule marks a failing target as `down`.
     pub fn verdict_time(&self) -> Duration {
         self.rule.verdict_time(self.interval)
     }
@@ -138,7 +139,8 @@ impl Definition {
         probe.max(self.from.as_ref().map_or(0, |_| Locations::WIRE))
     }
 
-    /// Whether the target's status combines separate checks from several zones. Only those checks run probes.
+    /// Whether the target's status is derived from separate checks in several zones. Such a target runs no
+    /// probe itself; only its per-zone checks do.
     #[must_use]
     pub const fn is_overall(&self) -> bool {
         matches!(self.from, Some(Locations::Each(..)))

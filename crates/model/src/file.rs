@@ -30,7 +30,7 @@ pub struct File {
 
 /// The targets of a file, encoded and indexed.
 ///
-/// It consists of a few large allocations, so the event loop can clone and drop it in constant time.
+/// The data is kept in a few large allocations, so the event loop can clone and drop it in constant time.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Targets {
     encoded: Arc<Encoded>,
@@ -156,7 +156,8 @@ pub enum Cause {
     /// An operator has requested that this file take effect even if it is unchanged.
     Forced,
     /// The file changed on disk. This normally acts like [`Self::Requested`]. But if the node's previous file
-    /// was not in effect, the change is not applied: it may be a late copy of an already replaced config.
+    /// was not in effect, the new file is not applied, because it may be a delayed copy of a config that the
+    /// cluster has already replaced.
     Changed,
     /// The node itself asked for the file to be read again, in order to publish the targets as a revision.
     Wanted,

@@ -1,8 +1,8 @@
 //! The types that a node shares with the crates that perform its I/O: definitions of targets, results
 //! of checks, statuses and alerts.
 //!
-//! Probes, sinks and config parsers depend on this crate, so a change of the node does not affect them.
-//! Start reading at [`Definition`]. Does not know how a status is decided or an alert is sent.
+//! Probes, sinks and config parsers depend on this crate, so a change of the node does not affect them. Start
+//! reading at [`Definition`]. The `health` crate decides statuses and alerts.
 
 pub mod alerting;
 mod calendar;

@@ -140,7 +140,7 @@ pub enum Reason {
     Refused,
     /// The connection was reset.
     Reset,
-    /// No route, or a router said that the host can't be reached.
+    /// There is no route to the host, or a router reported that the host is unreachable.
     Unreachable,
     /// The probe timed out in this phase.
     Timeout(Phase),
@@ -154,7 +154,7 @@ pub enum Reason {
     NotHttp,
     /// The status is not among the expected ones.
     Status(u16),
-    /// The body does not match (or matches what it must not).
+    /// The body lacks required content, or contains forbidden content.
     BodyMismatch,
     /// The JSON body does not satisfy a condition.
     JsonMismatch,

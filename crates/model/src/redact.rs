@@ -98,7 +98,7 @@ pub fn parameters(url: &str) -> String {
                 };
                 shown.extend([name, "=", value]);
             }
-            // A parameter without a value: either a flag, or a token that may end in base64 padding.
+            // This parameter has no value. It is a flag, or a token that may end in base64 padding (`=`).
             _ if is_harmless(pair, pair.trim_end_matches('=')) => shown.push_str(pair),
             _ => shown.push_str(hide(pair)),
         }

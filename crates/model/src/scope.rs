@@ -6,11 +6,11 @@ use std::sync::Arc;
 /// Whether an address is on this machine, in a private network or public.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// On this machine.
+    /// The address is on this machine.
     Local,
-    /// In a private network, so it may be reachable even without the uplink.
+    /// The address is in a private network, so it may be reachable even without the uplink.
     Private,
-    /// Anywhere else.
+    /// The address is neither local nor private.
     Public,
 }
 

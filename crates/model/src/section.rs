@@ -1,6 +1,6 @@
 //! The cluster-wide sections of the config file other than `targets`: lists of named items.
 //!
-//! Does not know what an item means; the agent encodes it, without secrets.
+//! Items are opaque bytes to this module. The agent encodes them and leaves out their secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,16 +33,18 @@ impl Item {
 /// A config section as it applies to the whole cluster, merged from the files of all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Section {
-    /// The items of the current revision, followed by any further items from nodes' own files. Files that a
-    /// revision has replaced are left out.
+    /// The items of the current revision, followed by the items that exist only in nodes' config files. A
+    /// file is ignored once a revision has replaced it.
     pub items: Vec<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
-    /// The names of items from other nodes' unrelated files: not this node's file, nor a later version of it.
+    /// The names of the items that come from another node's config file, unless that file is the same as this
+    /// node's file or a later version of it.
     pub unrelated: BTreeSet<Arc<str>>,
     /// Whether a revision has replaced this section of the node's own file.
     pub is_file_replaced: bool,
-    /// Whether every member's file is known. Only then does a missing item mean that it was removed.
+    /// Whether the config files of all members are known. If not, an item that is missing from `items` may
+    /// not have been removed.
     pub is_complete: bool,
 }
 
@@ -64,7 +66,7 @@ impl Section {
 pub struct Changes {
     /// Names of new items.
     pub added: Vec<Arc<str>>,
-    /// Names of items with other settings.
+    /// Names of items whose settings have changed.
     pub changed: Vec<Arc<str>>,
     /// Names of removed items.
     pub removed: Vec<Arc<str>>,

@@ -152,7 +152,7 @@ pub struct Event {
     pub target: Arc<str>,
     /// The change.
     pub transition: Transition,
-    /// The detail of the outcome that caused it.
+    /// The detail of the check outcome that caused the change.
     pub detail: Option<Arc<str>>,
     /// The node that declared the outage, if no other node's vote confirmed it.
     pub seen_only_by: Option<Arc<str>>,

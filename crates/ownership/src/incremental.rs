@@ -54,11 +54,11 @@ pub enum Output {
 pub struct Change {
     /// The target.
     pub slot: Slot,
-    /// The previous owners. For a new target, those of the slot's former target, if there was one.
+    /// The previous owners. If a new target has replaced another in this slot, they are the old target's.
     pub before: Vec<Arc<str>>,
     /// The new owners; empty if the target was removed or no member is eligible.
     pub after: Vec<Arc<str>>,
-    /// Every eligible member is unable to probe the target, so `after` consists of such members.
+    /// Whether no eligible member can probe the target. If so, `after` lists members that cannot probe it.
     pub is_fallback: bool,
 }
 
@@ -93,12 +93,14 @@ pub struct Ownership {
     /// The number of joins rejected at [`MEMBERS_MAX`].
     refused: u64,
     targets: Vec<Target>,
-    /// Members that can't probe a target.
+    /// The pairs of a target and the index of a member that cannot probe that target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
-    /// Unpolled changes from inputs about a single target: (slot, old owners, new owners, `is_fallback`).
+    /// The changes that inputs about a single target have caused, and that have not been polled yet. Each is
+    /// (slot, old owners, new owners, `is_fallback`).
     changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
-    /// Unpolled changes from joins and leaves: each target's last reported owners and `is_fallback`.
+    /// The targets whose owners changed because of a join or leave, and whose change has not been polled yet.
+    /// The value holds the owners and the `is_fallback` flag that were last reported.
     moved: BTreeMap<Slot, (TopThree, bool)>,
     pass: Pass,
     /// Set while targets are re-ranked after a change of members, so that their changes go to `moved`.
@@ -455,8 +457,8 @@ impl Ownership {
         }
         let slot = slot_at(index);
         let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
-        // Report nothing if the owners are again the ones last reported. Compare names, because a member that
-        // left and rejoined has a different index.
+        // If the new owners equal the last reported owners, there is no change to report. Compare names
+        // instead of indexes, because a member that left and rejoined has a different index.
         let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
         let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
         match self.is_moving {

@@ -1,10 +1,10 @@
 //! Assigns targets to members: computes each target's owners in priority order.
 //!
-//! Weighted rendezvous hashing (Thaler and Ravishankar 1998; weights after Schindelhauer and
-//! Schomaker 2005): every member has a score for every target, and the best score owns it. There is
-//! no election and no stored assignment, because the member list determines the owners. [`order()`]
-//! ranks all members for one target; [`Ownership`] maintains the top three of many targets
-//! incrementally. Pure: no clock, no sockets, no floats. Does not know what a target is or how a
+//! The crate uses weighted rendezvous hashing (Thaler and Ravishankar 1998; weights after Schindelhauer and
+//! Schomaker 2005). Every member has a score for every target, and the member with the best score owns the
+//! target. There is no election and no stored assignment, because the member list determines the owners.
+//! [`order()`] ranks all members for one target; [`Ownership`] maintains the top three of many targets
+//! incrementally. The crate uses no clocks, sockets or floats. It does not know what a target is or how a
 //! member was found.
 
 mod incremental;
@@ -32,16 +32,16 @@ pub enum Standing {
 /// A node that can own targets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Member {
-    /// Unique among the members. Scores depend on the name, not on an address or id, so a member
-    /// that rejoins under the same name gets its targets back.
+    /// The member's unique name. Scores depend on the name, not on an address or id, so a member that rejoins
+    /// under the same name gets its targets back.
     pub name: Arc<str>,
-    /// Its failure zone; the empty string is an ordinary zone.
+    /// The member's failure zone. The empty string is an ordinary zone.
     pub zone: Arc<str>,
-    /// Its share of the targets relative to others; clamped to between 1 and [`WEIGHT_MAX`].
+    /// The member's relative share of the targets. It is clamped to between 1 and [`WEIGHT_MAX`].
     pub weight: u32,
-    /// Whether it accepts work.
+    /// Whether the member accepts work.
     pub standing: Standing,
-    /// Whether its release can check targets that are restricted to zones.
+    /// Whether the member's software version can check targets that are restricted to zones.
     pub supports_zones: bool,
 }
 
@@ -61,7 +61,7 @@ impl Member {
         }
     }
 
-    /// Whether it may own or vote on a target that is restricted to `zones`; `None` means unrestricted.
+    /// Whether the member may own or vote on a target that is restricted to `zones`. `None` means any zone.
     #[must_use]
     pub fn is_eligible(&self, zones: Option<&Zones>) -> bool {
         zones.is_none_or(|zones| self.supports_zones && zones.binary_search(&self.zone).is_ok())

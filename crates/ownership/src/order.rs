@@ -5,9 +5,10 @@ use crate::{Member, Standing};
 
 /// All members in the order in which they own `target`, best first.
 ///
-/// Usable members come before draining ones. Within each group, the best-scoring member of each
-/// zone comes first, in score order, and the rest follow in score order. Independent of the order
-/// of `members`. O(n²) in zones, O(n log n) in members. Empty when `members` is.
+/// Usable members come before draining ones. Within each group, the best-scoring member of each zone comes
+/// first, in score order, and the rest follow in score order. The result does not depend on the order of
+/// `members`, and is empty if `members` is empty. The time is O(n²) in the number of zones and O(n log n) in
+/// the number of members.
 #[must_use]
 pub fn order<'a>(target: &str, members: &'a [Member]) -> Vec<&'a Member> {
     let key = KeyHash::of(target);

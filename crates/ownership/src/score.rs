@@ -28,7 +28,7 @@ impl KeyHash {
 pub(crate) struct Scorer {
     /// The hash of the member's name.
     hash: u64,
-    /// `hash`, scrambled in advance for [`mix`].
+    /// The result of `scrambled(hash)`, which is precomputed because [`mix`] needs it for every target.
     scrambled: u64,
     weight: u64,
 }
@@ -55,9 +55,9 @@ impl Scorer {
         cost.filter(|cost| *cost <= max)
     }
 
-    /// A cheap test that the cost exceeds `max`; may return false negatives. The cost is −log2(u) / weight
-    /// for a hash u in (0, 1]. Because −log2(u) > 1 − u, even with our approximate logarithm, testing 1 − u
-    /// rejects most members without computing a logarithm.
+    /// Returns `true` only if the cost exceeds `max`, but may miss some such costs. The cost is −log2(u) /
+    /// weight for a hash u in (0, 1]. Even with our approximate logarithm, −log2(u) > 1 − u. Testing 1 − u
+    /// therefore rejects most members without computing a logarithm.
     pub(crate) const fn is_surely_above(&self, key: KeyHash, max: u64) -> bool {
         let bits = mix(key.0, self.hash, self.scrambled);
         bits.wrapping_neg() >> 8 > max.saturating_mul(self.weight)
@@ -73,7 +73,7 @@ const fn scrambled(member: u64) -> u64 {
     member.rotate_left(32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Combines two hashes, not commutatively. Applies the finaliser of MurmurHash3 (Appleby) twice.
+/// Combines two hashes by applying the finaliser of MurmurHash3 (Appleby) twice. Their order matters.
 const fn mix(key: u64, member: u64, scrambled: u64) -> u64 {
     let mut z = key ^ scrambled;
     z = (z ^ (z >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
@@ -84,7 +84,7 @@ const fn mix(key: u64, member: u64, scrambled: u64) -> u64 {
     z ^ (z >> 33)
 }
 
-/// Fractional bits of a logarithm.
+/// The number of fractional bits in a fixed-point logarithm.
 const FRACTION: u32 = 40;
 const STEPS: usize = 1 << 10;
 /// log2(1 + i/1024) for i = 0 to 1024.
@@ -108,7 +108,7 @@ const fn table() -> [u64; STEPS + 1] {
     let mut logs = [0_u64; STEPS + 1];
     let mut i = 0;
     while i <= STEPS {
-        // x in [1, 2], with 62 bits after the point.
+        // `x` is a fixed-point number from 1 to 2, with 62 fractional bits.
         let mut x: u128 = ((STEPS + i) as u128) << 52;
         let mut log = 0_u64;
         if i == STEPS {
@@ -151,7 +151,7 @@ mod tests {
         }
     }
 
-    /// Fails without the interpolation between table entries.
+    /// This test fails if `minus_log2` does not interpolate between the entries of its table.
     #[test]
     fn low_costs_have_a_relative_error_below_one_in_2000() {
         let mut rng = base::Rng::new(2);
@@ -176,7 +176,8 @@ mod tests {
         assert_eq!(minus_log2(0), 64 << FRACTION);
     }
 
-    /// Catches a lower bound in `is_surely_above` that is twice too high, and so rejects the lowest costs.
+    /// `is_surely_above` uses a lower bound on the cost. This test fails if that bound is doubled, because
+    /// members with the lowest costs are then rejected.
     #[test]
     fn the_cheap_cost_bound_never_rejects_a_member_that_the_exact_cost_accepts() {
         let mut rng = base::Rng::new(3);
@@ -208,6 +209,6 @@ mod tests {
         assert_eq!(scorer.cost(KeyHash::of("web")), COST_OF_WEB_AT_A);
     }
 
-    /// A golden value: changing it would reassign every target on upgrade.
+    /// The expected cost must never change, because an upgrade would then reassign every target.
     const COST_OF_WEB_AT_A: u64 = 109_665_848_902_243_669;
 }

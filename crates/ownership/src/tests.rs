@@ -46,7 +46,6 @@ fn targets() -> impl Iterator<Item = String> {
 }
 
 proptest! {
-    /// Fails if scores depend on a member's list position instead of its name.
     #[test]
     fn the_ranking_does_not_depend_on_the_order_of_the_member_list(all in members(), seed: u64) {
         let mut shuffled = all.clone();
@@ -68,7 +67,8 @@ proptest! {
         }
     }
 
-    /// Fails if the hash depends on the number of members. Joins are covered too, as the reverse of a leave.
+    /// This test fails if scores depend on the number of members. It only removes a member, but that covers
+    /// joins too, because a join is the reverse of a leave.
     #[test]
     fn a_leave_or_join_moves_only_that_members_targets(all in members(), at: prop::sample::Index) {
         let leaver = Arc::clone(&all[at.index(all.len())].name);
@@ -76,14 +76,13 @@ proptest! {
         for target in targets() {
             let before = owner(&target, &all);
             if before.as_ref() != Some(&leaver) {
-                // The owner must stay the same. That includes a draining owner: it owns the target only
-                // because all members are draining, and they still are after the leave.
+                // Another member left, so the owner must not change. This also holds for a draining owner: it
+                // owns the target only if all members are draining, and a leave does not change that.
                 prop_assert_eq!(before, owner(&target, &rest));
             }
         }
     }
 
-    /// Fails if the second owner is chosen regardless of its zone.
     #[test]
     fn the_top_three_span_as_many_zones_as_possible(all in members()) {
         let usable: Vec<Member> = all
@@ -98,7 +97,6 @@ proptest! {
         }
     }
 
-    /// Fails if members are sorted by score alone.
     #[test]
     fn draining_members_rank_after_all_others(all in members()) {
         for target in targets() {
@@ -163,7 +161,6 @@ proptest! {
         }
     }
 
-    /// Fails if a leave re-scores and reports every target.
     #[test]
     fn a_join_or_leave_changes_only_targets_with_that_member_in_the_top_three(all in members()) {
         let mut ownership = Ownership::new();
@@ -328,7 +325,7 @@ impl Model {
     }
 }
 
-/// Fails if the hash is divided by the weight before the logarithm is taken.
+/// This test fails if the cost is computed as −log(hash / weight) instead of −log(hash) / weight.
 #[test]
 fn members_own_targets_in_proportion_to_their_weights() {
     let weights = [1, 1, 2, 3, 5];
@@ -406,7 +403,6 @@ fn a_target_that_reuses_a_slot_is_rescored() {
     }
 }
 
-/// Fails if the old target's `Unable` reports apply to the new one.
 #[test]
 fn a_members_inability_to_probe_a_target_is_forgotten_when_another_target_reuses_the_slot() {
     let mut ownership = Ownership::new();

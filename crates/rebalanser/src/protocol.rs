@@ -116,7 +116,7 @@ pub enum Request {
     Completed(Name, u64),
     /// The work on this resource with this fencing token has noticed that its lease expired. Stop that work.
     Expire(Name, u64),
-    /// This earlier session with the member's name has ended; see [`Config::replaces`].
+    /// Confirms that this earlier session with the member's name has ended; see [`Config::replaces`].
     Replace(SessionId),
 }
 

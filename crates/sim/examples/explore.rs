@@ -56,8 +56,8 @@ fn main() -> Result<()> {
                     let entry = minimized(&scenario, defect, &known, &run);
                     println!("{entry}");
                     known.extend(known::parse(&entry));
-                    // Stop if the new entry explains no violation of this run, or the loop would never end.
-                    // That happens if minimizing has led to a violation with a different cause.
+                    // Minimizing can lead to a violation with a different cause. The new entry then explains
+                    // no violation of this run, so stop to avoid an endless loop.
                     if known::unexplained(&known, &run).count() >= before {
                         break;
                     }
@@ -218,7 +218,7 @@ fn minimized(
             .find(|it| it.invariant == invariant)
             .cloned()
     };
-    // A planted defect must be the cause, so the scenario must pass without it.
+    // If a bug was injected (`defect`), the minimized scenario must fail only because of that bug.
     let is_sound = |it: &Scenario| {
         defect.is_none()
             || sim::run(it, None)
@@ -226,8 +226,8 @@ fn minimized(
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
-    // If the scenario has a public sink that never fails, the minimized one must have one too. Nodes test
-    // their uplink against such a sink. Without it, even a correct node may violate an invariant.
+    // Nodes test their uplink against a public sink that never fails. If the scenario has such a sink, the
+    // minimized one must have one too, because even a correct node may violate an invariant without it.
     let has_witness = |it: &Scenario| {
         let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
         public.peek().is_some() && public.all(|sink| sink.site.is_empty())

@@ -36,7 +36,8 @@ pub(crate) use truth::{Truth, recovery_time, verdict_time};
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {
     /// Group A: if a target fails or cannot be checked for longer than the alert deadline, every matching
-    /// sink that a running node reaches has an open alert about it. The same holds for a node's own fault.
+    /// sink that a running node can reach has an open alert about the target. A node's own fault, such as a
+    /// full disk, needs an alert too.
     NoSilence,
     /// Group A: the dead man's switch is not called while any sink lacks an alert that [`Self::NoSilence`]
     /// requires.
@@ -82,7 +83,7 @@ pub enum Invariant {
     NoInventedTransition,
     /// If the API reports that a target was checked at some time, the status is at least that recent.
     HonestAge,
-    /// The event stream and the state history lose nothing, also in a restart.
+    /// The event stream and the state history lose no transition, even across a restart.
     CompleteHistory,
     /// A read that passes the version token from a write's response never returns data older than that write.
     ReadYourWrites,
@@ -138,7 +139,7 @@ fn seconds(at: Time) -> String {
     format!("{:.1}s", at.0 as f64 / 1e6)
 }
 
-/// A checker adds the violations of some invariants.
+/// A function that checks some invariants on a finished run, and adds what it finds to `Violations`.
 type Checker = fn(&Truth<'_>, &mut Violations);
 
 const CHECKERS: [Checker; 22] = [
@@ -175,7 +176,7 @@ pub fn check(env: &Environment, record: &Record) -> Vec<Violation> {
         .iter()
         .for_each(|checker| checker(&truth, &mut violations));
     let mut violations = violations.0;
-    // Drop violations after the end of the run. They come from time intervals that were still open then.
+    // Some checkers use time intervals that extend past the end of the run. Drop violations after the end.
     violations.retain(|it| it.at <= env.end());
     violations.sort_by_key(|it| (it.at, it.invariant));
     violations

@@ -42,7 +42,7 @@ const SOCKET_BUFFER: u32 = 256;
 enum Event {
     /// The step with this index in `Environment::effects` begins.
     Begin(usize),
-    /// Start this node's process, unless it runs or must stay stopped.
+    /// Start this node's process, unless it is already running or a scenario step keeps it stopped.
     Supervise(usize),
     /// Suspend this node for a moment, as if it were short of CPU.
     Starve(usize),
@@ -118,7 +118,7 @@ impl Cluster {
         self
     }
 
-    /// Fills [`Record::log`].
+    /// Enables logging. The run then writes its log lines to [`Record::log`].
     #[must_use]
     pub const fn with_log(mut self) -> Self {
         self.is_logged = true;

@@ -40,7 +40,7 @@ pub struct Server {
     pub name: Arc<str>,
     /// Its site.
     pub site: usize,
-    /// Its entries in [`Scenario::targets`].
+    /// The indexes in [`Scenario::targets`] of the versions of this target's definition.
     entries: Vec<usize>,
 }
 
@@ -53,7 +53,7 @@ pub struct Effect {
     pub from: Time,
     /// Its end.
     pub until: Time,
-    /// The indexes of the sites, nodes, targets or sinks that it happens to, sorted.
+    /// The sorted indexes of the sites, nodes, targets or sinks that the step affects.
     pub on: Vec<usize>,
     /// The nodes of [`Step::by`], sorted.
     pub by: Vec<usize>,
@@ -183,7 +183,7 @@ impl Environment {
         Time::ZERO + self.scenario.end
     }
 
-    /// How often each node's API is read. Large lists are read less often.
+    /// Returns the time between two reads of a node's API. The time grows with the number of targets.
     #[must_use]
     pub const fn poll_period(&self) -> Duration {
         Duration::from_secs(1 + self.targets.len() as u64 / 2_000)
@@ -233,21 +233,22 @@ impl Environment {
         entries.map(|&entry| &self.scenario.targets[entry])
     }
 
-    /// The first edition of a target. Use it for the settings that all editions share: the kind of target and
-    /// its location.
+    /// Returns the first version of a target's definition. Use it for the settings that all versions share:
+    /// the kind of target and its location.
     #[must_use]
     pub fn original(&self, target: usize) -> &Target {
         &self.scenario.targets[self.targets[target].entries[0]]
     }
 
-    /// The latest edition of a target that is not newer than `edition`.
+    /// Returns the latest version of a target's definition whose number is at most `edition`.
     #[must_use]
     pub fn edition(&self, target: usize, edition: u32) -> Option<&Target> {
         let older = self.editions(target).filter(|it| it.edition <= edition);
         older.max_by_key(|it| it.edition)
     }
 
-    /// The config file on a node's disk at `at`: the names of its targets, and its [`Target::edition`].
+    /// Returns the config file on a node's disk at `at`, as its target names and version
+    /// ([`Target::edition`]).
     #[must_use]
     pub fn file(&self, node: usize, at: Time) -> (&Names, u32) {
         let is_written = |it: &&Effect| matches!(it.step.action, Action::Deploy | Action::Reload);
@@ -257,7 +258,7 @@ impl Environment {
         last.map_or(original, |it| (&it.step.targets, it.step.edition))
     }
 
-    /// The targets of a config file, each with its edition.
+    /// Returns the targets of a config file, each with the version of its definition.
     #[must_use]
     pub fn contents(&self, (names, edition): (&Names, u32)) -> Vec<(usize, u32)> {
         let entry = |target| Some((target, self.edition(target, edition)?));
@@ -293,8 +294,8 @@ impl Environment {
         self.active(action, index, at).next().is_some()
     }
 
-    /// The first of `actions` that `node` encounters at `at` when it contacts the target, sink or node
-    /// `index`.
+    /// Returns the first of `actions` that affects `node` when it contacts the target, sink or node `index`
+    /// at time `at`.
     #[must_use]
     pub fn meets(&self, actions: &[Action], index: usize, node: usize, at: Time) -> Option<Action> {
         let applies = |it: &Action| self.active(*it, index, at).any(|it| it.applies_to(node));
@@ -343,7 +344,7 @@ impl Environment {
         }
     }
 
-    /// Whether a node's name server responds. It forwards queries over the site's uplink.
+    /// Returns whether a node can resolve names. That needs both the site's name server and its uplink.
     #[must_use]
     pub fn has_dns(&self, node: usize, at: Time) -> bool {
         let site = self.nodes[node].1;

@@ -49,27 +49,27 @@ pub struct Simulation {
     pub rule: Rule,
     /// Every target's `confirm`; default 2.
     pub confirm: u8,
-    /// If set, each zone is a site of its own, and there is one sink.
+    /// If set, each zone is simulated as a separate network site, and alerts go to one sink.
     pub zones: Option<Zones>,
     /// A bug that is planted in every node.
     pub defect: Option<health::Defect>,
 }
 
-/// A process is killed, and keeps its disk.
+/// An event in which a node's process is killed. The node keeps its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kill {
     /// The node.
     pub host: Host,
     /// The time of the kill.
     pub at: Time,
-    /// When it is restarted; `None` for never.
+    /// The time at which the process is restarted; `None` if it stays stopped.
     pub returns: Option<Time>,
 }
 
-/// Nothing passes between nodes on different sides. Every node still reaches every target.
+/// A network partition. No packets pass between its sides, but every node can reach every target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// At least two sides; every node is on one of them.
+    /// The nodes on each side. There are at least two sides, and every node is on one of them.
     pub sides: Vec<Vec<Host>>,
     /// The start.
     pub from: Time,
@@ -231,7 +231,8 @@ impl Simulation {
                 .then(|| self.target())
                 .into_iter()
                 .collect(),
-            // There is always a sink, even without zones, because the nodes use it to test their uplink.
+            // The nodes always need a sink to test their uplink. Without zones, the sink is a dead man's
+            // switch (`alive`), which receives no alerts.
             sinks: vec![Sink {
                 name: "sink".into(),
                 alive: self.zones.is_none(),
@@ -280,7 +281,7 @@ impl Simulation {
         steps
     }
 
-    /// Picks targets at random, and lets each fail once, for long enough that every node must show it.
+    /// Picks random targets and makes each fail once, for long enough that every node must show the outage.
     fn draw_outages(&self, zones: &Zones) -> Vec<Step> {
         let (rng, checking) = (&mut Rng::new(self.seed ^ 0x0f0_7ece), zones.checking());
         let slack = self.span.saturating_sub(self.least_span_of_outages());

@@ -60,7 +60,7 @@ impl Draw {
         all[self.rng.below(all.len() as u64) as usize].clone()
     }
 
-    /// A number from `least` to `most`, inclusive.
+    /// Picks a random number from `least` to `most`, inclusive.
     fn between(&mut self, least: u64, most: u64) -> u64 {
         least + self.rng.below(most - least + 1)
     }
@@ -79,7 +79,7 @@ impl Draw {
     }
 
     fn add(&mut self, span: (Duration, Duration), action: Action, on: &str) -> &mut Step {
-        // Round to microseconds, the resolution of the simulated clock and of the text form.
+        // Round to microseconds, the resolution of the simulated clock and of scenario files.
         let span = [span.0, span.1].map(|it| Duration::from_micros(it.as_micros() as u64));
         self.scenario.steps.push(Step::new(span.into(), action, on));
         self.scenario.steps.last_mut().expect("it was just added")
@@ -91,7 +91,7 @@ impl Draw {
     }
 }
 
-/// One to five nodes in up to three sites, with every feature, and a few faults that last minutes.
+/// Generates one to five nodes in up to three sites, with every feature and a few faults that last minutes.
 #[must_use]
 pub fn mixed(seed: u64) -> Scenario {
     let mut draw = Draw::new("mixed", seed, (30, 260), 400);
@@ -114,7 +114,7 @@ pub fn mixed(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// The deployments of [`mixed`], in which a site or a node fails for longer than any time limit.
+/// Generates a cluster as [`mixed`] does, in which a site or a node fails for longer than any time limit.
 #[must_use]
 pub fn disaster(seed: u64) -> Scenario {
     let mut draw = Draw::new("disaster", seed, (20, 150), 170);
@@ -131,8 +131,8 @@ pub fn disaster(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Like [`disaster`], with more nodes and with check intervals of 30 or 60 s. The time limits then depend
-/// mostly on the interval, not on their fixed allowances.
+/// Generates a scenario like [`disaster`], with more nodes and check intervals of 30 or 60 s. The checkers'
+/// time limits then depend mostly on the interval, not on their constant parts.
 #[must_use]
 pub fn slow(seed: u64) -> Scenario {
     let mut draw = Draw::new("slow", seed, (70, 480), 660);
@@ -148,7 +148,7 @@ pub fn slow(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Two to seven nodes on one network, with short intervals and many short faults.
+/// Generates two to seven nodes on one network, with short check intervals and many short faults.
 #[must_use]
 pub fn churn(seed: u64) -> Scenario {
     let mut draw = Draw::new("churn", seed, (10, 100), 190);
@@ -164,7 +164,7 @@ pub fn churn(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// One node on a machine that is suspended, starved, restarted and cut off.
+/// Generates a single node that is suspended, starved of CPU, restarted and cut off from the network.
 #[must_use]
 pub fn lone(seed: u64) -> Scenario {
     let mut draw = Draw::new("lone", seed, (5, 90), 180);

@@ -11,7 +11,7 @@ use crate::environment::{Effect, Environment};
 use crate::scenario::{Action, Node, Scenario, Step, Subject, Target, parse_all};
 use crate::{Invariant, Run, Violation};
 
-/// How long after its end a step can still be the cause of a violation.
+/// The time after the end of a scenario step during which the step can be the cause of a violation.
 const AFTERMATH: Duration = Duration::from_secs(150);
 
 /// A minimized scenario in which the product violates invariants.
@@ -107,7 +107,7 @@ impl KnownFailure {
         self.invariants.contains(&violation.invariant)
             && conditions.iter().all(|has| !has(own) || has(other))
             && features.iter().all(|feature| !has(own, feature) || has(other, feature))
-            // A known failure of a job does not explain one of a probed target, or the reverse.
+            // A known bug with jobs cannot explain a violation about a probed target, or the reverse.
             && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))
             // A known failure without steps is caused by the startup, so it explains only early violations.
             && (!own.steps.is_empty() || violation.at.since(base::Time::ZERO) <= own.end + AFTERMATH)
@@ -118,7 +118,8 @@ impl KnownFailure {
 
 fn is_counterpart(effect: &Effect, step: &Step, env: &Environment, violation: &Violation) -> bool {
     let is_about_target = effect.step.action.subject() == Subject::Target;
-    // Uptime and history are read only at the end of the run, long after the step that made them wrong.
+    // Accept a step of any age for a violation at the end of the run. Uptime and history are read only then,
+    // long after the step that made them wrong.
     let is_recent = violation.at <= effect.until + AFTERMATH || violation.at == env.end();
     includes(effect.step.action, step.action)
         && effect.from <= violation.at

@@ -36,7 +36,7 @@ pub struct Record {
 /// What was observed of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeRecord {
-    /// Its processes.
+    /// The processes that ran on the node, one for each start.
     pub boots: Vec<Boot>,
     /// For each target, the status that the API returned, polled every second and after each event.
     pub statuses: Vec<Series<Option<Status>>>,
@@ -46,46 +46,46 @@ pub struct NodeRecord {
     pub ages: Vec<Age>,
     /// The other nodes that `/v1/members` listed as alive or suspect.
     pub live_members: Series<BTreeSet<usize>>,
-    /// The nodes that it logged as dead.
+    /// The peers that the node logged as dead, each with the time of the log line.
     pub deaths: Vec<(Time, usize)>,
-    /// The route changes that its last process logged, each as the peer and the new transport.
+    /// The route changes that the node's last process logged, each as the peer and the new transport.
     pub reroutes: Vec<(usize, &'static str)>,
-    /// At the end, by peer: the transport and the round-trip time.
+    /// The transport and the round-trip time to each peer at the end of the run.
     pub links: BTreeMap<usize, (&'static str, Option<Duration>)>,
     /// The sinks that `/v1/alerts` showed as failing.
     pub failing_sinks: Series<BTreeSet<usize>>,
     /// The silences that `/v1/alerts` listed, as indexes in [`Record::writes`].
     pub silences: Series<BTreeSet<usize>>,
-    /// When it logged that its config file is not in effect.
+    /// The times at which the node logged that its config file is not in effect.
     pub file_conflicts: Vec<Time>,
     /// The uptime of each target at the end of the run.
     pub uptime: BTreeMap<usize, Uptime>,
-    /// At the end, by target: the states of its recent transitions.
+    /// The new state in each of a target's recent transitions, read at the end of the run.
     pub transitions: BTreeMap<usize, Vec<State>>,
-    /// Its traffic to other nodes, without encryption and headers.
+    /// The node's traffic to other nodes, without encryption and headers.
     pub sent: Bytes,
-    /// Its traffic from other nodes, without encryption and headers.
+    /// The node's traffic from other nodes, without encryption and headers.
     pub received: Bytes,
-    /// The total of `sent` in bytes, every second.
+    /// The running total of `sent` in bytes, sampled every second.
     pub sent_bytes: Series<u64>,
     /// The bytes of `sent` by protocol.
     pub sent_by_kind: BTreeMap<&'static str, u64>,
     /// The arrival time and the delay of each datagram message from another node that took over 50 ms.
     pub late_arrivals: Vec<(Time, Duration)>,
-    /// When it opened two-way connections.
+    /// The times at which the node opened two-way TCP connections.
     pub dials: Vec<Time>,
-    /// How many datagrams it sent to test its links.
+    /// The number of datagrams that the node sent to test its links.
     pub link_probes: u64,
-    /// The longest turn of its event loop.
+    /// The longest time that the node's event loop spent on one input.
     pub longest_turn: Duration,
-    /// Not visible to users: the targets that had several concurrent statuses in its store.
+    /// The targets that had several concurrent statuses in the node's store. Users cannot see this.
     pub conflicts: Series<BTreeSet<usize>>,
-    /// Not visible to users: when its event loop first kept waking up without doing anything.
+    /// The time at which the node's event loop was first found in a busy loop. Users cannot see this.
     pub spins: Option<Time>,
 }
 
 impl NodeRecord {
-    /// When its process existed.
+    /// Returns the times when the node had a process.
     #[must_use]
     pub fn uptimes(&self) -> Spans {
         self.boots.iter().map(|it| (it.from, it.until)).collect()
@@ -98,7 +98,7 @@ impl NodeRecord {
         boots.rfind(|it| (it.from..it.until).contains(&at))
     }
 
-    /// When the API returned a status of `target` that satisfies `holds`.
+    /// Returns the times when the API returned a status of `target` that satisfies `holds`.
     pub fn shows(&self, target: usize, holds: impl Fn(&Status) -> bool) -> Spans {
         self.statuses[target].when(|status| status.as_ref().is_some_and(&holds))
     }
@@ -121,9 +121,9 @@ pub struct Boot {
     pub exit: Exit,
     /// The process ran without a `cluster` section.
     pub is_standalone: bool,
-    /// The process ran a release without zones and fallback routes.
+    /// The process ran an older release that supports neither zones nor fallback routes.
     pub is_older: bool,
-    /// Where its event stream resumed: the stream's id and the last position.
+    /// The point at which the process resumed the event stream, as the stream's id and the last position.
     pub cursor: (u64, u64),
 }
 
@@ -134,9 +134,9 @@ pub enum Exit {
     Killed,
     /// The process shut down after SIGTERM.
     Stopped,
-    /// Another node has its name.
+    /// The process exited because another node has the same name.
     NameTaken,
-    /// Another node has its address.
+    /// The process exited because another node has the same address.
     AddressTaken,
 }
 
@@ -149,9 +149,9 @@ pub enum State {
     Down,
     /// `unknown`, because too few nodes have confirmed a failure.
     Unconfirmed,
-    /// `unknown`, because no node can check it.
+    /// `unknown`, because no node can check the target.
     Unchecked,
-    /// `unknown`, because it has no result yet.
+    /// `unknown`, because the target has no result yet.
     New,
     /// `paused`.
     Paused,
@@ -170,7 +170,7 @@ impl State {
 pub struct Status {
     /// The state.
     pub state: State,
-    /// The public page shows "no recent data" in place of "up".
+    /// Whether the status is so old that the public page shows "no recent data" in place of "up".
     pub is_stale: bool,
     /// The number of the last transition.
     pub number: u32,
@@ -191,9 +191,9 @@ pub struct Event {
     pub was_down: bool,
     /// The number of the transition.
     pub number: u32,
-    /// Its timestamp in milliseconds, which is the same on all nodes.
+    /// The transition's timestamp in milliseconds, which is the same on all nodes.
     pub stamp: i64,
-    /// Its position in the node's stream.
+    /// The event's position in the node's event stream.
     pub position: u64,
 }
 
@@ -273,7 +273,7 @@ pub struct Alert {
     /// The start of the incident according to the alert's timestamp, which is wrong if a node's wall clock
     /// was wrong.
     pub began: Time,
-    /// For a recovery: `recovered`, `paused` or `deleted`.
+    /// Why the alert ended: `recovered`, `paused` or `deleted`. It is `None` unless the alert is a recovery.
     pub end: Option<&'static str>,
 }
 
@@ -284,7 +284,7 @@ pub struct Write {
     pub at: Time,
     /// The node that it was sent to.
     pub node: usize,
-    /// The step that it belongs to, as an index in [`crate::Environment::effects`].
+    /// The scenario step that made the request, as an index in [`crate::Environment::effects`].
     pub effect: usize,
     /// The target.
     pub target: usize,
@@ -304,7 +304,7 @@ pub struct Uptime {
     pub up: Duration,
     /// The time that counts as down.
     pub down: Duration,
-    /// The figure is marked as `partial`.
+    /// Whether the API marks the uptime as `partial`, which means that it omits some time.
     pub is_partial: bool,
 }
 
@@ -313,11 +313,11 @@ pub struct Uptime {
 pub struct LogLine {
     /// The time of the line.
     pub at: Time,
-    /// The node, unless the line is about a step.
+    /// The node that logged the line; `None` if the line announces a scenario step.
     pub node: Option<usize>,
-    /// Whether it is one of the frequent lines, such as a single probe.
+    /// Whether the line is of a frequent kind, such as the result of a single probe.
     pub is_verbose: bool,
-    /// The target that it is about.
+    /// The target that the line is about.
     pub target: Option<Arc<str>>,
     /// What happened.
     pub message: String,

@@ -38,15 +38,15 @@ pub struct Scenario {
     pub steps: Vec<Step>,
 }
 
-/// How much of a run is simulated and recorded. Large runs cannot afford everything.
+/// How much of a run is simulated and recorded. Large runs use less detail to save time and memory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Detail {
     /// Disks keep nothing and the API is not polled, so no invariant can be checked.
     Minimal,
-    /// Everything but the uptime history.
+    /// Everything except the uptime history is recorded.
     Api,
-    /// Everything.
+    /// Everything is recorded.
     #[default]
     Full,
 }
@@ -100,9 +100,9 @@ pub struct Site {
     pub access: Access,
     /// The one-way delay of its uplink.
     pub delay: Duration,
-    /// How many of a thousand packets between nodes its uplink loses.
+    /// The uplink's loss rate for packets between nodes, in thousandths.
     pub loss: u64,
-    /// The bandwidth of its uplink in each direction, in kbit/s; 0 for that of the local network.
+    /// The uplink's bandwidth in each direction, in kbit/s. If 0, it is as fast as the local network.
     pub kbits: u64,
     /// Whether the router resets connections to targets and sinks while the site is offline.
     pub resets: bool,
@@ -112,16 +112,16 @@ pub struct Site {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Access {
-    /// Everything.
+    /// The router lets all traffic through.
     #[default]
     Open,
-    /// No datagrams.
+    /// The router drops all datagrams.
     NoUdp,
-    /// No incoming datagrams.
+    /// The router drops incoming datagrams.
     NoUdpIn,
-    /// No outgoing datagrams.
+    /// The router drops outgoing datagrams.
     NoUdpOut,
-    /// No datagrams above 1,000 bytes.
+    /// The router drops datagrams above 1,000 bytes.
     SmallMtu,
     /// Only responses come in.
     Firewall,
@@ -147,11 +147,11 @@ pub struct Node {
     pub count: u32,
     /// The name of the node's site.
     pub site: String,
-    /// Its `node.zone`.
+    /// The node's `node.zone` setting.
     pub zone: String,
     /// The targets that the node's config file defines at the start of the run.
     pub file: Names,
-    /// Its `cluster.join`.
+    /// The node's `cluster.join` setting: the nodes that it contacts to join the cluster.
     pub join: Names,
     /// The mean time that its disk takes for a commit.
     pub disk: Duration,
@@ -161,8 +161,8 @@ pub struct Node {
     pub concurrency: u32,
     /// If set, this node has the same address as the named node, which is in another private network.
     pub address_of: String,
-    /// The name of a node in another site. Packets that are sent to the named node from inside this node's
-    /// site arrive at this node instead.
+    /// The name of a node in another site, whose address this node also uses inside its own site. Packets
+    /// sent to that address from within this node's site arrive here instead.
     pub alias_of: String,
 }
 
@@ -201,13 +201,14 @@ pub struct Target {
     pub site: String,
     /// The target runs on the machine of whichever node checks it, like `localhost`.
     pub local: bool,
-    /// Its address is a host name.
+    /// Whether the target's address is a host name instead of an IP address.
     pub by_name: bool,
     /// The target has a private address, which other sites reach through their uplinks.
     pub vpn: bool,
-    /// An external program checks the target, so every failure is an exit status and no address is known.
+    /// Whether an external program checks the target. If so, the node sees only an exit status for each
+    /// failure, and does not learn the target's address.
     pub plugin: bool,
-    /// The length of its URL's path.
+    /// The length of the path in the target's URL.
     pub path: u32,
     /// If above zero, the target is a job that must send a heartbeat this often.
     pub every: Duration,
@@ -221,7 +222,7 @@ pub struct Target {
     pub timeout: Duration,
     /// The number of failed checks after which the target is down.
     pub fall: u16,
-    /// The size of the failure window, if above `fall`: `fall` of the last `of` checks must fail.
+    /// If this is above `fall`, the target goes down when `fall` of its last `of` checks have failed.
     pub of: u16,
     /// The number of passed checks after which the target is up again.
     pub rise: u16,
@@ -231,16 +232,16 @@ pub struct Target {
     pub paused: bool,
     /// The zones that check the target; empty for all zones.
     pub from: Names,
-    /// If set, each zone checks the target separately. The value is the target's `down_if` setting.
+    /// If set, each zone checks the target separately, and the value says how many zones must see a failure.
     pub each: Option<DownIf>,
-    /// The value of its label `team`.
+    /// The value of the target's `team` label.
     pub team: String,
     /// The targets whose outages suppress this target's alerts.
     pub depends_on: Names,
     /// The target has thresholds for latency and certificate warnings.
     pub warn: bool,
-    /// Marks a target that must not affect others. The simulator repeats the run without this target, and
-    /// requires the same notifications about everything else.
+    /// If true, the simulator verifies that this target affects no other. It repeats the run without the
+    /// target, and requires the same notifications about everything else.
     pub unrelated: bool,
 }
 
@@ -253,7 +254,7 @@ impl Target {
         self.each.is_some() || !self.from.is_empty()
     }
 
-    /// Whether it sends heartbeats instead of being probed.
+    /// Whether the target sends heartbeats instead of being probed.
     #[must_use]
     pub const fn is_job(&self) -> bool {
         !self.every.is_zero()
@@ -311,7 +312,7 @@ pub enum DownIf {
 pub struct Sink {
     /// Its name.
     pub name: String,
-    /// Where it runs.
+    /// The name of the sink's site.
     pub site: String,
     /// Whether only the nodes of the sink's site can reach the sink.
     pub private: bool,
@@ -343,16 +344,17 @@ pub struct Step {
     pub by: Names,
     /// The targets that the action refers to, for example those in a deployed config file.
     pub targets: Names,
-    /// The [`Target::edition`] to deploy or write; for [`Action::Older`], the version of the wire protocol.
+    /// The version of the targets' definitions to deploy or write (see [`Target::edition`]). For
+    /// [`Action::Older`], this is instead the wire protocol version that the node speaks.
     pub edition: u32,
-    /// The added delay, or the offset of a wrong clock.
+    /// The delay that the step adds. For a step that sets a clock wrong, this is the clock's offset.
     pub delay: Duration,
-    /// How many of a thousand packets are affected.
+    /// The share of packets that the step affects, in thousandths.
     pub permille: u64,
     /// For [`Action::Filter`], what the site's router lets through during the step.
     pub access: Access,
-    /// Marks a step that must have no side effects. The simulator repeats the run without this step, and
-    /// requires the same notifications about everything that the step does not act on.
+    /// If true, the simulator verifies that this step has no side effects. It repeats the run without the
+    /// step, and requires the same notifications about everything that the step does not act on.
     pub unrelated: bool,
 }
 

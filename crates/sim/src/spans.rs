@@ -61,7 +61,7 @@ impl Spans {
         parts.sum()
     }
 
-    /// The set without the first `span` of each interval: the times at which it has lasted at least `span`.
+    /// Returns the set with the first `span` cut from each interval. Shorter intervals are removed.
     #[must_use]
     pub fn held(&self, span: Duration) -> Self {
         self.iter().map(|it| (it.0 + span, it.1)).collect()
@@ -80,7 +80,7 @@ impl Spans {
         self.iter().map(extend).collect()
     }
 
-    /// All other times.
+    /// Returns all times that are not in the set.
     #[must_use]
     pub fn complement(&self) -> Self {
         let starts = [Time::ZERO].into_iter().chain(self.iter().map(|it| it.1));

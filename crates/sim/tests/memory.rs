@@ -15,7 +15,7 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 #[global_allocator]
 static COUNTED: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The limit in bytes per target, excluding its definition.
+/// The most memory that a target may take on a node that does not own it, in bytes, without its definition.
 const GOAL: f64 = 400.0;
 /// The average overhead per allocation: a header of eight bytes, and rounding up to the next
 /// multiple of sixteen.
@@ -74,8 +74,8 @@ fn definition_bytes(is_rich: bool) -> f64 {
     health::encode_definition(&definition).len() as f64
 }
 
-/// The bytes that a target costs on a node that does not own it, excluding its definition. A node's share of
-/// owned targets halves from 12 to 24 nodes, so the two results are extrapolated to a share of zero.
+/// Returns the bytes that a target costs on a node that does not own it, without its definition. Every node
+/// owns some targets, so this measures 12 and 24 nodes, and extrapolates to a node that owns none.
 #[expect(clippy::print_stdout, reason = "the figures are the result")]
 fn beside(targets: u32, is_rich: bool) -> f64 {
     let (half, whole) = (more(targets, 12, is_rich), more(targets, 24, is_rich));
@@ -91,9 +91,9 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 
 #[test]
 fn a_target_takes_at_most_400_bytes_plus_its_definition_on_a_non_owner() {
-    // All sizes are in one test, because the allocator would also count tests that run in parallel. The
-    // node's tables double their capacity at some of these sizes. Each seed runs one size, so CI runs only
-    // the first.
+    // The allocator also counts tests that run in parallel, so one test covers all target counts. The node's
+    // tables double their capacity at some of these counts. Each seed runs one count. CI uses one seed, so it
+    // runs only the first.
     let sizes = [(1_000, true), (1_000, false), (1_600, false)];
     for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
         let beside = beside(targets, is_rich);

@@ -16,10 +16,10 @@ const NO_CLAIM: u8 = u8::MAX - 1;
 const OUTLIER: u8 = u8::MAX;
 /// A new [`Baseline`] is set this far above the current sequence numbers, to leave room for later writes.
 const HEADROOM: u64 = 64;
-/// A new [`Baseline`] is tried when more than about one origin in this many is an [`OUTLIER`].
+/// If more than about 1 in `OUTLIER_RATIO` origins is an [`OUTLIER`], the encoder tries a new [`Baseline`].
 const OUTLIER_RATIO: usize = 16;
 
-/// A reference sequence number per origin. Each peer's progress is stored as its distance below that.
+/// One reference sequence number per origin. Peers' numbers are stored as distances below the reference.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Baseline(Arc<[u64]>);
 
@@ -36,9 +36,9 @@ impl Baseline {
 /// The dots that one peer has reported to have on disk, by origin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
-    /// The peer's last complete report; `None` until one arrives.
+    /// The last full version vector that the peer sent, or `None` if it has sent none.
     vector: Option<Arc<EncodedVector>>,
-    /// Later reports about single origins, which take precedence over `vector`.
+    /// The dots that the peer has reported for single origins since it sent `vector`. They override `vector`.
     updates: BTreeMap<Slot, Seen>,
 }
 
@@ -86,7 +86,6 @@ impl Claims {
         self.updates.insert(slot, seen);
     }
 
-    /// Whether the peer has reported no origin at all.
     pub(crate) fn is_empty(&self) -> bool {
         self.updates.is_empty()
             && self
@@ -95,7 +94,7 @@ impl Claims {
                 .is_none_or(|vector| vector.below.is_empty())
     }
 
-    /// A cheap equality test: whether both share one allocation. May be false for equal contents.
+    /// Tests equality cheaply, by checking for a shared allocation. May return false for equal contents.
     pub(crate) fn is_shared_with(&self, other: &Self) -> bool {
         let are_same = match (&self.vector, &other.vector) {
             (Some(one), Some(two)) => Arc::ptr_eq(one, two),

@@ -16,13 +16,13 @@ pub struct Config {
     pub origin: Origin,
     /// The seed for all randomness, including fresh origins. Must differ between boots.
     pub seed: u64,
-    /// The store has never had a peer, so it may forget origins that have no entries left. Default false.
+    /// Whether the store has never had a peer. If so, it may forget origins without entries. Default false.
     pub is_sole: bool,
     /// The maximum size of a store datagram in bytes. Default 1,200; 200 to 65,000.
     pub packet_size: usize,
     /// The interval at which the store compares its state with one peer's. Default 1 s; 50 ms to 1 h.
     pub pull_every: Duration,
-    /// Whether new entries are pushed; otherwise only anti-entropy spreads them. Default true.
+    /// Whether new entries are pushed to peers. If false, only anti-entropy spreads them. Default true.
     pub push: bool,
     /// The number of peers that each push round reaches. Default 3; 1 to 1,000.
     pub fan_out: usize,
@@ -89,8 +89,8 @@ fn check<T: Debug + PartialOrd>(
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
-    /// A sync stops early, and the receiver advances its version vector to the last entry sent, as
-    /// in the Scuttlebutt protocol.
+    /// A sync stops early, and the receiver advances its version vector to the last entry sent. The
+    /// Scuttlebutt protocol does this, but here it loses writes.
     TruncateAndAdvance,
     /// Causal contexts are ignored, so a write never replaces an entry that another origin wrote to the key.
     NoCollapse,

@@ -25,14 +25,15 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 use receiver::Requests;
 use sender::Transfer;
 
-/// The receiver sends one confirmation per this many parts. Older releases depend on the value.
+/// The receiver of a sync confirms its messages in groups of this size. Older releases depend on the value.
 const CONFIRM_EVERY: u32 = 4;
-/// A part with this number or higher is a probe: an empty part that a stalled receiver echoes. The echo lets
-/// the sender tell lost parts from slow ones. Older releases neither send nor echo probes.
+/// The messages (parts) of a sync are numbered. Numbers from this one mark a probe: an empty part that a
+/// stalled receiver echoes, so that the sender can tell lost parts from slow ones. Older releases neither
+/// send nor echo probes.
 const PROBE: u32 = 1 << 31;
-/// A special part number, which tells the receiver that the sender cannot continue the exchange.
+/// A part (message) with this number tells the receiver that the sender cannot continue the sync.
 const UNKNOWN: u32 = u32::MAX;
-/// The maximum size of one message of an exchange, in bytes. Smaller in tests, to reach it quickly.
+/// The maximum size of one sync message, in bytes. Tests use a smaller limit, so that they reach it quickly.
 pub(crate) const PART_MAX: usize = if cfg!(test) {
     140_000
 } else {
@@ -49,7 +50,7 @@ pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
 pub(crate) struct Peer {
     /// The dots that the peer has reported to have on disk.
     pub(crate) claims: Claims,
-    /// This node has caught up with the peer at least once since the peer became live.
+    /// Whether this node has caught up with the peer at least once since the peer became live.
     pub(crate) is_synced: bool,
     /// The last disk transaction that may contain entries from the sync that set `is_synced`.
     synced_in: FlushId,
@@ -61,9 +62,9 @@ pub(crate) struct Peer {
 /// whether it must sync before it can merge the pushed entries.
 #[derive(Debug)]
 pub(crate) struct GcState {
-    /// A hash of all [closed](Store::is_closed) origins; 0 for none.
+    /// A hash of all [closed](Store::is_closed) origins, which have no writer or entries, or 0 for none.
     pub(crate) closings: u64,
-    /// The [`Store::floor`] of each origin that is not closed.
+    /// For each origin that is not closed, the highest garbage-collected sequence number ([`Store::floor`]).
     pub(crate) floors: Vec<(Origin, u64)>,
 }
 
@@ -102,7 +103,7 @@ impl Store {
         for (id, peer) in &mut self.peers {
             peer.is_synced &= self.alive.contains(id);
         }
-        // Sync with new peers at once instead of waiting for their turn.
+        // Sync with new peers now, instead of waiting until periodic anti-entropy picks them.
         let hash = self.hash();
         for id in fresh.into_iter().take(if is_first { 3 } else { 1 }) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
@@ -174,8 +175,8 @@ impl Store {
         self.hashed
     }
 
-    /// Marks an origin for rehashing by [`Self::hash`]. Call it if the origin is new or has more dots on
-    /// disk.
+    /// Marks an origin's hash as outdated, so that [`Self::hash`] recomputes it. Call this when an origin is
+    /// added, or when more of its dots reach the disk.
     pub(crate) fn claim_changed(&mut self, slot: Slot) {
         let known = &mut self.known[usize::from(slot)];
         if !std::mem::replace(&mut known.is_unhashed, true) {
@@ -270,7 +271,7 @@ impl Store {
             Message::Ack(origin, seen) => self.on_ack(from, origin, seen),
         }
         if !self.is_live(from) && !self.frontier.contains(&from) {
-            // The sender is not a known peer. Its message was handled, but keep no state for it.
+            // The sender is not a known peer, so drop the state that was created to handle its message.
             self.peers.remove(&from);
         }
     }
@@ -340,7 +341,7 @@ impl Store {
     /// Returns the dots on this node's disk as [`Claims`]. The result is cached, so all peers that report the
     /// same `hash` share one copy.
     fn claims_now(&mut self, hash: u64) -> Claims {
-        // An origin without dots does not change the hash, so the cache key includes the number of origins.
+        // Adding an origin without dots does not change `hash`, so also key the cache by the origin count.
         let key = (hash, self.slots.len());
         if let Some((_, claims)) = self.cached_claims.as_ref().filter(|(of, _)| *of == key) {
             return claims.clone();
@@ -374,8 +375,8 @@ impl Store {
             let theirs = theirs.map_or(&empty, |(_, theirs)| theirs);
             let (covers, is_covered) = (known.seen.covers(theirs), theirs.covers(&known.seen));
             let (here, there) = (known.is_closed(), has.closed.contains(&slot));
-            // Even if both nodes have the same dots, one of them may have closed the origin (marked it as
-            // finished). The other node then needs a sync to learn of that.
+            // Even with equal dots, one node may have closed the origin (marked it as finished) while the
+            // other has not. Count that as a difference, so that a sync informs the other node.
             lacks |= !is_covered || (covers && here && !there);
             knows_more |= !covers || (is_covered && there && !here);
         }
@@ -388,7 +389,7 @@ impl Store {
             self.start_transfer(from, exchange, has);
         }
         if answer && knows_more {
-            // Pass `answer = false`. Otherwise the two nodes would keep answering each other's vectors.
+            // Do not ask for the peer's vector in return, or the two nodes would swap vectors endlessly.
             self.request_exchange(from, false);
         }
     }

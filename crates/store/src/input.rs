@@ -50,8 +50,7 @@ pub enum Output {
     Persist(FlushId, Vec<Record>),
     /// The entries under this key have changed, and the change is on disk.
     Changed(Vec<u8>),
-    /// This local write is on the local disk and on at least one peer's. With no live peer, one disk
-    /// suffices.
+    /// A local write is on the local disk and on a peer's disk, or only on the local disk if no peer is live.
     Confirmed(Version),
     /// This node now writes under a new origin, for the given reason.
     Renamed(Origin, &'static str),

@@ -66,9 +66,9 @@ pub struct Held<'a> {
     pub version: Version,
     /// `None` for a delete.
     pub value: Option<&'a [u8]>,
-    /// The number of other origins whose writes the entry's causal context lists; 0 once it is collected.
+    /// The number of other origins in the entry's causal context, or 0 once the context is garbage-collected.
     pub context: usize,
-    /// If the entry was moved here from a former origin: the original write, and the number of moves.
+    /// If the entry was rewritten under a new origin, holds (the original write, the number of rewrites).
     pub copy_of: Option<(Version, u64)>,
 }
 
@@ -85,7 +85,7 @@ pub struct Counters {
     pub known: u64,
     /// Received entries that were new.
     pub new: u64,
-    /// Times that the queue of entries to push was dropped, leaving them to anti-entropy.
+    /// How often the queue of entries to push was dropped, so that anti-entropy had to deliver them.
     pub backlogs: u64,
     /// Pushes that were ignored because this node had to sync with their sender first.
     pub late: u64,
@@ -100,7 +100,7 @@ pub struct Counters {
 /// An origin's index in the per-origin arrays.
 type Slot = u16;
 
-/// A cache entry: the key (hash of the dots on disk, number of origins), and those dots as `Claims`.
+/// The dots on this node's disk as `Claims`, with their cache key: (hash of the dots, number of origins).
 type CachedClaims = ((u64, usize), Claims);
 
 /// The local state of one origin.
@@ -112,28 +112,31 @@ struct OriginState {
     durable: Seen,
     /// The value of `seen.prefix()` that was last submitted to the disk.
     written: u64,
-    /// The seen dots above `seen.prefix()` that have no entry on disk. They are saved in a separate record.
+    /// The dots that were seen after a gap in the sequence, but have no entry on disk. They get their own
+    /// disk record, so that a restart does not forget them.
     gone: Seen,
     /// Whether the current `gone` has been submitted to the disk.
     gone_written: bool,
     /// The highest sequence number whose causal context or tombstone has been garbage-collected.
     floor: u64,
-    /// All peers in `Store::frontier` have this origin's writes up to this number on disk. May be stale.
+    /// The sequence number up to which all peers that garbage collection waits for have this origin's writes
+    /// on disk. It is computed on demand, and may be out of date.
     stable: u64,
-    /// The node that was furthest behind when `stable` was computed.
+    /// The node that was furthest behind on this origin's writes when `stable` was computed.
     laggard: NodeId,
-    /// This origin's contribution to `Store::hashed`; stale while `is_unhashed`.
+    /// The hash of this origin's dots on disk, as added to `Store::hashed`. It is outdated if `is_unhashed`.
     hash: u64,
     is_unhashed: bool,
-    /// The dots seen when the origin was [closed](Store::is_closed). A write outside this set reopens it.
+    /// All dots of the origin at the time it was [closed](Store::is_closed), that is, marked as finished. If
+    /// a write outside this set arrives, the origin counts as open again.
     retired: Option<Seen>,
     /// The value of `retired` that is on disk.
     closed: Option<Seen>,
-    /// The origin is to be closed once it has no entries.
+    /// Whether to close the origin (mark it as finished) once it has no entries.
     retiring: bool,
     /// Whether to rewrite the origin's entries under a live origin. If false, they stay until overwritten.
     moves: bool,
-    /// This node wrote under this origin before a restart.
+    /// Whether this node wrote under this origin before a restart.
     was_mine: bool,
 }
 
@@ -162,7 +165,7 @@ pub struct Store {
     /// The entries that await garbage collection (tombstones, and entries with a causal context), by dot. The
     /// time is when the entry began to wait.
     waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
-    /// The entries to garbage-collect next, and the writes that must arrive first.
+    /// The entries to garbage-collect next, and the peers' writes that this node must receive first.
     barrier: Option<Barrier>,
     known: Vec<OriginState>,
     slots: BTreeMap<Origin, Slot>,
@@ -178,15 +181,15 @@ pub struct Store {
     on_disk: FlushId,
     /// The full resync that is being applied, a slice per tick.
     reset: Option<Box<Reset>>,
-    /// If a `reset` takes several slices, its disk transaction. Cleared once its changes have been reported.
+    /// The disk transaction of a full resync that takes several slices, until its changes have been reported.
     reset_flush: Option<FlushId>,
-    /// When the next slice of a `reset` is applied, or its changes are reported.
+    /// When the next slice of a full resync is due to be applied, or to be reported as changed keys.
     next_slice: Time,
     /// The final messages of outgoing syncs, each waiting for a disk transaction. At most two per peer.
     deferred_markers: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
-    /// The dots on this node's disk. Peers that report the same hash share this copy as their [`Claims`].
+    /// The dots on this node's disk. Peers with the same dots share this value as their [`Claims`].
     cached_claims: Option<CachedClaims>,
     /// The reference against which the peers' version vectors are compressed.
     baseline: Baseline,
@@ -198,10 +201,10 @@ pub struct Store {
     /// `live` as a set.
     alive: BTreeSet<NodeId>,
     frontier: BTreeSet<NodeId>,
-    /// Where the search for a peer that has reported no dots resumes. Earlier peers in `frontier` have
-    /// reported.
+    /// The first peer in `frontier` that may not have reported any dots yet. All earlier peers have reported,
+    /// so `has_peer_without_claims` starts its search here.
     maybe_without_claims: Option<NodeId>,
-    /// Whether [`OriginState::stable`] was already computed in this round of garbage collection.
+    /// Whether each origin's [`OriginState::stable`] has been computed in this round of garbage collection.
     is_settled: bool,
     /// The peers left in this round of anti-entropy, taken from the end.
     pull_order: Vec<NodeId>,
@@ -280,8 +283,8 @@ impl Store {
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => {
                 self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
-                // During a full resync, apply nothing yet. A pending write may be a copy of an entry from a
-                // former origin, and the resync may still supersede that entry.
+                // Postpone the persisted writes until a running full resync ends. Such a write may move an
+                // old entry to this node's origin, and the resync may reveal that the entry is superseded.
                 if self.reset.is_none() {
                     self.apply_persisted();
                 }
@@ -513,7 +516,7 @@ impl Store {
         })
     }
 
-    /// Like [`Self::is_satisfied`], counting only what is on disk.
+    /// Whether this node has seen a write, like [`Self::is_satisfied`], and has recorded that on disk.
     #[must_use]
     pub fn claims(&self, version: Version) -> bool {
         let slot = self.slots.get(&version.origin);
@@ -521,7 +524,7 @@ impl Store {
             || self.claims_all_up_to(version)
     }
 
-    /// Like [`Self::has_all_up_to`], counting only what is on disk.
+    /// Like [`Self::has_all_up_to`], but counts only the writes that this node has recorded on disk.
     #[must_use]
     pub fn claims_all_up_to(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
@@ -608,7 +611,8 @@ impl Store {
         self.alive.contains(&id)
     }
 
-    /// Clears the cached `gc_state` if a newly seen dot may have reopened a closed origin.
+    /// A new dot can reopen an origin that was closed (marked as finished). `gc_state` includes a hash of the
+    /// closed origins, so this clears that cache if the origin was ever closed.
     fn on_dots_seen(&mut self, slot: Slot) {
         if self.known[usize::from(slot)].retired.is_some() {
             self.gc_state = None;

@@ -19,7 +19,7 @@ use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_M
 pub(crate) struct Context {
     /// The replaced writes, one dot per origin. A dot also covers its origin's earlier writes to the key.
     pub(crate) over: Vec<(Slot, u64)>,
-    /// The original write, if this entry was moved here from another origin. Never garbage-collected.
+    /// The original write, if this entry was moved from another origin. Garbage collection keeps this field.
     pub(crate) copy_of: Option<Copied>,
 }
 
@@ -39,7 +39,8 @@ pub(crate) struct Staged {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) context: Context,
-    /// The write is cancelled: it copies an entry that has since been superseded. It only uses up its `seq`.
+    /// Whether the write is cancelled, because it would move an entry that has since been superseded. A
+    /// cancelled write uses up its `seq`, but creates no entry.
     pub(crate) is_void: bool,
 }
 
@@ -50,11 +51,11 @@ pub(crate) struct Batch {
     /// Newly seen ranges of dots, as (origin index, first, last).
     pub(crate) learned: Vec<(Slot, u64, u64)>,
     pub(crate) changed: BTreeSet<Vec<u8>>,
-    /// Origins whose metadata must be written.
+    /// The origins whose disk records of seen dots must be updated.
     pub(crate) touched: BTreeSet<Slot>,
     /// New entries to push, each with the peer that sent it.
     pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
-    /// The origins that this transaction [closes](Store::is_closed), each with all its dots.
+    /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all their dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// The acks to send once the transaction is durable, as (peer, origin index).
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
@@ -101,8 +102,8 @@ impl Store {
         let mut over = old.over;
         raise(&mut over, slot, seq);
         if self.config.is_sole {
-            // `copy_of` lets a concurrent write to the original supersede the copy. A store that never had a
-            // peer has no concurrent writes, so omit it.
+            // This store never had a peer, so it has no concurrent writes. Omit `copy_of`, which only serves
+            // to let a concurrent overwrite of the original entry supersede the copy too.
             return Context {
                 over,
                 copy_of: None,
@@ -123,7 +124,7 @@ impl Store {
 
     fn stage(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, mut context: Context) {
         let mine = self.own_slot();
-        // Older writes of the same origin are superseded implicitly.
+        // A write always supersedes older writes of its own origin, so the context need not list them.
         context.over.retain(|(slot, _)| *slot != mine);
         self.last_seq += 1;
         let seq = self.last_seq;
@@ -152,10 +153,11 @@ impl Store {
             let (slot, seq) = self.table.dot(at);
             raise(&mut over, slot, seq);
             if let Some(context) = self.contexts.get(&at) {
-                // Inherit this entry's context, because a peer may get the new write but never this entry.
+                // Also list the writes that the old entry replaced. A peer may receive the new write without
+                // ever receiving the old entry.
                 join(&mut over, context);
-                // If this entry is a copy, other nodes may have made copies of the same original. Replacing
-                // the original replaces all of them.
+                // If the old entry was moved from another origin, other nodes may have moved the same
+                // original write too. List the original, so that the new write supersedes all those copies.
                 if let Some(copy) = context.copy_of {
                     raise(&mut over, copy.original.0, copy.original.1);
                 }
@@ -175,9 +177,9 @@ impl Store {
         if let Some(mine) = self.mine {
             return mine;
         }
-        // After a restart, use a fresh origin, so that no dot is reused. The old origin's counter is not
-        // safe: the disk may have been rolled back or copied, and the only peer that could tell may be
-        // offline.
+        // After a restart, use a fresh origin, so that no dot is reused. The old origin's counter on disk may
+        // be too low, because the disk may have been rolled back or copied. Asking peers would not help,
+        // because the only peer with the later writes may be offline.
         let before = self.known.iter().rev().find(|known| known.was_mine);
         let keeps = Defect::CounterRolledBack.is_in(self.config.defect);
         let origin = match before {
@@ -233,9 +235,9 @@ impl Store {
         true
     }
 
-    /// Whether the entry with this `context` is a copy of a superseded write. That is the case if this node
-    /// has seen the original write, but holds neither the original nor a copy. This test works even after the
-    /// superseding write has been garbage-collected.
+    /// Whether an entry is a copy (an entry moved to another origin) of a superseded write. The write is
+    /// superseded if this node has seen it, but holds neither it nor a copy of it. This test works even after
+    /// the superseding write has been garbage-collected.
     fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;
@@ -291,8 +293,9 @@ impl Store {
         true
     }
 
-    /// Records dots that were seen but have no entry. The origin's stored prefix does not cover dots after a
-    /// gap in its sequence, so these get their own disk record. Otherwise a restart would forget them.
+    /// Records that the dots from `first` to `last` were seen but have no entry. The disk record of the
+    /// origin's prefix covers only the dots before the first gap. Later dots go into `gone`, which is saved
+    /// separately, so that a restart does not forget them.
     pub(crate) fn note_gone(&mut self, slot: Slot, first: u64, last: u64) {
         let known = &mut self.known[usize::from(slot)];
         let first = first.max(known.seen.prefix() + 1);
@@ -378,7 +381,7 @@ impl Store {
                 known.written = known.seen.prefix();
                 let (record_key, content) = record::prefix(known.origin, known.written);
                 self.batch.writes.insert(record_key, Some(content));
-                // The prefix record now covers all dots up to `written`, so the `gone` record can omit them.
+                // The prefix has grown. Rewrite the `gone` record, which lists only dots above the prefix.
                 if known.gone.last() > 0 {
                     known.gone.add(1, known.written);
                     known.gone_written = false;
@@ -409,8 +412,8 @@ impl Store {
         self.outputs.push_back(Output::Persist(flush, records));
     }
 
-    /// Cancels each pending copy (an entry being moved to this node's origin) whose original has since been
-    /// superseded. Otherwise a restart would load the copy and revive the old value.
+    /// Cancels each pending write that moves an entry to this node's origin, if that entry has since been
+    /// superseded. If the write stayed on disk, a restart would load it and revive the old value.
     fn void_outdated_copies(&mut self) {
         if !self.staged.has_copies() {
             return;
@@ -544,8 +547,8 @@ impl Store {
         let Some(copy) = theirs.copy_of else {
             return is_over(other);
         };
-        // Both entries may be copies of the same original write. Then the copy that was moved more often
-        // wins, and the higher dot breaks a tie, so that all nodes keep the same copy.
+        // Two nodes may have moved the same original write to their own origins. All nodes must keep the same
+        // copy, so the one that was moved more often wins, and the higher dot breaks a tie.
         match context
             .copy_of
             .filter(|mine| mine.original == copy.original)

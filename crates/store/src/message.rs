@@ -14,13 +14,13 @@ use crate::{KEY_MAX, VALUE_MAX};
 
 /// The version that this code writes, and the newest that it reads.
 pub const WIRE_VERSION: u8 = 1;
-/// The maximum number of [`Seen::beyond`] ranges sent per origin. Omitting the rest only causes
-/// redundant transfers.
+/// The maximum number of [`Seen::beyond`] ranges that are encoded per origin. Dropping further ranges is
+/// safe: the peer only resends some entries that this node already has.
 pub(crate) const RANGES_MAX: usize = 64;
 /// The length of the header that precedes the message kind: version and checksum.
 const HEAD: usize = 5;
 
-/// A message that cannot be decoded. State is unchanged.
+/// The error for a message that cannot be decoded. Such a message does not change the store.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum DecodeError {
     /// A peer runs a newer version.
@@ -34,7 +34,7 @@ pub enum DecodeError {
     /// The content can't be read.
     #[error("{0}")]
     Content(#[from] WireError),
-    /// A length is beyond its bound.
+    /// A length, count or sequence number exceeds its limit.
     #[error("{what} is too large: {value} (limit: {most})")]
     TooLong {
         /// The name of the field.
@@ -64,10 +64,10 @@ pub struct Sent {
     pub key: Vec<u8>,
     /// `None` for a delete.
     pub value: Option<Vec<u8>>,
-    /// The writes of other origins that it replaces. Each dot includes that origin's earlier writes
-    /// to this key.
+    /// The writes of other origins that this entry replaces. Each dot also stands for its origin's earlier
+    /// writes to this key.
     pub over: Vec<(Origin, u64)>,
-    /// The original, if this entry was only moved to another origin.
+    /// The original write, if this entry is an unchanged copy that was moved from another origin.
     pub copy_of: Option<CopyOf>,
 }
 
@@ -88,7 +88,8 @@ pub struct Marker {
     pub vector: Vector,
     /// Per origin, the highest sequence number whose tombstone or causal context the sender has discarded.
     pub floors: Vec<(Origin, u64)>,
-    /// Only in a full resync: the dots of all the sender's entries. They show the receiver what to drop.
+    /// In a full resync, the dots of all the sender's entries. The receiver drops each entry that the sender
+    /// has seen but does not list.
     pub live: Option<Live>,
 }
 
@@ -124,20 +125,20 @@ pub enum Message {
         /// The part number, from 0. Numbers from 2³¹ mark empty control messages, which resume or
         /// abort a stalled transfer.
         number: u32,
-        /// This is a full resync: the receiver buffers all parts until the last one.
+        /// Whether this is a full resync, in which the receiver buffers all parts until the last one.
         whole: bool,
         /// Entries, by origin.
         entries: Vec<(Origin, Vec<Sent>)>,
-        /// Present in the last part.
+        /// The sender's version vector and garbage collection state, which the last part carries.
         marker: Option<Box<Marker>>,
     },
-    /// Confirms parts: (exchange id, next expected part number). A number of 2³¹ or more instead echoes a
-    /// control message with that number.
+    /// Confirms the parts received so far. The fields are the exchange id and the next expected part number.
+    /// A number of 2³¹ or more instead echoes the sender's control message with that number.
     More(u32, u32),
     /// A push of new entries.
     News {
-        /// Asks for a [`Message::Ack`] once the receiver has stored the entries of the first origin in
-        /// `entries`.
+        /// Whether the receiver must send a [`Message::Ack`] for the first origin in `entries`, once that
+        /// origin's entries are on its disk.
         ack: bool,
         /// A hash of the sender's [closed](crate::Store::is_closed) origins, 0 for none. A receiver
         /// with a different hash ignores the push.
@@ -153,7 +154,7 @@ pub enum Message {
 }
 
 impl Marker {
-    /// A partial marker, which carries only some of a `live` list that is too long for one message.
+    /// Creates a marker that carries only one piece of a `live` list that is too long for one message.
     pub(crate) fn piece(live: Live) -> Self {
         Self {
             live: Some(live),
@@ -219,9 +220,9 @@ impl Message {
                 entries,
                 marker,
             } => {
-                // A partial marker gets its own message kind, so that an older release cannot mistake it for
-                // a complete marker. The older release fails to decode it, and rejects the transfer as
-                // incomplete.
+                // A marker that holds only a piece of the `live` list is sent as kind 7. Older releases
+                // cannot decode that kind, so they reject the transfer as incomplete instead of mistaking the
+                // piece for the whole list.
                 let is_piece = marker.as_ref().is_some_and(|it| it.is_piece());
                 kind(&mut w, if is_piece { 7 } else { 3 }).number(u64::from(*exchange));
                 w.number(u64::from(*number));

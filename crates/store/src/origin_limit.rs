@@ -128,7 +128,7 @@ mod tests {
             (store.known.len(), store.counters().crowded),
             (ORIGINS_MAX, 2)
         );
-        // Known origins and local writes keep working.
+        // At the limit, the store must accept local writes, and messages that name only known origins.
         receive(&mut store, &vector_of(10..20));
         store.handle(Time(2), Input::Put(b"key".to_vec(), b"value".to_vec()));
         assert_eq!(store.counters().crowded, 2);

@@ -19,7 +19,7 @@ const BACKLOG_BYTES: usize = 32 << 10;
 const BACKLOG_AGE: Duration = Duration::from_secs(2);
 /// The maximum size of the header of one origin's group of entries.
 const GROUP_BYTES: usize = 11;
-/// The maximum encoded size of an origin and its [`Store::floor`], if that is below 2³⁵.
+/// The maximum encoded size of an origin and its [`Store::floor`], for sequence numbers below 2³⁵.
 const FLOOR_BYTES: usize = 13;
 /// The maximum datagrams per peer and round.
 const DATAGRAMS: usize = 4;
@@ -32,7 +32,7 @@ pub(crate) struct PushQueue {
     waiting: BTreeMap<(Slot, u64), QueuedEntry>,
     bytes: usize,
     next_round: Time,
-    /// The number of further rounds that also send a [`Message::Pull`], to prompt peers to sync.
+    /// The number of upcoming push rounds in which a [`Message::Pull`] is sent to prompt peers to sync.
     pull_rounds: u32,
 }
 
@@ -42,8 +42,7 @@ struct QueuedEntry {
     left: usize,
     since: Time,
     from: Option<NodeId>,
-    /// A bit set of the peers that sent this entry to this node, or received it from here. See
-    /// [`Store::bit_of`].
+    /// The peers that sent this entry or were sent it, as one bit per peer (see [`Store::bit_of`]).
     holders: u8,
     size: usize,
     is_new: bool,
@@ -106,14 +105,16 @@ impl Store {
         }
     }
 
-    /// A peer's bit in [`QueuedEntry::holders`], based on its position in `self.live`. When that list
-    /// changes, a few pushes may be repeated or skipped. Anti-entropy delivers the skipped entries.
+    /// Returns a peer's bit in [`QueuedEntry::holders`], based on its position in `self.live`. If the live
+    /// peers change, positions shift and a few pushes may be repeated or skipped. Anti-entropy delivers the
+    /// skipped entries.
     fn bit_of(&self, peer: NodeId) -> u8 {
         let at = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
         at.map_or(0, |at| 1 << at)
     }
 
-    /// Whether each entry is pushed to every peer just once, leaving lost packets to anti-entropy.
+    /// Whether to push each entry directly to every peer, only once. This applies if there are few peers and
+    /// the queue exceeds one packet. Anti-entropy then repairs lost packets.
     const fn sends_once(&self) -> bool {
         self.live.len() <= FEW_PEERS && self.push_queue.bytes > self.config.packet_size
     }
@@ -303,10 +304,9 @@ impl Store {
         }
     }
 
-    /// Merges pushed entries, or requests a sync if merging is unsafe. It is unsafe if this node missed
-    /// writes that the sender has garbage-collected, or if the two nodes disagree on which origins are closed
-    /// (finished). In both cases, an entry's causal context may no longer list all writes that the entry
-    /// replaces.
+    /// Merges pushed entries, unless their causal contexts may omit writes that the entries replaced. That
+    /// can happen if this node missed writes that the sender has garbage-collected, or if the two nodes
+    /// disagree on which origins are closed (finished). In those cases, requests a sync instead.
     pub(crate) fn on_push(
         &mut self,
         from: NodeId,

@@ -94,11 +94,11 @@ enum Decoded {
 }
 
 impl Record {
-    /// Checks that the record can be decoded. One without content is valid.
+    /// Checks that the record can be decoded. A record without content is always valid.
     ///
     /// # Errors
     ///
-    /// Names the record and what is wrong with it.
+    /// Returns an error that names the record and what is wrong with it.
     pub fn check(&self) -> Result<(), ConfigError> {
         self.read().map(drop)
     }
@@ -189,12 +189,11 @@ impl Store {
             let context = self.context_of(&sent);
             self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
             if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
-                // This entry is superseded, so delete its record. It can still be on disk, because a local
-                // write is saved before the entry that it supersedes is deleted.
+                // The loaded entry is superseded, so delete its record. Such records exist because a local
+                // write reaches the disk before the entry that it supersedes is deleted.
                 self.batch.writes.insert(entry_key(origin, sent.seq), None);
             }
         }
-        // Everything restored came from the disk, so all of it is durable.
         for known in &mut self.known {
             known.durable = known.seen.clone();
         }

@@ -19,7 +19,7 @@ use crate::message::{Live, Marker, Sent};
 use crate::table::EntryId;
 use crate::{FlushId, Record, Seen, Slot, Store, record};
 
-/// The maximum number of entries that one slice of a reset merges, drops or reports as changed.
+/// The maximum number of entries that one slice of a full resync merges, drops or reports as changed.
 pub(crate) const SLICE: usize = 4_096;
 /// The maximum number of local entries that one slice looks up in the sender's list of current entries.
 const COMPARED: u32 = 1 << 16;
@@ -37,11 +37,11 @@ pub(crate) struct Reset {
     sender: SenderDots,
     /// The position in the local table up to which entries have been compared with the sender's.
     compared: u32,
-    /// The disk records of the earlier slices.
+    /// The disk records that earlier slices produced. The last slice writes them all in one transaction.
     records: Vec<Record>,
 }
 
-/// The dots that the sender of a reset has seen, and those for which it still holds an entry.
+/// The dots that the sender of a full resync has seen, and the dots of the entries that it currently holds.
 #[derive(Clone, Debug)]
 struct SenderDots {
     seen: BTreeMap<Slot, Seen>,
@@ -67,9 +67,8 @@ impl SenderDots {
 }
 
 impl Store {
-    /// Whether a large reset (full resync) is in progress: it is being applied in slices, written or
-    /// reported. Meanwhile, local writes do not reach the disk, and some changes have no
-    /// [`Output::Changed`](crate::Output) yet.
+    /// Whether a large full resync is in progress. It lasts until all its slices are applied, on disk, and
+    /// reported as [`Output::Changed`](crate::Output). During that time, local writes do not reach the disk.
     #[must_use]
     pub const fn is_resetting(&self) -> bool {
         self.reset_flush.is_some()
@@ -82,7 +81,7 @@ impl Store {
         }
     }
 
-    /// Starts to apply a reset. A small one is complete when this returns.
+    /// Starts to apply a full resync. If it fits in one slice, it is complete when this function returns.
     pub(crate) fn start_reset(
         &mut self,
         from: NodeId,
@@ -117,9 +116,10 @@ impl Store {
             return;
         }
         reset.records.extend(self.batch.take_records());
-        // Trim the batch to save memory. `learned` need not list dots that the sender has seen, because the
-        // last slice records the sender's whole version vector. `fresh` needs only one entry, because a large
-        // sync is not pushed to peers: that entry just triggers the message that prompts them to sync.
+        // The batch grows with each slice, so trim it to save memory. Remove the sender's dots from
+        // `learned`, because the last slice adds the sender's whole version vector. Keep only one entry in
+        // `fresh`, the list of entries to push. A large sync is not pushed, and one entry is enough to make
+        // this node prompt its peers to sync.
         let is_covered = |(slot, first, last): (Slot, u64, u64)| {
             first == last && reset.sender.has_seen((slot, first))
         };
@@ -198,7 +198,7 @@ impl Store {
             self.learn(slot, theirs);
         }
         if let (true, Some(&slot)) = (self.batch.learned.is_empty(), has.seen.keys().next()) {
-            // An empty range forces a disk transaction even though nothing is new.
+            // Nothing is new. Add an empty range (1 to 0), so that a disk transaction is submitted anyway.
             self.batch.learned.push((slot, 1, 0));
         }
         for (origin, floor) in marker.floors {
@@ -232,7 +232,7 @@ impl Store {
     fn lists_by_slot(&mut self, lists: Vec<(Origin, Vec<u64>)>) -> BTreeMap<Slot, Vec<u64>> {
         let mut by_slot: BTreeMap<Slot, Vec<u64>> = BTreeMap::new();
         for (origin, seqs) in lists {
-            // A long list arrives in several pieces, in order.
+            // An origin's list may have arrived in several ordered pieces, so append instead of replacing.
             by_slot.entry(self.slot(origin)).or_default().extend(seqs);
         }
         by_slot

@@ -108,7 +108,7 @@ impl Seen {
         self.beyond.splice(from..until, [joined]);
     }
 
-    /// Adds all that `other` has seen.
+    /// Adds all numbers in `other` to this set.
     pub fn join(&mut self, other: &Self) {
         self.add(1, other.prefix);
         for &(first, last) in &other.beyond {

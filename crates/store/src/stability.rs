@@ -24,8 +24,8 @@ const SWEEP: usize = 4_000;
 /// The maximum number of entries that one sweep moves from a former origin to this process's.
 const COPIES: usize = 200;
 
-/// A pending collection. The tombstones and causal contexts of the `stable` entries, which all peers have,
-/// are collected once the `wanted` writes are on this node's disk.
+/// A planned garbage collection. `stable` lists entries that all peers have on disk. Their tombstones and
+/// causal contexts are collected once this node has the peers' writes in `wanted` on its own disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<(Slot, u64, EntryId)>,
@@ -33,8 +33,8 @@ pub(crate) struct Barrier {
 }
 
 impl Store {
-    /// Retires an origin whose node is gone for good. Later sweeps move the origin's entries to a live
-    /// origin, and then close the retired one.
+    /// Marks an origin whose node is gone for good. Garbage collection later rewrites the origin's entries
+    /// under a live origin, and then closes the old origin (marks it as finished).
     pub(crate) fn retire(&mut self, origin: Origin) {
         if !self.can_admit_origin(origin) {
             return;
@@ -52,9 +52,9 @@ impl Store {
         self.move_and_close();
     }
 
-    /// Sets each origin's `stable`: the sequence number up to which this node and all peers in `frontier`
-    /// have its writes on disk. This costs O(peers × origins), so it runs on demand and at most once per
-    /// sweep.
+    /// For each origin, computes `stable`: the sequence number up to which this node and all peers in
+    /// `frontier` have the origin's writes on disk. This costs O(peers × origins), so it runs on demand and
+    /// at most once per round of garbage collection.
     fn compute_stable_prefixes(&mut self) {
         if std::mem::replace(&mut self.is_settled, true) {
             return;
@@ -79,7 +79,8 @@ impl Store {
         if known.is_closed() {
             return true;
         }
-        // Fast path: the peer that was furthest behind last time usually still lacks the write.
+        // Check the peer that was furthest behind last time first. It usually lacks the write, which avoids
+        // scanning all peers.
         if !self.is_settled && (known.durable.prefix() < seq || self.lags(known.laggard, slot, seq))
         {
             return false;
@@ -88,14 +89,14 @@ impl Store {
         self.known[usize::from(slot)].stable >= seq
     }
 
-    /// Whether peer `id` blocks collection: it is in `frontier` and lacks a write of the origin up to `seq`.
+    /// Whether garbage collection waits for peer `id`, and that peer lacks a write of the origin up to `seq`.
     fn lags(&self, id: NodeId, slot: Slot, seq: u64) -> bool {
         let prefix = |peer: &Peer| peer.claims.prefix(slot);
         self.frontier.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
     }
 
-    /// Whether garbage collection waits for a peer that has not reported any dots yet. If so, only
-    /// the writes of closed origins are stable. Other tombstones are collected only after [`DELETE_MAX`].
+    /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer blocks all
+    /// collection, except for closed (finished) origins and for tombstones older than [`DELETE_MAX`].
     fn has_peer_without_claims(&mut self) -> bool {
         while let Some(id) = self.maybe_without_claims {
             if self
@@ -111,10 +112,10 @@ impl Store {
         false
     }
 
-    /// Collects tombstones and causal contexts in two steps. First it selects the entries that all peers
-    /// have. Then it waits until this node has every write that the peers had at that time. The wait is
-    /// needed because a peer may have copied an entry to its own origin before it saw the entry's delete. The
-    /// tombstone must still be here when that copy arrives, to supersede it.
+    /// Garbage-collects tombstones and causal contexts in two steps. The first selects the entries that all
+    /// peers have. The second collects them, once this node has every write that the peers had at the first
+    /// step. The wait is needed because a peer may have moved an entry to its own origin before it saw the
+    /// entry's delete. The tombstone must be here when that copy arrives, to supersede the copy.
     fn clear_contexts_and_deletes(&mut self) {
         if let Some(barrier) = self.barrier.take_if(|barrier| {
             let is_here = |(slot, seen): (&Slot, &Seen)| {
@@ -130,7 +131,7 @@ impl Store {
             }
         }
         self.collect_overdue();
-        // If the barrier waits for writes that no peer has any more, it would wait forever. Replace it.
+        // The planned collection (`barrier`) may wait for writes that all peers have lost. If so, replace it.
         let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
         if is_lost || self.barrier.is_none() {
             self.barrier = self.raise_barrier();
@@ -141,7 +142,7 @@ impl Store {
     fn collect_overdue(&mut self) {
         let late = |since| self.now.since(since) > DELETE_MAX;
         if !late(Time::ZERO) {
-            // Nothing can be overdue before the process has run that long.
+            // The process has run for less than `DELETE_MAX`, so nothing can be overdue.
             return;
         }
         let overdue: Vec<(Slot, u64, EntryId)> = self
@@ -214,8 +215,7 @@ impl Store {
         stable
     }
 
-    /// For each origin of which this node lacks some dots, the dots that the peers in `frontier` have on
-    /// disk.
+    /// Returns the dots that the peers in `frontier` have on disk, for each origin on which a peer is ahead.
     fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
         let mut all: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut last: Option<&Claims> = None;
@@ -254,8 +254,8 @@ impl Store {
             self.clear_context(at);
             self.write_entry(at);
             self.raise_floor(origin, seq);
-            // Without the context, a node that never saw the replaced writes would accept them as new. Raise
-            // the floors of their origins too, so that such a node gets a full resync.
+            // The context is gone, so a node that never saw the replaced writes would accept them as new.
+            // Mark those writes as garbage-collected too, so that such a node gets a full resync.
             for (over, max) in over {
                 let origin = self.known[usize::from(over)].origin;
                 self.raise_floor(origin, max);
@@ -265,13 +265,14 @@ impl Store {
             self.waiting.remove(&(slot, seq));
             return;
         }
-        // Drop the tombstone even if the key has a concurrent write. The delete never affected that write.
+        // A delete does not supersede concurrent writes, so drop the tombstone even if the key has one.
         self.raise_floor(origin, seq);
         self.drop_entry(at);
     }
 
-    /// Clears the list of writes that an entry replaces. Keeps `copy_of`, because a write that replaces the
-    /// original may arrive at any time, and must then supersede the copy on every node.
+    /// Clears the list of writes that an entry replaces. If the entry was moved from another origin, keeps
+    /// `copy_of`: an overwrite of the original can arrive at any time, and must supersede the moved entry
+    /// too.
     fn clear_context(&mut self, at: EntryId) {
         if let Some(context) = self.contexts.get_mut(&at) {
             context.over.clear();
@@ -315,8 +316,8 @@ impl Store {
     }
 
     fn move_entries(&mut self, slot: Slot) {
-        // Do not move tombstones, because garbage collection removes them. The exception is a tombstone after
-        // a gap in the origin's sequence numbers: it can be collected only once it has been moved.
+        // Skip tombstones, because garbage collection removes them. A tombstone after a gap in the origin's
+        // sequence numbers cannot be collected under that origin, so move it like any other entry.
         let prefix = self.known[usize::from(slot)].seen.prefix();
         let stays =
             |at: &EntryId| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
@@ -333,9 +334,9 @@ impl Store {
         }
     }
 
-    /// Whether an entry can be moved to this process's origin. Not if that origin has a concurrent entry for
-    /// the key, because the copy would supersede it. Also not if a write to the key waits for the disk,
-    /// because that write may already move or replace the entry.
+    /// Whether an entry can be moved to this process's origin. Returns false if this origin has a concurrent
+    /// entry for the key, because the moved entry would supersede that one. Also returns false if a write to
+    /// the key is waiting for the disk, because that write may already move or replace the entry.
     fn may_copy(&self, at: EntryId) -> bool {
         let key = &self.table.key(at).whole();
         let is_mine = |other: EntryId| Some(self.table.dot(other).0) == self.mine;
@@ -378,9 +379,9 @@ impl Store {
         }
     }
 
-    /// Closes an origin because a peer has closed it with the dots `all`. Called after a complete sync. If
-    /// this node holds entries outside `all`, it later moves them to a live origin and closes the origin
-    /// again.
+    /// Closes an origin (marks it as finished) after a complete sync with a peer that has closed it. `all`
+    /// holds the origin's dots on that peer. If this node has entries with other dots, it later moves them to
+    /// a live origin and closes the old origin again.
     pub(crate) fn adopt_retired(&mut self, origin: Origin, mut all: Seen) {
         let slot = self.slot(origin);
         let known = &mut self.known[usize::from(slot)];
@@ -389,10 +390,10 @@ impl Store {
         }
         if Some(slot) == self.mine {
             if !self.staged.is_empty() {
-                // Local writes under this origin still wait for the disk. A later sync will close it.
+                // Local writes under this origin are waiting for the disk, so close it in a later sync.
                 return;
             }
-            // Peers closed this node's current origin, so the next write takes a fresh one.
+            // A peer has marked this node's origin as finished, so the next write must use a new origin.
             self.mine = None;
             known.was_mine = true;
             self.last_seq = 0;
@@ -445,7 +446,7 @@ mod tests {
                 let from = NodeId(2 + rng.below(PEERS));
                 let mut reported = BTreeMap::new();
                 for slot in 0..Slot::try_from(rng.below(ORIGINS + 1)).expect("small") {
-                    // A random value may be lower than before (a disk rollback), or ahead of this node.
+                    // The reported number may decrease, as after a disk rollback, or exceed this node's.
                     reported.insert(slot, Seen::up_to(rng.below(9)));
                 }
                 store.peers.entry(from).or_default();
@@ -466,7 +467,8 @@ mod tests {
         all.chain([own]).min().expect("its own")
     }
 
-    /// Regression test: `laggard`, the cached slowest peer, still blocked collection after it was removed.
+    /// Regression test: the store caches its slowest peer, and that peer kept blocking garbage collection
+    /// after it was removed from the cluster.
     #[test]
     fn a_write_can_be_garbage_collected_exactly_when_every_awaited_peer_has_it_on_disk() {
         for seed in 0..300 {

@@ -43,12 +43,10 @@ impl StagedWrites {
         Some(first)
     }
 
-    /// Whether a write is staged under `key`.
     pub(crate) fn has(&self, key: &[u8]) -> bool {
         self.keys.contains_key(key)
     }
 
-    /// The writes staged under `key`.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = &Staged> {
         let some = if self.has(key) { self.queue.len() } else { 0 };
         let all = self.queue.iter().take(some);

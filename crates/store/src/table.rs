@@ -23,13 +23,12 @@ const SEARCH_OFFSETS: usize = 16;
 pub(crate) struct EntryId(u32);
 
 impl EntryId {
-    /// Its position for [`Table::within`].
+    /// Returns the entry's position in the table, as used by [`Table::within`].
     pub(crate) const fn position(self) -> u32 {
         self.0
     }
 }
 
-/// A key and its value.
 #[derive(Clone, Debug)]
 enum Content {
     /// The key followed by the value, owned by the table alone.
@@ -95,7 +94,6 @@ const EMPTY: Bucket = Bucket {
     hash: 0,
 };
 
-/// All entries.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     entries: Vec<Vec<Entry>>,
@@ -189,7 +187,7 @@ impl Table {
         })
     }
 
-    /// Whether `at` still holds the write with this origin and sequence number; indexes are reused.
+    /// Whether `at` holds the write with this origin and sequence number. A saved index may have been reused.
     pub(crate) fn is(&self, at: EntryId, origin: u16, seq: u64) -> bool {
         let entry = self.entry(at.0);
         entry.key_len != 0 && entry.origin == origin && entry.seq == seq
@@ -208,9 +206,8 @@ impl Table {
         })
     }
 
-    /// The entries of an origin with sequence number `first` or higher, oldest first. `near` is a hint for
-    /// where to start searching. If it is no longer an entry of the origin, the search starts at the newest
-    /// entry.
+    /// The entries of an origin with sequence number `first` or higher, oldest first. The search starts at
+    /// the hint `near`, or at the newest entry if `near` no longer belongs to the origin.
     pub(crate) fn since(
         &self,
         origin: u16,
@@ -397,7 +394,7 @@ impl Table {
                 return;
             }
             let wanted = bucket.hash as usize & mask;
-            // An entry stays if its hash position lies cyclically in (gap, place].
+            // A bucket stays in place if its ideal position `wanted` is in (gap, place], with wrap-around.
             let stays = (place.wrapping_sub(wanted) & mask) < (place.wrapping_sub(gap) & mask);
             if !stays {
                 self.index[gap] = bucket;
@@ -506,7 +503,7 @@ mod tests {
     fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
         let values: [(&[u8], &[u8], usize); 4] = [
             (b"key", b"value", 3),
-            // Both values contain their key minus its first byte, but the second too far from its start.
+            // The next two values contain "name". Only the first has it early enough to reuse it for the key.
             (b"fname", b"..name and more", 0),
             (b"sname", b"0123456789012345name", 5),
             (b"f", b"", 1),
@@ -537,7 +534,6 @@ mod tests {
                 (&*table.key(other).whole(), table.value(other)),
                 (&b"other"[..], None)
             );
-            // The reader's reference outlives the entry.
             table.remove(at);
             assert_eq!((&shared[begins..], Arc::strong_count(&shared)), (value, 1));
             assert_eq!(table.under(key).count(), 0);

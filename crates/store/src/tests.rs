@@ -14,8 +14,8 @@ use self::cluster::{TestCluster, datagram, lone_store, peers};
 use crate::{Config, Defect, FlushId, Input, Message, Output, Record, Store};
 
 /// The reference model is an observed-remove set of (key, value) pairs from the `crdts` crate, version 7. A
-/// write removes all pairs that its writer sees for the key, and adds one. The crate's map of registers is
-/// unsuitable as a model, because merging a removal strips causal history from the remaining registers.
+/// write removes all pairs that its writer sees for the key, and adds one. The crate's map of registers does
+/// not work as a model, because merging a removal into that map erases the other registers' causal history.
 #[test]
 fn the_store_matches_an_independent_crdt_after_the_same_history() {
     for seed in 0..300 {
@@ -38,7 +38,6 @@ fn the_store_matches_an_independent_crdt_after_the_same_history() {
                     remove_key(oracles.get_mut(&id).expect("one of three"), &key);
                 }
                 _ => {
-                    // A full sync in both directions.
                     let other = id % 3 + 1;
                     cluster.join(id, other);
                     let mut joined = oracles[&id].clone();
@@ -73,7 +72,6 @@ fn remove_key(oracle: &mut Oracle, key: &str) {
     }
 }
 
-/// Exchanges lead to the same state, regardless of their order and repetition.
 #[test]
 fn syncing_replicas_is_commutative_associative_and_idempotent() {
     for seed in 0..300 {
@@ -178,7 +176,7 @@ fn a_tombstone_is_collected_once_every_node_has_seen_it() {
     }
 }
 
-/// Without a full resync (`Defect::FloorIgnored`), the returning node keeps the deleted key indefinitely.
+/// A second run disables full resyncs with `Defect::FloorIgnored`. The deleted key must survive in that run.
 #[test]
 fn a_node_that_missed_a_delete_does_not_resurrect_the_key_after_the_tombstone_is_gone() {
     for defect in [None, Some(Defect::FloorIgnored)] {
@@ -204,7 +202,6 @@ fn a_restart_from_a_rolled_back_disk_loses_no_write_and_reuses_no_dot() {
     cluster.put(1, "k", "old");
     cluster.run(2 * SECOND);
     let before = cluster.store(1).version().expect("it has written");
-    // Back up node 1's disk, make a second write that the peer receives, and then restore the backup.
     cluster.disk(1).back_up();
     cluster.put(1, "k", "new");
     cluster.run(2 * SECOND);

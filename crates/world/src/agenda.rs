@@ -62,7 +62,7 @@ struct Entry<E> {
 }
 
 impl<E> Ord for Entry<E> {
-    /// Reversed, because the heap yields its greatest entry first.
+    /// Compares in reverse, so that the max-heap returns the earliest event first.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.at, other.nth).cmp(&(self.at, self.nth))
     }

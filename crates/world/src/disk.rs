@@ -18,7 +18,7 @@ pub struct Disk {
     pending: VecDeque<(u64, Vec<Write>, Time)>,
     /// An older state, which a rollback restores.
     backup: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Whether writes complete without being stored, for simulations in which no host restarts.
+    /// If true, writes complete but are not stored. Use this only in simulations in which no host restarts.
     pub forgets: bool,
     /// A fixed latency for every write, instead of a random one.
     pub latency: Option<Duration>,

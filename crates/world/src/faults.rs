@@ -15,9 +15,9 @@ pub enum DiskAfter {
     Kept,
     /// The disk is empty.
     Wiped,
-    /// An older state, as after a restored backup or with a controller that ignores flushes.
+    /// The disk has an older state, as if a backup was restored or its controller ignored flushes.
     RolledBack,
-    /// Another host's content, as after an operator copied the data directory.
+    /// The disk has another host's content, as if an operator had copied the data directory.
     CopyOf(Host),
 }
 
@@ -51,17 +51,17 @@ pub enum Fault {
 /// The kinds of faults that a generated plan may contain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mix {
-    /// Loss, delay, duplication, reordering, corruption, slow links.
+    /// Enables links that are slow, or that lose, delay, duplicate, reorder or corrupt packets.
     pub bad_links: bool,
-    /// Partitions, also one-way.
+    /// Enables partitions, including one-way partitions.
     pub partitions: bool,
-    /// Crashes that keep the disk, of one process or of all at once.
+    /// Enables crashes of one process, or of all at once, after which the disk is intact.
     pub crashes: bool,
-    /// Slow disks, and crashes after which the disk is empty, rolled back or a copy.
+    /// Enables slow disks, and crashes after which the disk is empty, rolled back or a copy of another.
     pub disks: bool,
     /// The longest stall of a process, or zero for no stalls.
     pub pauses: Duration,
-    /// Address changes.
+    /// Enables changes of a host's address.
     pub moves: bool,
 }
 

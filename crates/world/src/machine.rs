@@ -11,18 +11,18 @@ pub(crate) struct Machine<N> {
     pub(crate) boot_count: u64,
     /// The simulation time at which the host's clock read zero.
     pub(crate) booted: Time,
-    /// How much faster its clock runs, in millionths.
+    /// How much faster the host's clock runs than the simulation time, in parts per million.
     pub(crate) drift: i64,
-    /// How far its wall clock is ahead, in milliseconds.
+    /// How far the host's wall clock is ahead of the true time, in milliseconds.
     pub(crate) skew_ms: u64,
     pub(crate) address: SocketAddr,
     /// The number of address changes so far.
     pub(crate) moves: u8,
     pub(crate) disk: Disk,
-    /// The simulation time of the node's next tick. Outdated wake-up events are ignored.
+    /// The simulation time of the node's next tick. Wake-up events that fire before this time are ignored.
     pub(crate) wake: Option<Time>,
     pub(crate) paused_until: Time,
-    /// The number of datagrams in its socket buffer while it is paused.
+    /// The number of datagrams that have arrived for the host's process during its current stall.
     pub(crate) waiting: u32,
 }
 

@@ -79,11 +79,11 @@ pub struct Arrival {
 pub struct Bytes {
     /// Datagrams handed to the network.
     pub datagrams: u64,
-    /// Their bytes, without headers.
+    /// The total size of the datagrams in bytes, without headers.
     pub datagram_bytes: u64,
     /// Stream messages handed to the network.
     pub streams: u64,
-    /// Their bytes, without headers.
+    /// The total size of the stream messages in bytes, without headers.
     pub stream_bytes: u64,
 }
 

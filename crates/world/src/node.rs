@@ -44,7 +44,7 @@ pub enum Effect<O> {
 /// The environment of a starting process.
 #[derive(Clone, Debug)]
 pub struct Boot {
-    /// The host on which it runs.
+    /// The host on which the process runs.
     pub host: Host,
     /// The boot number: how often this host's process was started before.
     pub life: u64,
@@ -54,7 +54,7 @@ pub struct Boot {
     pub wall_ms: u64,
     /// How far the wall clock is ahead of the true time, in milliseconds.
     pub skew_ms: u64,
-    /// How much faster its clock runs than the true time, in millionths.
+    /// How much faster the host's clock runs than the true time, in parts per million.
     pub drift: i64,
     /// The host's current address.
     pub address: SocketAddr,
@@ -81,7 +81,7 @@ pub enum Happened<C> {
     Persisted(u64),
     /// The host got another address.
     Moved,
-    /// Another fault began or ended.
+    /// A fault occurred that has no variant of its own here.
     Faulted(Fault),
 }
 

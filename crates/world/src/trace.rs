@@ -1,4 +1,4 @@
-//! A readable trace with one line per event. It keeps the last lines and a checksum of all.
+//! A readable trace with one line per event. It keeps the most recent lines, and a checksum of all lines.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Display};

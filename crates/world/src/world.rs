@@ -23,7 +23,8 @@ enum Event<C> {
     Boot(Host),
     DiskIsFast(Host),
     Datagram(SocketAddr, SocketAddr, Vec<u8>),
-    /// A stream message. The `u64` is the receiver's boot count when it was sent, so that a restart drops it.
+    /// A stream message. The `u64` is the receiver's boot count at the time of sending. The message is
+    /// dropped if the receiver has restarted since.
     Stream(Host, u64, SocketAddr, Vec<u8>),
     Wake(Host, u64),
     Disk(Host, u64),
@@ -180,7 +181,7 @@ impl<N: Node> World<N> {
     /// Processes the next event if it is due by `end`. Otherwise advances the clock to `end`.
     pub fn step_until(&mut self, end: Time) -> Option<Step<N>> {
         while let Some((at, event)) = self.agenda.pop_due(end) {
-            // `skip` can move the clock past scheduled events. Do not move it back when they are processed.
+            // An event can be overdue after `skip` has advanced the clock. Never move the clock backwards.
             self.now = self.now.max(at);
             if let Some(step) = self.process(event) {
                 return Some(step);
@@ -225,8 +226,8 @@ impl<N: Node> World<N> {
         }
     }
 
-    /// Returns the event, unless its process is stalled. In that case, postpones the event until the stall
-    /// ends, or drops it if it is a datagram and the socket buffer is full.
+    /// Returns the event if its process is not stalled. An event for a stalled process is postponed until the
+    /// stall ends. A datagram is dropped instead if the socket buffer is full.
     fn unless_paused(&mut self, event: Event<N::Call>) -> Option<Event<N::Call>> {
         let host = match &event {
             Event::Datagram(to, ..) => self.hosts_by_address.get(to).copied(),

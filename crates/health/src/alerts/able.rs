@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use base::hash64;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// Two membership incarnation numbers that differ by less than this belong to one process. A running node
-/// adds only one each time it denies being dead, whereas a restart adds the elapsed milliseconds.
+/// Two incarnation numbers of a node belong to the same process if they differ by less than this. A running
+/// node adds 1 to its number each time it denies being dead. A restart adds the elapsed milliseconds.
 const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
 /// A node's store entry that lists the sinks that it can send to.

@@ -53,8 +53,8 @@ impl Absences {
         certain.map(|(name, it)| (node_id(name), it.since))
     }
 
-    /// Replaces the absences, and returns a [`Subject`] for each node or zone that has changed. For an
-    /// absence that began before this node restarted, `inherited` returns the start time.
+    /// Sets the nodes and zones that are absent now, and returns a [`Subject`] for each new or changed
+    /// absence. `inherited` looks up the start time of an absence that began before this node restarted.
     pub(crate) fn update(
         &mut self,
         (now, wall): (Time, Wall),

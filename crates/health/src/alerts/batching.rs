@@ -36,12 +36,12 @@ const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 const ITEMS_MAX: usize = 10_000;
 /// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
 const BACKLOG: Duration = Duration::from_secs(30);
-/// A peer writes a delivery record before sending, and deletes it if the attempt fails. Over a lossy link the
-/// deletion may be late, so wait this much longer before sending a recovery for an alert not marked
-/// delivered.
+/// A peer writes a delivery record before it sends an alert, and deletes the record if sending fails. A lossy
+/// link may delay the deletion. If the record shows no delivery, this node therefore waits this much longer
+/// before it sends a recovery.
 const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
-/// Alerts count as piled up only if their sink was unreachable for this long. Shorter failures are frequent
-/// on a lossy link, and must not stop the calls to a dead man's switch (an external monitor of this checker).
+/// If a sink was unreachable for this long, alerts may have piled up, so calls to a dead man's switch (an
+/// external monitor) are suspended. Shorter failures are ignored, because a lossy link has many of them.
 const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
@@ -61,8 +61,8 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
-        // `awaited` holds back recoveries for delivery records that arrived before their incidents. Drop its
-        // expired entries, unless this node's link is lossy and may still be delaying the incidents.
+        // A delivery record that arrives before its incident looks like a recovery, so `awaited` delays that
+        // recovery. End the expired delays, unless this node's link is lossy and the incident may yet arrive.
         if !self.avoided.is_lossy(sink) {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
@@ -90,7 +90,8 @@ impl Alerts {
             .retain(|_, at| now.since(*at) < RECOVERY_KEPT);
         delivery.held.retain(|id, _| self.subjects.contains_key(id));
         if !self.is_complete || now < self.hold_until {
-            // Wait until all incidents are known, or a missing one would look like a recovery.
+            // This node may not know all incidents yet. Try again later, because a missing incident would be
+            // mistaken for a recovery.
             return self.wake(self.hold_until.max(now + POLL_EVERY));
         }
         if let Some((at, node)) = delivery.failures.next_expiry() {
@@ -184,8 +185,8 @@ impl Alerts {
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
-    /// If this node's link to the sink is lossy, stores a failure so that another node sends instead. Waiting
-    /// for a request to fail is not enough: over such a link, this node may not learn that an alert is due.
+    /// If this node's link to the sink is lossy, stores a failure so that another node becomes the sender.
+    /// This does not wait for a request to fail, because the node may not even learn that an alert is due.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
@@ -199,9 +200,9 @@ impl Alerts {
         }
     }
 
-    /// Keeps nodes with older releases from sending. They do not know of gaps or of targets restricted to
-    /// zones (`from`), and would send false recoveries for those. The first up-to-date node in the order of
-    /// senders stores a [`Failure`] for each older node, so that no older node is chosen as the sender.
+    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for each of
+    /// them. Only the first up-to-date node in `delivery.order` does this. Older releases would send false
+    /// recoveries for gaps and for targets that are restricted to zones (`from`), because they know neither.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -238,7 +239,7 @@ impl Alerts {
         }
     }
 
-    /// Clears a sink's failures when nothing is left to send, as no successful delivery would clear them.
+    /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some((_, failure)) = &mut delivery.postponed {
@@ -291,7 +292,7 @@ impl Alerts {
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
         let (begins, ends) = (new(Act::Begins), new(Act::Ends));
-        // Faults have their own batching timer: waiting for other nodes' faults must not delay an outage.
+        // Warnings about faults wait for other nodes' faults on a separate timer, so outages are not delayed.
         let (faults, begins): (Vec<_>, Vec<_>) =
             begins.into_iter().partition(|a| a.record.kind.is_fault());
         let faults_wait = waited(&mut delivery.faults_since, &faults, now)
@@ -300,8 +301,8 @@ impl Alerts {
             // If the sink's delay (`after`) ends soon for another alert, wait and send them together.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
-            // The batching timer restarts whenever another node takes over as sender. So that an alert is not
-            // delayed repeatedly, stop waiting once an outage is `OVERDUE`.
+            // Each node that takes over as sender restarts the batching timer, which could delay an alert
+            // again and again. Stop batching once an outage alert has been due for `OVERDUE`.
             let is_overdue = |Alert { id, record, .. }: &&Alert| {
                 record.kind == Kind::Outage
                     && after(record.began, sink.after + OVERDUE) <= wall
@@ -398,8 +399,9 @@ impl Alerts {
         });
     }
 
-    /// Whether more targets are likely to go down soon. This node cannot see failing checks on other nodes,
-    /// so if the new alerts (`begins`) include two recent outages, it expects more for one check interval.
+    /// Whether more targets are likely to go down soon, so that the new alerts (`begins`) should wait. That
+    /// is so if checks are failing on this node. Checks on other nodes are not visible here, so two recent
+    /// outages in `begins` also count as such a sign, for one check interval.
     fn expects_more(
         &mut self,
         begins: &[&Alert],

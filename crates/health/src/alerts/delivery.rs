@@ -29,8 +29,8 @@ pub(super) struct Delivery {
     pub(super) order: Vec<Arc<str>>,
     /// What the sink has or may have received, by the id of the target or node.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
-    /// Targets and nodes whose delivery record arrived before the incident that it describes. No recovery is
-    /// sent for them until the given time.
+    /// A delivery record that arrives before its incident looks as if the incident had ended. For each target
+    /// or node with such a record, this holds the time until which no recovery is sent.
     pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     pub(super) retries: Retries,
@@ -41,14 +41,15 @@ pub(super) struct Delivery {
     pub(super) evaluation: Option<Due>,
     /// The messages that are due, most urgent first.
     pub(super) queue: VecDeque<Batch>,
-    /// Targets and nodes that have changed since the search for due alerts began. Their alerts are not sent.
+    /// Targets and nodes that have changed since the search for due alerts began. Their alerts may be wrong,
+    /// and are not sent until the next search.
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// A *group* is the incidents that were first sent in one message. This maps each group to the most
     /// severe kind among its delivered incidents that are still open, or to `None` if there are none.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
-    /// By group, the last recovery that was sent while other incidents kept the group open. It is sent again
-    /// to close the group once the group has no delivery records left. This is needed after a partition, in
-    /// which each side may end some of the incidents while neither side closes the group.
+    /// For each open group, the last recovery that was sent. During a partition, each side may end some of a
+    /// group's incidents, so that neither side closes the group. Once the group has no delivery records left,
+    /// this recovery is sent again to close it.
     pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
@@ -66,14 +67,14 @@ pub(super) struct Delivery {
     pub(super) avoided_since: Option<Time>,
     /// No node has reached the sink for a long time, so many alerts may have piled up.
     pub(super) has_backlog: bool,
-    /// The sink was unreachable. If it is a dead man's switch (an external monitor that expects regular
-    /// calls), the calls resume only at this time.
+    /// If the sink is a dead man's switch (an external monitor that expects regular calls) and has been
+    /// unreachable, this node resumes the calls only at this time.
     pub(super) settled_at: Time,
-    /// Like `begins_since`, for recoveries and for warnings about faults.
+    /// Since when recoveries have waited to be batched. `faults_since` is the same for warnings about faults.
     pub(super) ends_since: Option<Time>,
     pub(super) faults_since: Option<Time>,
-    /// When all open incidents are next sent again (`Sink::repeat`). `repeated` holds those already delivered
-    /// in the current round.
+    /// When all open incidents are next sent again (`Sink::repeat`). `repeated` holds the incidents that have
+    /// been delivered since the last such time.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
 }
@@ -94,8 +95,8 @@ pub(super) type AlertKey = (Arc<str>, Act, (Kind, Wall, u64));
 impl Alert {
     pub(super) fn key(&self) -> AlertKey {
         let (kind, began, group) = self.record.key();
-        // For `Begins`, leave the group out of the key. A failed attempt deletes the record that holds the
-        // group, and the retry must still have the same key.
+        // A failed attempt to send a `Begins` alert deletes the delivery record, and with it the group id.
+        // Leave the group id out of the key, so that the retry has the same key as the first attempt.
         let group = if self.act == Act::Begins { 0 } else { group };
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }

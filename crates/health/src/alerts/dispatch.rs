@@ -87,9 +87,9 @@ impl Alerts {
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
-        // Concurrent requests may arrive in any order, so skip an alert if a message in flight is about the
-        // same incident. For a sink that tracks groups (incidents first sent together), a group's recoveries
-        // must also not be in flight at the same time as its other alerts.
+        // Concurrent requests may arrive in any order, so skip an alert if a message about the same incident
+        // is in flight. A sink with `is_keyed` treats the incidents of one `group` as a unit. For such a
+        // sink, also never have a group's recoveries and its other alerts in flight at the same time.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
         let incidents: BTreeSet<_> = delivery.in_flight().map(incident).collect();
         let groups = delivery.in_flight().filter(|_| sink.is_keyed);
@@ -135,14 +135,15 @@ impl Alerts {
             }
         }
         let (mut waits, mut group) = (BTreeSet::new(), None);
-        // `group` identifies the message that first reported an incident. Keep it if it is already set,
-        // because a retry may batch the alert with different ones.
+        // Give the new incidents a shared `group` id, which identifies the message that first reported them.
+        // A retried alert keeps its id, even if the alert is now batched with other alerts.
         for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
             if alert.record.group == 0 {
                 alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
             }
             if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
-                // Record before sending: if this node dies, its successor must send the recovery.
+                // Store the record before sending. If this node dies, the next sender then knows that the
+                // sink may need a recovery.
                 delivery.put(&alert.id, alert.record.clone());
                 waits.insert(self.write_records(sink, delivery, &alert.id));
             }
@@ -188,11 +189,13 @@ impl Alerts {
             _ => End::Well,
         };
         let is_outage = record.kind == Kind::Outage;
-        // An outage ends at the target's last state change. A gap ends without a state change, so use `wall`.
+        // The end time of an outage is the target's last state change. A gap also counts as an outage, but
+        // ends without a state change, so its end time is the current time.
         let has_turned = is_outage && subject.since >= record.began;
         let at = if has_turned { subject.since } else { wall };
-        // A group is the incidents first sent in one message. Older releases mixed outages and warnings in a
-        // group, so let the recovery of the last outage close the group even if warnings are still open.
+        // Incidents that were first sent in one message form a group, which the last recovery closes. Older
+        // releases mixed outages and warnings in one group. The recovery of the last outage closes such a
+        // group even if warnings are still open.
         let open = delivery.groups.get(&record.group).copied().flatten();
         let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
         Item {

@@ -53,7 +53,8 @@ pub(super) struct Due {
     pub(super) are_silences_old: bool,
     /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
-    /// Where the next slice continues: the last id visited among the subjects, and among the records.
+    /// The last id that was visited in `Evaluation::subjects`. `record` is the same for `Delivery::records`.
+    /// The next slice of the search continues after these ids.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
     has_dependents: bool,
@@ -182,8 +183,8 @@ impl Evaluation<'_> {
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
     }
 
-    /// For an incident that already has the delivery record `known`: the record to send it with again, if a
-    /// retry or reminder is due or the incident has become more severe.
+    /// Decides whether to resend an incident that has the delivery record `known`. If a retry or reminder is
+    /// due, or the incident has become more severe, returns the record for the new alert.
     fn again(&mut self, known: &DeliveryRecord, incident: &Incident) -> Option<DeliveryRecord> {
         let is_worse = incident.level > known.level;
         // Ignore `remind` for certificates: their warnings repeat on the days listed in `STEPS`.
@@ -234,7 +235,7 @@ impl Evaluation<'_> {
         counts && self.is_for_sink(subject, incident)
     }
 
-    /// Drops a target's outage alert if a dependency is down too, and the sink was or is being notified of it.
+    /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.explained.clear();
         let subjects = self.subjects;
@@ -266,13 +267,13 @@ impl Evaluation<'_> {
         // A dependency that no node can check may be healthy. Let it suppress only the alerts of dependents
         // that cannot be checked either.
         graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // One pair for each entry of `down`: (the sink knows of this outage or of a dependency's outage, the
-        // time at which a dependency last recovered).
+        // For each outage in `down`, `causes` holds whether the sink knows of that outage or of a
+        // dependency's outage, and when a dependency last recovered.
         let mut causes = vec![(false, None); down.len()];
         let mut explained = Vec::new();
         for members in graph.components() {
-            // `members` is one target, or all targets of a dependency cycle. Their `causes` are set only
-            // after this lookup, so targets in a cycle cannot suppress each other.
+            // `members` is one target, or all targets of a dependency cycle. Read `causes` for all members
+            // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
             let parents = members.iter().flat_map(|node| graph.parents(*node));
             let parents = parents.map(|parent| causes[*parent]);
             let has_cause = parents.clone().any(|(is_known, _)| is_known)
@@ -314,8 +315,8 @@ impl Evaluation<'_> {
                     self.push(id, Act::Ends, record);
                     continue;
                 }
-                // A group (the incidents first sent together) counts as open only if one of its open
-                // incidents was delivered. If a retry delivers an incident later, the group is reopened.
+                // This incident has not ended. It keeps its group (the incidents first sent together) open
+                // only if its alert was delivered. If a retry delivers the alert later, the group reopens.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
                 }
@@ -355,9 +356,9 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// When a certificate warning reached its current level. Level 2 and higher begin a fixed number of days
-/// ([`STEPS`]) before the expiry, which `incident.began` holds. Level 1 begins at a time that depends on the
-/// target's `cert_valid_for`. That setting is unknown here, so level 1 is treated like level 2.
+/// When a certificate warning reached its current severity level. Levels 2 and higher begin [`STEPS`] days
+/// before the expiry time, which is in `incident.began`. The start of level 1 depends on the target's
+/// `cert_valid_for`, which is not available here, so the start of level 2 is used instead.
 fn step(incident: &Incident) -> Wall {
     let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];

@@ -18,7 +18,8 @@ use crate::status::State;
 const GRACE: Duration = Duration::from_secs(15);
 /// How long to delay an alert about a fault or its end, so that other nodes' reports can join the message.
 pub(super) const GATHER: Duration = Duration::from_secs(5);
-/// How long to keep the stored faults of an unknown node. They may arrive before the news that it has joined.
+/// How long to keep the stored faults of an unknown node. A new node's faults may arrive before this node
+/// learns that the new node has joined.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
@@ -64,8 +65,8 @@ impl Faults {
         report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
     }
 
-    /// Call this while the node is disconnected. It restarts the grace period of a discovery fault, because
-    /// discovery is expected to fail then, and a warning could be delivered only after the fault has ended.
+    /// Restarts the grace period of a discovery fault. Call this while the node is disconnected. Discovery is
+    /// expected to fail then, and a warning could not be delivered until the fault had ended.
     pub(crate) fn disconnected(&mut self, now: Time) {
         if let Some(report) = self.reports.get_mut(&Fault::Discovery) {
             report.first_failure = report.first_failure.and(Some(now));

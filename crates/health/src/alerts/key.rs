@@ -3,16 +3,16 @@
 //! | key after `n` | value |
 //! |---|---|
 //! | `t`, sink, 0, subject | the sink's delivery records for the subject |
-//! | `o`, sink, 0, group | the last recovery that left this group open |
-//! | `u`, sink, 0, node | this node could not reach the sink |
+//! | `o`, sink, 0, group | the last recovery sent for a group of incidents that is still open |
+//! | `u`, sink, 0, node | the named node's failure to reach the sink |
 //! | `s`, id | a silence or an acknowledgement |
 //! | `w`, target | the warnings that the target's owner found |
 //! | `h`, target | the target's last heartbeat |
-//! | `b`, node | this node is isolated: it reaches no target |
-//! | `d`, node | this node is dead, and membership has dropped it |
-//! | `k`, node | the sinks that this node knows |
-//! | `f`, node | the faults of this node |
-//! | `g`, node | since when this node has seen gaps, by cause |
+//! | `b`, node | the named node is isolated: it reaches no target |
+//! | `d`, node | the named node is dead, and membership has dropped it |
+//! | `k`, node | the sinks that the named node can send to |
+//! | `f`, node | the faults of the named node |
+//! | `g`, node | for each cause of gaps, when the named node first saw it |
 
 use std::sync::Arc;
 

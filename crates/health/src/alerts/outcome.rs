@@ -62,13 +62,13 @@ impl Alerts {
     ) {
         self.record(sink, delivery, wall, batch, answer);
         if delivery.retries.streak > 0 || *answer != Answer::Delivered {
-            // A failure, or the first success after one, regroups the alerts to retry. Drop the queued
-            // retries, so that they are batched again.
+            // Both a failure and the first success after a failure change which alerts are retried together.
+            // Drop the queued retries, so that they are batched again.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);
-        // Clear the sink's throttled mark only when no other alert awaits a retry. Until then, the mark stops
-        // the calls to any dead man's switch (an external monitor of this checker).
+        // While the sink is marked as `THROTTLED`, no dead man's switch (an external monitor) is called. Keep
+        // the mark until the sink's pause is over and no other alert is waiting for a retry.
         let is_last = delivery.retries.count() <= batch.alerts.len();
         if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
@@ -77,8 +77,8 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
-                // Keep the sink marked as failing until no remaining retry is likely to succeed. The mark
-                // stops the calls to any dead man's switch.
+                // While the sink is marked as `FAILING`, no dead man's switch (an external monitor) is
+                // called. Keep the mark while any pending retry is likely to succeed.
                 if !delivery.retries.expects_success() {
                     self.set_failure(sink, delivery, now, FAILING.into(), None);
                 }
@@ -118,7 +118,7 @@ impl Alerts {
             // The sink asks for a pause. It would throttle other nodes too, so this node remains the sender.
             delivery.retries.not_before = now;
             delivery.postponed = Some((now + *wait, failure.clone()));
-            // Store the pause, so that peers also stop calling any dead man's switch.
+            // Store the pause, so that peers also stop reporting to external monitors that alerting works.
             return self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
         }
         if diagnosis == Diagnosis::Message {
@@ -171,8 +171,8 @@ impl Alerts {
             };
             let mut has_changed = updated.as_ref() != known;
             if alert.act == Act::Begins && *answer == Answer::Delivered {
-                // Mark the alert's group (the incidents first sent together) as open. Otherwise, a queued
-                // recovery of another incident in the group would close the group too early.
+                // The alert has arrived, so mark its group (the incidents first sent together) as open. The
+                // queued recovery of another incident must not close the group too early.
                 delivery
                     .groups
                     .entry(alert.record.group)
@@ -217,8 +217,8 @@ impl Alerts {
         }
     }
 
-    /// After the recovery `ended` was delivered, marks other incidents of the same kind and target or node
-    /// for resending. The sink may have applied the recovery to them too. Returns whether any were marked.
+    /// Marks the other incidents with the same id and kind as `ended` for resending, because the sink may
+    /// have applied the recovery `ended` to those incidents too. Returns whether any incident was marked.
     fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
@@ -306,8 +306,8 @@ fn delivered(
         }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if known.is_some() => known.cloned(),
-        // Write the record even if it is gone. Another node has then sent the recovery, and this alert
-        // arrived after it. The recreated record makes the sender send the recovery again.
+        // If `known` is `None`, another node has sent the recovery, and this alert reached the sink after
+        // that recovery. Write the record in that case too, so that the recovery is sent again.
         Act::Begins | Act::Repeats => Some(DeliveryRecord {
             is_delivered: true,
             // Resending to the recipients that a message missed does not postpone the next reminder.

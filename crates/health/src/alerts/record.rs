@@ -27,7 +27,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
-    /// The message that reached only the recipients in `reached` was the recovery.
+    /// The partly delivered message that `reached` describes was a recovery, not an alert.
     pub(crate) is_ending: bool,
 }
 
@@ -66,13 +66,13 @@ impl DeliveryRecord {
                 w.number(record.kind.number());
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
-                // 0: not delivered. 1: delivered. 2: delivered, and the record was restored from a backup.
-                // Older releases read 2 as not delivered, and resend the alert at once.
+                // Write 0 if the alert was not delivered, 1 if it was, and 2 if it was and the record comes
+                // from a backup. Older releases read 2 as not delivered, and resend the alert at once.
                 w.number(u64::from(record.is_delivered) << u8::from(record.is_restored));
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
                 w.number(record.group);
-                // Append the partial delivery last, because older releases ignore trailing values.
+                // Older releases do not know these values. They come last, where those releases ignore them.
                 if !record.reached.is_empty() {
                     w.number(u64::from(record.is_ending));
                     w.number(record.reached.len() as u64);
@@ -85,7 +85,7 @@ impl DeliveryRecord {
 
     fn decode(mut r: Reader<'_>) -> Result<Option<Self>, DecodeError> {
         let Some(kind) = Kind::from_number(r.number()?) else {
-            // A kind from a newer release; skip it.
+            // Skip an incident kind that only a newer release knows.
             return Ok(None);
         };
         let (began, level, delivery) = (Wall(r.signed()?), r.small("level")?, r.number()?);

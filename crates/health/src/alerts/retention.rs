@@ -13,8 +13,8 @@ use crate::defect::Defect;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// Nodes that restart often cannot measure [`KEPT`] on the monotonic clock. So a silence is also deleted once
-/// this many other silences were written more than [`KEPT`] after it ended, which proves that it is old.
+/// An ended silence is also deleted once this many other silences were written more than [`KEPT`] after its
+/// end. Their timestamps prove its age to nodes that restart too often to measure [`KEPT`] themselves.
 const LATER_SILENCES: usize = 100;
 
 impl Alerts {

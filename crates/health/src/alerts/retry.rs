@@ -18,7 +18,8 @@ use super::{Act, Answer};
 /// The first and the longest retry delay after temporary errors. `PERMANENT` is the same for rejections.
 const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
 const PERMANENT: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
-/// How many messages may fail in a row without back-off: enough to halve the largest down to one alert.
+/// How many messages may fail in a row before back-off begins. This is enough to split the largest message in
+/// half repeatedly until a single alert is left.
 const BURST: u32 = 16;
 /// After this many failed deliveries, a target's outage alert stops suppressing the alerts of its dependents.
 const STUCK: u32 = 3;
@@ -70,7 +71,8 @@ pub(super) struct Retries {
     pub(super) streak: u32,
     /// The back-off for all retries. First attempts ignore it.
     pub(super) not_before: Time,
-    /// After an outage alert fails, one lower-priority retry may skip the back-off, so that it cannot starve.
+    /// An outage alert has failed, so one retry of lower priority may skip the back-off. This keeps failing
+    /// outage alerts from starving the other retries.
     has_extra_turn: bool,
     last_batch: u64,
 }
@@ -116,7 +118,7 @@ impl Retries {
     }
 
     /// Whether `batch` holds outage alerts that have failed so often that other messages should go first. A
-    /// throttling sink allows one request after each pause, and this batch would otherwise always use it up.
+    /// rate-limited sink allows one request after each pause, and a failing batch must not take them all.
     pub(super) fn yields(&self, batch: &Batch) -> bool {
         self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
     }
@@ -168,12 +170,12 @@ impl Retries {
         };
         let splits =
             may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
-        // Blame the sink even if it rejected the message, because its URL may no longer exist. There are two
-        // exceptions: the sink has accepted other messages, or the message is a recovery. A recovery is
-        // usually rejected because someone closed the incident by hand.
+        // Count even a rejection as a failure of the sink, because the sink's URL may no longer exist. Blame
+        // the message instead if the sink has accepted other messages, or if the message is a recovery. A
+        // sink usually rejects a recovery because someone has closed the incident by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
-        // Keep sending from this node while parts of a split message are untried. A node that took over would
-        // start again with the whole message.
+        // While parts of a split message are untried, return `Splitting`, so that this node remains the
+        // sender. Another node would start again with the whole message.
         let is_untried = |it: &Retry| it.is_suspect && it.failures == 0 && it.batch != retry.batch;
         let continues = splits || self.alerts.values().any(is_untried);
         let (diagnosis, pause) = match is_message {
@@ -189,7 +191,7 @@ impl Retries {
         } else if is_message {
             retry.not_before = now + delay(TEMPORARY, retry.failures);
         }
-        // A message sent during a back-off was exempt from it. Do not let its failure extend the back-off.
+        // Some messages, such as first attempts, bypass the back-off. Their failure must not extend it.
         self.not_before = match self.not_before > now {
             true => self.not_before.min(now + pause),
             false => now + pause,

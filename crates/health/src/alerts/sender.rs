@@ -11,7 +11,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 use ownership::Member;
 
-/// How long a node that could not reach a sink leaves it to other nodes.
+/// After a node has failed to reach a sink, other nodes are preferred as senders for this long.
 const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
 /// Failures are stored by node name. This placeholder name holds the sink's latest rejection of a message.
@@ -19,8 +19,8 @@ pub(super) const REJECTED: &str = "";
 /// The placeholder node name under which a pause requested by the sink is stored. Storing the pause under the
 /// sender's own name would make another node take over.
 pub(super) const THROTTLED: &str = " ";
-/// The placeholder node name for the entry that says that all nodes have failed to reach a sink. The entry
-/// keeps the sink marked as failing when a new node, which has not failed yet, joins.
+/// A failure is stored under this placeholder node name once all nodes have failed to reach a sink. The sink
+/// then stays marked as failing even if a new node joins that has not tried the sink yet.
 pub(super) const FAILING: &str = "  ";
 
 /// A node's failure to reach a sink.
@@ -76,8 +76,8 @@ pub(crate) fn order(sink: &str, members: &[Member]) -> Vec<Arc<str>> {
 
 /// The failure records of one sink by node, each with the time at which this node received it.
 ///
-/// The choice of sender depends on the records alone. If it depended on wall clocks, two nodes could
-/// each leave the sink to the other.
+/// The sender is chosen from these records alone, without reading a clock. Two nodes whose clocks differ
+/// could otherwise each conclude that the other node is the sender.
 #[derive(Debug, Default)]
 pub(super) struct Failures(BTreeMap<Arc<str>, (Failure, Time)>);
 

@@ -25,11 +25,11 @@ pub(super) enum Coverage {
     Clear,
     /// The incident is covered by the silence with this title.
     Silenced(Arc<str>),
-    /// Not determined yet, because this turn's budget is spent.
+    /// The answer is not known yet, because this turn has used up its `BUDGET` for matching silences.
     Unknown,
 }
 
-/// A lookup: an incident kind, and the past time at which to test if it was silenced. `None` means now.
+/// Asks whether an incident of this kind was silenced at the given time, or is silenced now for `None`.
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
 type Rule = (Arc<Silence>, bool);
@@ -38,7 +38,7 @@ type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
 #[derive(Clone, Copy, Debug)]
 enum Cached {
-    /// No [`Rule`] whose key in `Silences::rules` is at most this value matches.
+    /// The incident matches none of the silences in `Silences::rules` up to and including this key.
     ClearUpTo(u64),
     SilencedBy(u64),
 }
@@ -204,8 +204,9 @@ impl Silences {
         newer.copied().find(|number| {
             let (silence, is_active) = &self.rules[number];
             self.spent += silence.of.len().max(1);
-            // With `at`, the query asks whether a past outage is excluded from the flapping count. Silences
-            // and maintenance windows exclude it. An acknowledgement does not: it covers just one outage.
+            // If `at` is set, the question is whether the outage at that time is exempt from flapping
+            // detection. Silences and maintenance windows exempt it. An acknowledgement covers only one
+            // outage, and does not.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
             at.map_or(*is_active, |_| is_planned)
                 && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)

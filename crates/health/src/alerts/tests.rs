@@ -220,7 +220,7 @@ fn a_sink_that_recovers_receives_only_the_alerts_that_are_still_relevant() {
     harness.run_minutes(2);
     // The alert for db never reached the sink, so its recovery is not sent.
     assert_eq!(harness.received(), ["Begins 0 web"]);
-    // An alert that may have arrived does get its recovery.
+    // After `Answer::Lost`, the sink may have received the alert, so the recovery must be sent.
     harness.answer = Answer::Lost("no answer".into());
     harness.set_state("db", State::Down);
     harness.run_minutes(1);
@@ -272,7 +272,7 @@ fn fifty_simultaneous_outages_cause_one_alert_and_one_recovery() {
 fn an_outage_within_one_check_interval_of_two_others_is_sent_in_the_same_message() {
     let mut harness = Harness::new();
     let set_interval = |subject: &mut Subject| subject.falls_in = Duration::from_secs(10);
-    // Two outages arrive together from other nodes; no target is failing on this node.
+    // No check fails on this node, so only the simultaneous outages of `a` and `b` make it wait for `c`.
     harness.now += Duration::from_secs(1);
     for (name, after) in [("a", 0), ("b", 0), ("c", 6)] {
         harness.now += Duration::from_secs(after);
@@ -299,7 +299,6 @@ fn an_outage_is_suppressed_while_its_dependency_is_down() {
     harness.set_state_with("web", State::Down, behind);
     harness.run_minutes(30);
     assert_eq!(harness.received(), ["Begins 0 switch"]);
-    // The switch recovers, and `web` follows soon after. `db` stays down.
     harness.set_state_with("db", State::Down, behind);
     harness.set_state("switch", State::Up);
     harness.now += Duration::from_secs(2);
@@ -620,7 +619,8 @@ fn a_large_outage_is_evaluated_over_several_turns_and_sent_as_one_message() {
     harness.seconds(1);
     (harness.others_fail, harness.now) = (false, harness.now + Duration::from_secs(60));
     harness.turn();
-    // The first target has already been evaluated, and recovers before the evaluation ends.
+    // The search for due alerts spans several turns. The first target recovers after the search has visited
+    // it, so its alert must be dropped from the message.
     harness.set_state(&names[0], State::Up);
     assert!(harness.attempted.is_empty());
     harness.seconds(5);

@@ -23,7 +23,8 @@ const INTERVALS_MAX: u16 = u16::MAX;
 struct Assignment {
     sum: u64,
     count: usize,
-    /// Recent values of `sum`, newest last, as (`Assignments::epoch` at the time of the change, value).
+    /// The recent values of `sum`, newest last. Each is preceded by the value that the change counter
+    /// `Assignments::epoch` had when the sum was set.
     history: VecDeque<(u32, u64)>,
     at: Time,
 }
@@ -67,8 +68,9 @@ impl Assignments {
         &self.names
     }
 
-    /// Assigns the target in `slot` to an owner and interval, or to none. `foreign` is the hash of
-    /// its status if the owner did not write it, else 0. Returns the new epoch if anything changed.
+    /// Adds the target in `slot` to the checksum of the owner and interval `of`, and removes it from its
+    /// previous checksum. `foreign` is the hash of the target's status, or 0 if the owner wrote that status.
+    /// Returns the new value of the change counter `epoch` if anything changed.
     pub(crate) fn count(
         &mut self,
         now: Time,
@@ -167,8 +169,8 @@ const fn checksum_term(name: u64, foreign: u64) -> u64 {
 impl Assignment {
     fn set_sum(&mut self, now: Time, epoch: u32, sum: u64) {
         self.sum = sum;
-        // Keep one entry for all changes at the same instant, or moving many targets would push all older
-        // checksums out of `history`.
+        // Many targets may change owners at the same instant. Keep only the last checksum of that instant, so
+        // that such a burst does not push all older checksums out of `history`.
         if self.at == now && !self.history.is_empty() {
             self.history.pop_back();
         } else if self.history.len() == HISTORY_MAX {
@@ -212,7 +214,6 @@ mod tests {
                 let there = of.map(|(is_a, i)| (member_index(is_a, their_a, their_b), i));
                 let now = Time(rng.below(1_000));
                 mine.count(now, Slot(slot), &name, here, 0);
-                // The other node uses different slots.
                 theirs.count(now, Slot(19 - slot), &name, there, 0);
             }
             for (owner, interval) in [("a", SECOND), ("b", SECOND), ("a", SECOND * 2)] {

@@ -7,9 +7,10 @@
 use super::file_checksums::PartChecksums;
 use super::revision::Manifest;
 
-/// While a cluster is younger than this, the config file that most nodes have wins. All times are in ms.
+/// While a cluster is younger than this many milliseconds, the config file that most nodes have wins.
 pub(crate) const NEW_CLUSTER_AGE: u64 = 60_000;
-/// How long an absent node whose file matches the current revision keeps it in effect, in case of a restart.
+/// An absent node may only be restarting. If its config file matches the current revision, the revision stays
+/// in effect for this many milliseconds.
 pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 
 /// What is known about one part (the targets, or another section) of a live node's config file.
@@ -35,7 +36,7 @@ pub(crate) struct ChoiceInput<'a> {
     /// The revision in effect.
     pub(crate) manifest: &'a Manifest,
     pub(crate) living: &'a [FileState],
-    /// The current checksums from each live node whose file was edited, that is, had an earlier version.
+    /// The current checksums of each live node's file that has been edited since the node first read it.
     pub(crate) edits: &'a [PartChecksums],
     pub(crate) absent: &'a [Absent],
     /// More than half of all members are alive, so this is not the minority side of a partition.
@@ -66,13 +67,13 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
     }
-    // Only a file that changed after the current revision was made can replace it. An older file has already
-    // lost to that revision. (A revision number is a timestamp.)
+    // Only a file that changed after the current revision was made can replace the revision, because older
+    // files were already passed over. A revision number is a timestamp, so it can be compared with `since`.
     let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
     let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
-    // The most common file can win if some node's file was edited to that content. If nodes only joined with
-    // it, a rollout may be under way. Then wait until each live node has either that file or a file that is
-    // newer than the revision.
+    // Accept the most common content if some node's file was edited to that content. If the content only came
+    // with newly joined nodes, a rollout may be under way. In that case, wait until every live node's file
+    // either has that content or is newer than the revision.
     let is_rolled_out = files
         .iter()
         .all(|file| is_newer(&file) || file.is_same(&most_common));

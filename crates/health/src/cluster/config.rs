@@ -75,8 +75,8 @@ impl ClusterConfig {
         }
     }
 
-    /// The config for the `membership` crate. If the node will join peers (`joins`), it starts as draining,
-    /// so that it gets no targets until it has synced.
+    /// The config for the `membership` crate. If the node will join peers (`joins`), it starts as `Draining`.
+    /// Peers then give it no targets until it has synced with them.
     pub(super) fn membership(&self, me: NodeId, joins: bool) -> membership::Config {
         let standing = if joins {
             Standing::Draining

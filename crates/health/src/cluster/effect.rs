@@ -35,8 +35,8 @@ pub(crate) enum Effect {
     History(NodeId, Vec<u8>),
     /// This node has started or stopped waiting for its new data directory to sync with the cluster.
     FirstSync,
-    /// The member with this name is alive. The node must tell `ownership` again which targets the member has
-    /// yielded, because `ownership` forgets that when a member leaves.
+    /// The member with this name is alive. `ownership` forgets which targets a member has yielded when the
+    /// member leaves, so the node must report those targets to `ownership` again.
     Seated(Arc<str>),
     /// This member is now suspected of being dead (`true`), or is no longer suspected (`false`).
     Suspect(Arc<str>, bool),
@@ -200,7 +200,8 @@ pub enum LogEvent {
         /// The names of the first few targets.
         first: Vec<Arc<str>>,
     },
-    /// An owner's watermark has become too old, so its targets count as stale, or it is recent again.
+    /// An owner's watermark has become late, or has stopped being late. While it is late, the targets that it
+    /// covers count as stale.
     WatermarkLate {
         /// The owner's name.
         owner: Arc<str>,

@@ -14,8 +14,9 @@ use super::revision::Manifest;
 const PARTS_MAX: usize = 32;
 /// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
-/// `Reading::shares_sections` is encoded as a dummy part with this name. An older release would skip a new
-/// field, but it notices a part that its own file lacks. A downgraded node therefore rewrites its entry.
+/// The flag `Reading::shares_sections` is encoded as a dummy config part with this name, so that a downgrade
+/// clears the flag. An older release would ignore a new field, but it rewrites its store entry if the entry
+/// lists a part that its config file lacks.
 const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a config file: the targets, or another section.
@@ -25,13 +26,13 @@ pub(crate) struct PartChecksums {
     pub(crate) written: u64,
     /// The checksum of the parsed content, which older releases compare.
     pub(crate) sum: u64,
-    /// When the node first stored this content, in wall-clock milliseconds. Even if clocks disagree, this is
-    /// later than the timestamp of the revision that was then in effect.
+    /// When the node first stored this content, in wall-clock milliseconds. The value is always later than
+    /// the timestamp of the revision that was in effect at that moment, even if the nodes' clocks disagree.
     pub(crate) since: u64,
 }
 
 impl PartChecksums {
-    /// Whether the text or the parsed content is equal.
+    /// Whether `self` and `other` have the same text or the same parsed content.
     pub(crate) const fn is_same(&self, other: &Self) -> bool {
         self.written == other.written || self.sum == other.sum
     }

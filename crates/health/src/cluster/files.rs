@@ -55,7 +55,7 @@ impl Cluster {
         })
     }
 
-    /// Members that are away and may return with their previous file.
+    /// The members that are dead, have left or have not been seen since boot, but may return with their file.
     fn absent(&self, part: &str, now: u64) -> Vec<Absent> {
         let members = self.membership.members();
         let gone = members.filter(|member| !is_live(member) && !self.peers.is_replaced(member));
@@ -103,8 +103,8 @@ impl Cluster {
         })
     }
 
-    /// The number of live nodes whose name sorts before this node's, and whose file has the same `part` as
-    /// `checksums` or is unknown.
+    /// Counts the live nodes that may write the same revision and whose names sort before this node's. A node
+    /// may do so if the `part` of its config file matches `checksums`, or if its file is unknown.
     pub(crate) fn before_me(&self, part: &str, checksums: &PartChecksums) -> u32 {
         let may_write = |member: &Member| match self.file_state(member.id, part) {
             FileState::Present(theirs) => theirs.is_same(checksums),

@@ -76,9 +76,9 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
-    /// Whether this node may rewrite the missing entries of a revision. That is safe once no newer revision
-    /// can be in transit. It is allowed during the first sync, because the sync waits for a complete
-    /// revision.
+    /// Whether this node may rewrite the store entries that a revision is missing. Rewriting is safe once no
+    /// newer revision can be in transit. It is allowed even during the first sync, because the first sync
+    /// waits for a complete revision.
     pub(crate) fn may_repair(&self) -> bool {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
@@ -146,8 +146,8 @@ impl Cluster {
             self.set_first_sync(FirstSync::Done);
             self.set_ready();
         } else if is_alone && self.has_own_config() {
-            // All peers have gone without delivering a config, and this node had published its own before.
-            // Return to the state before the first contact.
+            // All peers went away before they sent a config, and this node has already published its own
+            // config. Continue as if no peer had ever made contact.
             self.set_first_sync(FirstSync::NoContact);
         } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
             // Start checking the targets that have already arrived, while the sync continues.
@@ -186,7 +186,8 @@ impl Cluster {
     /// The next peer to sync with, among the [`SOURCES_MAX`] live ones that are most likely to have a config.
     fn pending_source(&self) -> Option<NodeId> {
         let mut peers = Vec::from_iter(self.living_members().filter(|it| it.id != self.me));
-        // Prefer peers that accept targets, then the oldest. An incarnation starts as the boot time.
+        // Prefer peers that accept targets. Among those, prefer the peer that has run longest, which has the
+        // lowest incarnation number because that number starts as the boot time.
         peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
         let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
         let pending = peers.into_iter().take(SOURCES_MAX).find(is_pending);
@@ -216,8 +217,8 @@ impl Cluster {
                 || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
 
-    /// Whether this node has a complete config whose manifest records several members, and has synced with a live
-    /// peer that accepts targets. If so, the first sync need not wait for unreachable peers.
+    /// Whether this node has the complete config of a cluster with several members, and has synced with a
+    /// live peer that accepts targets. If so, the first sync need not wait for unreachable peers.
     fn has_established_config(&self) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable

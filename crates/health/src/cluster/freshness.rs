@@ -44,8 +44,8 @@ impl Cluster {
         };
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
-            // `version` includes only the writes of the owner's current process, so also require the status
-            // writes of its earlier processes.
+            // `version` covers only what the owner has written since it last started. Also require the
+            // statuses that the owner wrote before that restart, which `found` lists.
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
@@ -58,7 +58,7 @@ impl Cluster {
         }
     }
 
-    /// Sends new watermarks to all peers in a small cluster, else to a few at random.
+    /// Sends new watermarks to all peers in a small cluster, or to a few random peers in a large one.
     pub(super) fn send_watermarks(&mut self) {
         let living = self.membership.others();
         if living.is_empty() || !self.watermarks.has_news() {
@@ -87,8 +87,8 @@ impl Cluster {
         }
     }
 
-    /// Sends this node's watermarks at once to a member that may have lost them in a restart. The member
-    /// would otherwise wait for the periodic resend, which for an unchanged watermark takes a few seconds.
+    /// Sends this node's watermarks at once to a member that may have lost them in a restart. This saves the
+    /// member from waiting for the periodic resend, which takes a few seconds if a watermark is unchanged.
     pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
         for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
             self.send_section(to, &section);
@@ -115,8 +115,8 @@ impl Cluster {
         {
             let (count, sum) = self.assignments.of(&self.name, interval);
             if count != total {
-                // The scheduler's count (`total`) and that of `assignments` differ while targets change
-                // owners. The checksum would not describe the checked targets, so skip this watermark.
+                // While targets change owners, the scheduler (`total`) and `assignments` (`count`) count
+                // different targets. Skip the watermark, because `sum` would cover the wrong ones.
                 continue;
             }
             let watermark = Watermark {

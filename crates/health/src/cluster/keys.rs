@@ -91,7 +91,7 @@ pub(crate) fn gone_key(node: NodeId) -> Vec<u8> {
     [&b"x"[..], &node.0.to_be_bytes()].concat()
 }
 
-/// The origins (writer ids in the store) and former node ids that a node publishes about itself.
+/// What a node publishes about itself: its origins (writer ids in the store), former node ids and release.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NodeOrigins {
     /// The current origin, and the earlier origins that have not been retired yet.

@@ -31,14 +31,15 @@ const ACCUSATIONS_MAX: usize = 64;
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
 /// How often unresponsive members are pinged while a vote round waits for a quorum.
 const PING_EVERY: Duration = Duration::from_millis(200);
-/// The ready members of a new cluster wait for the others, so that targets do not have to move. The longest
-/// wait is `START_PER_ENTRY` times the number of store entries. If that is below `START_WAIT_MIN`, they do
-/// not wait, because moving so few targets is cheap.
+/// In a new cluster, members that are ready wait for the others, so that targets need not move later. They
+/// wait at most `START_PER_ENTRY` times the number of store entries. If that time is below `START_WAIT_MIN`,
+/// they do not wait at all, because moving so few targets is cheap.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Contacts remembered members not seen since boot and, while alone, the join addresses.
+    /// Contacts the members that are remembered on disk but have not been seen since boot. While this node is
+    /// alone, also contacts the join addresses.
     pub(super) fn seek(&mut self) {
         if self.now < self.seek_at || self.is_leaving {
             return;
@@ -64,7 +65,8 @@ impl Cluster {
     /// Replaces the addresses that the join list resolves to, and contacts those without a live member.
     pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
         let before = std::mem::replace(&mut self.resolved, addresses.iter().copied().collect());
-        // An address that never responded may count as a member. Stop counting it once it leaves DNS.
+        // A join address that never responded may count towards the quorum size. Forget such an address once
+        // the join list no longer resolves to it.
         for gone in before.difference(&self.resolved) {
             self.join.retain(|address| address != gone);
             self.needs_recount |= self.unmet.remove(gone);
@@ -169,8 +171,8 @@ impl Cluster {
         ids
     }
 
-    /// Another node has forgotten the member `id`, so remove it from the members remembered on disk. The
-    /// membership protocol cannot do this for a member that it has not seen since this node started.
+    /// Removes `id` from the members remembered on disk, after another node has forgotten that member. The
+    /// `membership` crate cannot report the removal if it has not seen the member since this node started.
     pub(crate) fn forget_remembered(&mut self, id: NodeId) {
         if self.peers.forget_remembered(id) {
             self.needs_recount = true;
@@ -205,7 +207,7 @@ impl Cluster {
             self.living_members().any(|m| self.store.has_synced(m.id))
         };
         let is_alone = self.now.since(began) >= ALONE_AFTER && self.membership.living() == 1;
-        // Peers must not hand over targets that this node does not have yet.
+        // Peers hand over targets once this node is ready, so wait until it has the targets' definitions.
         if has_met && !self.revisions.lacks_targets() || is_alone || !self.expects_peers {
             self.set_ready();
         }
@@ -324,14 +326,14 @@ impl Cluster {
         }
     }
 
-    /// Treats all members of a new cluster as draining until all are ready, so that none is preferred as an
-    /// owner. Runs once a second. The node that writes the first revision is ready long before the others. It
-    /// would otherwise take all targets and soon return most, which is slow and takes much memory.
+    /// In a new cluster, the node that writes the first revision is ready long before the others. It would
+    /// take all targets and soon return most of them, which is slow and needs much memory. To prevent that,
+    /// this method reports all members to `ownership` as draining until all are ready. It runs once a second.
     pub(super) fn review_joint_start(&mut self) {
         let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
         let is_first = self.revisions.manifest().revision == 0
             && (self.revisions.announced()).is_some_and(|it| it.past.is_empty())
-            // If statuses exist, a node has already run alone. It must keep checking, so do not wait.
+            // Existing statuses show that a node already checks targets alone. Waiting would interrupt it.
             && self.names_with_status().next().is_none();
         let until = (is_first && wait >= START_WAIT_MIN).then(|| self.now + wait);
         let is_starting = |it: &Member| it.meta.standing == Standing::Draining;
@@ -354,7 +356,8 @@ impl Cluster {
     pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
         let member = holder.and_then(|id| self.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
-        // Emit this even if `is_suspect` is false, to clear a suspicion of an earlier node with this name.
+        // Emit the effect even if `is_suspect` is false, because an earlier node with this name may have been
+        // suspected, and that suspicion must end.
         let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
         self.suspicions.push_back(suspicion);
         if member.is_some() {
@@ -455,8 +458,8 @@ impl Cluster {
         self.total = known.len() + unseen.len();
         self.count_zones(known.iter().chain(&unseen).copied());
         let is_alone = known.iter().all(|id| *id == self.me);
-        // A node that has never had peers counts each unanswered join address as a member. Otherwise it would
-        // form a quorum by itself.
+        // A node that has never had peers must not form a quorum by itself, so it counts each join address
+        // that has not responded as a member.
         let unmet = if self.peers.has_never_had_peers(is_alone) {
             self.unmet.len()
         } else {

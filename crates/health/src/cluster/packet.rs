@@ -128,7 +128,7 @@ pub(crate) struct Watermark {
     pub(crate) owner: NodeId,
     pub(crate) interval: Duration,
     pub(crate) basis: Basis,
-    /// How long ago the watermark's time was, including delays at the nodes that forwarded the watermark.
+    /// All covered targets were checked at most this long ago. Each forwarding node adds its own delay.
     pub(crate) age: Duration,
     /// A checksum of the owner's targets with this interval. The receiver must compute the same value.
     pub(crate) sum: u64,
@@ -138,7 +138,7 @@ pub(crate) struct Watermark {
     pub(crate) except: Vec<u64>,
 }
 
-/// Why a packet was rejected. None of its sections is processed.
+/// The reason why a whole packet was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PacketError {
     /// The packet's wire version is newer than this node supports.
@@ -394,7 +394,8 @@ pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Sect
     for watermark in watermarks {
         let mut w = Writer::new();
         put_watermark(&mut w, &watermark);
-        // Add one byte: the encoding that groups watermarks by owner can be that much longer per watermark.
+        // `put_watermark` measures the ungrouped encoding. Add one byte, because the encoding that groups
+        // watermarks by owner can be one byte longer per watermark.
         let size = w.finish().len() + 1;
         let previous = sections.last().and_then(|it| it.last());
         if size > left || previous.is_some_and(|it| it.basis != watermark.basis) {

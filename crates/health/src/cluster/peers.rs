@@ -20,7 +20,8 @@ pub(crate) struct Known {
     pub(crate) others: BTreeMap<NodeId, StoredMember>,
     /// Ids that this data directory had before its node changed name or address.
     pub(crate) former: BTreeMap<NodeId, StoredMember>,
-    /// Former peers of a node that now runs alone. They stay on disk but are not counted or contacted.
+    /// The peers from before this node began to run alone. They stay on disk but are not counted or
+    /// contacted.
     pub(crate) aside: BTreeMap<NodeId, StoredMember>,
     /// Members that have left. They are kept only so that targets with `each: all` (one check from every
     /// zone) still include these members' zones.
@@ -122,7 +123,7 @@ impl Known {
                         zone,
                     });
                 }
-                // Tag 4 implies `NoContact`, because older releases do not write tags 7 and 8.
+                // Older releases do not write `first_sync` (tags 7 and 8), so derive its value from tag 4.
                 4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
@@ -175,7 +176,7 @@ pub(super) struct Changed {
     pub(super) state: bool,
     /// The current holder of the member's name: the live member of that name with the highest incarnation.
     pub(super) holder: Option<NodeId>,
-    /// `holder` has changed.
+    /// Whether the member's name now refers to a different node id, or to none.
     pub(super) holder_changed: bool,
     /// The member's previous address, if its address has changed.
     pub(super) moved_from: Option<SocketAddr>,
@@ -198,7 +199,7 @@ pub(super) struct Peers {
     former: BTreeMap<NodeId, StoredMember>,
     former_ids_by_node: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, StoredMember>,
-    /// Members that left before this process started and that the `Membership` protocol does not list.
+    /// The members that left the cluster before this process started, and that `Membership` does not list.
     departed: BTreeMap<NodeId, StoredMember>,
     met: BTreeSet<SocketAddr>,
     never_had_peers: bool,
@@ -243,7 +244,8 @@ impl Peers {
         ids.insert(id);
         self.remembered.remove(&id);
         if is_living(member.state) {
-            // If this id is in `former`, this disk is a copy and the original node still runs under the id.
+            // A former id of this node can belong to a live member if this node's disk is a copy of that
+            // member's disk. Treat the id as that member's from now on.
             self.former.remove(&id);
         }
         // A node that lost its disk returns with a new id but the same name, so drop older entries by name.
@@ -281,7 +283,7 @@ impl Peers {
         std::mem::replace(&mut self.met, met) != self.met
     }
 
-    /// A remembered member that has not been seen since boot.
+    /// Returns the member's entry in the stored member list, unless the member has been seen since boot.
     pub(super) fn remembered_as(&self, id: NodeId) -> Option<&StoredMember> {
         self.remembered.get(&id)
     }
@@ -364,8 +366,8 @@ impl Peers {
         self.ids_by_name.contains_key(name) || remembered.any(|other| *other.name == *name)
     }
 
-    /// Removes a forgotten member. If this changes which node id holds the member's name, returns the name
-    /// and its new live holder, if any.
+    /// Removes a member that the cluster has forgotten. Several node ids can share a name. If the member's
+    /// name now refers to another id or to none, returns the name and that id.
     pub(super) fn gone(&mut self, id: NodeId) -> Option<(Arc<str>, Option<NodeId>)> {
         self.states.remove(&id);
         self.addresses.remove(&id);
@@ -633,7 +635,7 @@ mod tests {
             known.at_home(name, home.address, NodeId(99))
         };
         assert_eq!(at("ann", &ann), (known.clone(), None));
-        // Bob starts on a copy of Ann's disk: he takes a new id and still contacts Ann.
+        // Bob starts on a copy of Ann's disk. He takes a new id, and keeps Ann's address to contact her.
         let (bobs, of) = at("bob", &bob);
         assert_eq!((bobs.me, of.as_ref()), (NodeId(99), Some(&ann)));
         assert_eq!(bobs.former, [(NodeId(7), ann.clone())].into());

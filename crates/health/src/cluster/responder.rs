@@ -8,9 +8,10 @@ use base::{Duration, NodeId};
 use super::Cluster;
 use super::packet::{DATAGRAM_MAX, Section, contents, pack, unpack};
 
-/// An event loop that has been busy for less than this still answers pings in time by itself.
+/// The `Responder` answers pings only after the event loop has been busy for this long. Before that, the
+/// event loop can answer them in time.
 const BUSY: Duration = Duration::from_millis(20);
-/// After this long on one input, pings are no longer answered, so that the targets move to other nodes.
+/// The `Responder` stops answering pings after this long on one input, so that peers take over the targets.
 const STUCK: Duration = Duration::from_secs(30);
 
 /// Whether failure detection may depend on this packet.

@@ -41,8 +41,9 @@ pub(crate) struct Manifest {
     pub(crate) written: u64,
     /// The cluster that created the revision.
     pub(crate) root: Root,
-    /// Pairs of checksums, newest last: (an outdated version of a config section, the newest version that
-    /// replaces it). Not used for the targets. Files that differ on purpose have separate replacements.
+    /// Pairs the checksum of each outdated version of a config section with that of its newest replacement.
+    /// The newest pair is last. Files that differ on purpose have separate replacements. The manifest of the
+    /// targets does not use this list.
     pub(crate) replaced: Vec<(u64, u64)>,
 }
 
@@ -53,7 +54,7 @@ pub(crate) struct Root {
     pub(crate) id: u64,
     /// When the cluster's first file took effect, in wall-clock milliseconds. See [`Root::PROVISIONAL`].
     pub(crate) since: u64,
-    /// The member count. It stays 0 during the first minute, unless an operator reloads a file.
+    /// The cluster's member count. It is 0 in the cluster's first minute, unless an operator reloads a file.
     pub(crate) size: u64,
 }
 
@@ -161,8 +162,8 @@ impl Manifest {
         for other in all {
             let edited = other.replaced.iter().filter(|(_, by)| *by == other.sum);
             let mut edited: Vec<u64> = edited.map(|(old, _)| *old).collect();
-            // If `other` and the winner replaced the same section version, they are concurrent edits of one
-            // file. The winner's edit is the later one, so record that it also replaces `other`.
+            // If `other` and the winner replaced the same version of a section, both are edits of one file.
+            // The winner's edit is the later one, so record that this edit also replaces `other`.
             let later = edited
                 .iter()
                 .map(|old| winner.latest(*old))
@@ -230,8 +231,8 @@ pub(crate) fn sum_of<'a>(entries: impl Iterator<Item = &'a [u8]>) -> (u64, u64) 
     })
 }
 
-/// A changed entry: ((check interval, offset within the interval), target name). Deleted entries sort first.
-/// The others sort in schedule order, so that consecutive checks get adjacent slots.
+/// A changed target definition: ((check interval, offset within the interval), target name). Deletions sort
+/// first. The others sort in schedule order, so that consecutive checks get adjacent slots.
 type Entry = ((Duration, u64), Arc<str>);
 
 /// Compares the stored target definitions with the newest manifest, to find when a revision is complete.
@@ -240,9 +241,8 @@ pub(crate) struct RevisionTracker {
     manifest: Manifest,
     /// The newest revision whose entries a live member is still writing.
     announced: Option<Manifest>,
-    /// By target name, the hash of each stored definition that is unreadable or not applied yet; `None` for a
-    /// deletion. Applied definitions are omitted, because their hashes can be computed from the targets'
-    /// rows.
+    /// Maps target names to the hashes of stored definitions that are unreadable or not applied yet. `None`
+    /// marks a deletion. Applied definitions are omitted, because the targets' rows provide their hashes.
     unapplied: BTreeMap<Arc<str>, Option<u64>>,
     /// The number of stored entries, and the sum of their hashes.
     count: u64,
@@ -309,7 +309,7 @@ impl RevisionTracker {
         let interval = interval.filter(|it| *it >= Definition::INTERVAL_MIN);
         let order = interval.map(|it| (it, phase(name, it))).unwrap_or_default();
         self.changed.insert((order, Arc::clone(name)));
-        // Stop applying entries: they are read from the store, which may now mix two revisions.
+        // The store may now mix two revisions. Entries are applied from the store, so postpone the rest.
         self.changed.append(&mut self.applying);
         self.waiting_since = Some(now);
     }
@@ -362,14 +362,15 @@ impl RevisionTracker {
     }
 
     /// Returns the revision that takes effect now, if any. `is_vouched` is false if the revision matches no
-    /// live node's config file. Its author may then have reverted it, so it waits for `INCOMPLETE_TIMEOUT`.
+    /// live node's config file. Such a revision may have been reverted by its author, so it takes effect only
+    /// after `INCOMPLETE_TIMEOUT`.
     pub(crate) fn take(&mut self, now: Time, is_vouched: bool) -> Option<Effective> {
         if !self.has_news() {
             return None;
         }
         let complete = self.is_complete();
         if !complete && self.announced().is_some() {
-            // The entries differ from the manifest because a peer is writing the next revision. Keep waiting.
+            // A peer is writing the next revision, so the entries cannot match yet. Restart the timeout.
             self.waiting_since = Some(now);
         }
         let since = self.waiting_since.get_or_insert(now);
@@ -445,7 +446,6 @@ mod tests {
         assert_eq!(winner.past.len(), 3);
         assert_eq!(winner.past.back(), Some(&held("B1")), "the newest is last");
         assert_eq!(Manifest::of_siblings(vec![]), None);
-        // At most a hundred earlier revisions are kept.
         let many = (0..300_u64).map(|n| next(&manifest(n, &["D"]), &n.to_string()));
         let winner = Manifest::of_siblings(many.collect()).expect("many were given");
         assert_eq!(winner.past.len(), PAST);

@@ -15,10 +15,10 @@ use super::{Cluster, Effect, LogEvent};
 /// The members that the join list does not resolve to.
 #[derive(Debug, Default)]
 pub(super) struct Roster {
-    /// How long a member must be unlisted; `None` disables forgetting.
+    /// How long a dead member must be missing from the join list to be forgotten. `None` means never.
     after: Option<Duration>,
     unlisted_since: BTreeMap<NodeId, Time>,
-    /// Members seen alive but never in the join list. The list cannot show whether they have been removed.
+    /// Members that were seen alive but were never in the join list. Their absence does not prove a removal.
     external: BTreeSet<NodeId>,
 }
 
@@ -66,8 +66,9 @@ impl Cluster {
             self.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
-            // Only a member that was once in the join list may be forgotten. If the member died before this
-            // node started, that is unknown. Assume that the member was listed if it is in this node's zone.
+            // Only a member that was once in the join list may be forgotten. If a member died before this
+            // node started, its past is unknown. Assume that such a member was listed if it is in this node's
+            // zone.
             let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
             if self.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);

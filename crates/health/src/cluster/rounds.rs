@@ -18,7 +18,7 @@ pub(crate) struct Stamp(pub(crate) u32);
 /// The current round of the targets of one interval.
 #[derive(Debug)]
 struct Class {
-    /// The number of the round. Never 0, which is the stamp of a new target.
+    /// The number of the current round. It is never 0, because 0 is the `Stamp` of a new target.
     round: u32,
     began: Time,
     /// When the latest target was added.
@@ -28,8 +28,8 @@ struct Class {
     remaining: usize,
     /// The start of the last completed round.
     watermark: Option<Time>,
-    /// The targets that the watermark does not cover (its exceptions). They have not been checked since the
-    /// watermark's time, or each such check left a verdict pending.
+    /// The targets that the watermark does not cover, called its *exceptions*. Since the watermark's time,
+    /// these targets have had no check, or only checks that left a verdict pending.
     behind: BTreeSet<Slot>,
 }
 
@@ -91,7 +91,7 @@ impl Rounds {
         let is_behind = class.behind.contains(&slot);
         let done = Stamp(class.round);
         if is_behind {
-            // The target stays an exception if this check started before the watermark's time.
+            // If this check started before the watermark's time, the watermark cannot cover the target yet.
             if class.watermark.is_some_and(|watermark| began < watermark) {
                 return stamp;
             }
@@ -111,8 +111,8 @@ impl Rounds {
         done
     }
 
-    /// The intervals whose round is overdue, each with the round's number. The targets that such a round
-    /// still waits for should be listed as exceptions to the watermark.
+    /// Returns each check interval whose round of checks is overdue, with the round's number. The caller
+    /// should exclude the targets that such a round is waiting for from the watermark.
     pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, Stamp)> {
         let is_late = |(interval, class): &(&Duration, &Class)| {
             class.remaining > 0 && now.since(class.began) > **interval * 2 + Duration::from_secs(1)
@@ -137,8 +137,8 @@ impl Rounds {
             .collect()
     }
 
-    /// If all targets of an interval are exceptions, no round can complete. This advances such watermarks
-    /// anyway, so that peers do not consider this node late.
+    /// Advances each watermark that excludes all targets of its interval. No round of checks can complete in
+    /// that case, so without this call peers would consider this node late.
     pub(crate) fn advance_idle(&mut self, now: Time) {
         for (interval, class) in &mut self.classes {
             let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;
@@ -171,7 +171,7 @@ impl Rounds {
         class.complete(now);
     }
 
-    /// Per interval: the watermark, the number of targets, and the exceptions.
+    /// Returns each check interval with its watermark, its number of targets, and the excluded targets.
     pub(crate) fn watermarks(
         &self,
     ) -> impl Iterator<Item = (Duration, Time, usize, &BTreeSet<Slot>)> {
@@ -188,8 +188,8 @@ impl Rounds {
         let lags = move |(interval, class): &(&Duration, &Class)| {
             let at = class.watermark.unwrap_or(class.began);
             let age_max = Self::age_max(**interval);
-            // Targets that were just taken over still rely on their previous owner's watermark, which is
-            // about to expire.
+            // A target that this node has just taken over is covered only by the previous owner's watermark.
+            // That watermark is about to expire, so the interval counts as lagging.
             let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
             class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
         };

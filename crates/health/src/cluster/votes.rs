@@ -81,8 +81,8 @@ pub(crate) struct VoteRound {
     pub(crate) voters_wanted: usize,
     /// The highest member count that a voter has reported.
     pub(crate) members: usize,
-    /// At least half of the members were dead when the voters were chosen. The round then cannot decide
-    /// `Down` even if they return, because whatever brought them back may also have fixed the target.
+    /// Whether at least half of the members were dead when the voters were chosen. Such a round cannot decide
+    /// `Down` even if those members return, because whatever revived them may also have fixed the target.
     pub(crate) is_minority: bool,
     pub(crate) stage: Stage,
 }
@@ -110,7 +110,8 @@ pub(crate) struct VoteRounds {
     since: BTreeSet<(Time, u64)>,
     /// Rounds that were opened or got a vote since they were last evaluated.
     fresh: BTreeSet<u64>,
-    /// Rounds that have enough failure votes but no quorum yet: (first failure, round id), grouped by zones.
+    /// The rounds that have enough failure votes but no quorum yet, grouped by the zones that form the
+    /// quorum. Each element is (time of the first failure, round id).
     awaiting_quorum: BTreeMap<Option<Zones>, BTreeSet<(Time, u64)>>,
     /// Votes received during the current input, including those for rounds that have ended.
     pub(crate) received: Vec<(NodeId, VoteReply)>,
@@ -226,7 +227,8 @@ impl VoteRounds {
         let mut candidates = std::mem::take(&mut self.fresh);
         let expired = self.due.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
-        // Rounds are sorted by first failure. If one lacks a quorum, all later ones do too, so stop there.
+        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
+        // Once one round lacks a quorum, all later rounds do too, so stop there.
         for (zones, rounds) in &self.awaiting_quorum {
             let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
             candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
@@ -250,8 +252,9 @@ impl VoteRounds {
                     let vote_round = self.drop(slot).expect("the round is open");
                     decided.push((vote_round, decision));
                 }
-                // The round lacks only a quorum, so queue it until there is one. An overdue round must wait
-                // for a new vote instead: its voters may have been partitioned together with this node.
+                // The round has enough failure votes, so queue it until there is a quorum. An overdue round
+                // must wait for a new vote instead, because its voters may have been partitioned together
+                // with this node.
                 None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
                     let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
                     rounds.or_default().insert((vote_round.since, id));
@@ -285,7 +288,8 @@ impl VoteRounds {
         reminded
     }
 
-    /// The latest `VoteRound::since` of the running rounds. A majority must send packets after this time.
+    /// The latest first failure among the rounds that are not overdue. To give all those rounds a quorum, a
+    /// majority of the members must send packets after this time.
     pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
         self.since.last().map(|(since, _)| *since)
     }

@@ -19,8 +19,8 @@ const WATERMARKS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// This node numbers its changes of target ownership. This is the number at which its checksum of the
-    /// owner's targets matched the watermark's. Targets that changed later are not covered.
+    /// The value of this node's counter of ownership changes at which both nodes had the same checksum of the
+    /// owner's targets. The watermark does not cover targets that changed at a higher value.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -56,9 +56,9 @@ impl Received {
 /// packet would saturate the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scan {
-    /// All pending watermarks; used once or twice a second.
+    /// Evaluate all pending watermarks. This scan runs once or twice a second.
     All,
-    /// Only new arrivals, or all if few are pending.
+    /// Evaluate only the newly received watermarks, unless few are pending.
     New,
 }
 
@@ -152,8 +152,8 @@ impl Watermarks {
         };
         let is_newer =
             |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
-                // The time and checksum are unchanged. Keep the watermark only if it has fewer exceptions.
-                // Otherwise a newly checked target could stay uncovered for an hour, until the time advances.
+                // The new watermark has the same checksum and no later time. Keep it only if it excludes
+                // fewer targets. If it were dropped, a newly checked target could stay uncovered for an hour.
                 true => {
                     at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
                 }
@@ -213,7 +213,7 @@ impl Watermarks {
             keys = self.pending.iter().copied().collect();
         }
         for key in &keys {
-            // `unevaluated` may list a key twice.
+            // `keys` may list a watermark twice, so skip a watermark that is no longer pending.
             let is_open = self.pending.contains(key);
             let Some(received) = self.newest.get_mut(key).filter(|_| is_open) else {
                 continue;
@@ -221,8 +221,9 @@ impl Watermarks {
             let Some(epoch) = epoch_of(key.0, key.1, received.sum) else {
                 continue;
             };
-            // A lower epoch means that the owner is back to an earlier set of targets, and this node has not
-            // seen that change yet. Wait, or the watermark would not cover the targets that moved in between.
+            // `epoch` counts this node's ownership changes. If it is below that of the accepted watermark,
+            // the owner has returned to an earlier set of targets, and this node has not seen that change
+            // yet. Wait for the change, or the watermark would not cover the targets that moved in between.
             let is_behind = self.held.get(key).is_some_and(|held| epoch < held.epoch);
             if is_behind || !is_seen(key.0, received.version) {
                 continue;
@@ -304,8 +305,8 @@ impl Watermarks {
     }
 }
 
-/// Whether `except` is a strict subset of `before`. This breaks ties between watermarks with the same time.
-/// Without it, two such watermarks could keep replacing each other and be relayed for ever.
+/// Whether `except` is a strict subset of `before`. This breaks ties between watermarks with the same time,
+/// which could otherwise keep replacing each other and be relayed for ever.
 fn is_strict_subset(except: &[u64], before: &[u64]) -> bool {
     except.len() < before.len() && except.iter().all(|hash| before.contains(hash))
 }
@@ -354,8 +355,7 @@ mod tests {
             .map(|(_, held)| (held.at.time().unwrap_or_default(), held.epoch))
     }
 
-    /// A stub for the `epoch_of` argument of `settle`. It knows only checksums below 10, and uses them as
-    /// epochs.
+    /// A stub for the `epoch_of` argument of `settle`. Returns a checksum below 10 as the epoch, else `None`.
     fn epoch_of_sum(_: NodeId, _: Duration, sum: u64) -> Option<u32> {
         u32::try_from(sum).ok().filter(|sum| *sum < 10)
     }

@@ -29,7 +29,7 @@ pub use model::WIRE;
 const PACKETS: u8 = 3;
 /// The oldest wire version that this build supports.
 pub const WIRE_OLDEST: u8 = 1;
-/// Watermarks are grouped from this version on.
+/// The first wire version in which an owner's watermarks share one copy of the owner id and store version.
 pub(super) const GROUPED: u8 = 2;
 
 /// How long a peer must keep sending an unsupported wire version before a warning is logged. After this node
@@ -75,9 +75,9 @@ impl PeerVersions {
         known.map_or(WIRE_OLDEST, |(_, common)| *common)
     }
 
-    /// Records the (oldest, newest) versions that the member at an address `reads`. If another live member
-    /// claims the same address, either may receive the packets, so a version that both read is used. The
-    /// table is cleared when its size reaches `2 * members + 64`.
+    /// Records the wire versions that the member at an address supports. `reads` is (oldest, newest). If
+    /// another live member claims the same address, either may receive the packets, so a version that both
+    /// support is used. The table is cleared when its size reaches `2 * members + 64`.
     pub(super) fn learn(
         &mut self,
         (address, id): (SocketAddr, NodeId),
@@ -239,7 +239,6 @@ mod tests {
             ours.learn(first, reads(first), 5, |_| true);
             ours.learn(second, reads(second), 5, |of| of == first.1);
             assert_eq!(ours.to(address(1)), 1);
-            // Only the second member is still alive.
             ours.learn(second, reads(second), 5, |_| false);
             assert_eq!(ours.to(address(1)), reads(second).1.min(PACKETS));
         }

@@ -13,7 +13,7 @@ impl ConfigSync {
     pub(crate) fn put(&mut self, cx: &mut Context<'_>, request: Request, definition: &Definition) {
         let now = cx.now;
         let entry = cx.known(&definition.name);
-        // The file wins over the API, so this write would have no effect.
+        // A definition in the config file overrides one from the API, so this write would have no effect.
         if entry.is_some_and(|entry| entry.in_file) || self.is_about_to_define(&definition.name) {
             return self.answer(request, Answer::FromFile);
         }

@@ -34,8 +34,8 @@ pub(super) struct OwnFile {
     pub(super) targets: Option<Targets>,
     /// The encoded size of the targets.
     pub(super) bytes: u32,
-    /// If this node ran standalone before: the time of its oldest status. It is used as the cluster's
-    /// creation time, so that the node's config is not treated like that of a brand-new cluster.
+    /// The time of this node's oldest status, if the node ran standalone before. This time is used as the
+    /// cluster's creation time, so that the node's config is not treated like that of a brand-new cluster.
     pub(super) past: Option<Wall>,
 }
 
@@ -118,9 +118,9 @@ impl ConfigSync {
         }
     }
 
-    /// Records the file's checksums, and returns the parts to publish as new revisions. A reload caused by a
-    /// change on disk skips the parts that were already out of date, as this node may be getting its files
-    /// late.
+    /// Records the file's checksums, and returns the parts (targets or sections) to publish as new revisions.
+    /// If the file changed on disk, parts that were already out of date are skipped, because the changed file
+    /// may be a late copy of a config that has been replaced.
     fn parts_to_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -139,7 +139,7 @@ impl ConfigSync {
         let overrules = Defect::BootOverrules.is_in(cx.defect);
         let takes_effect = |part: &&Arc<str>| match (cause, cx.is_booting) {
             (Cause::Forced, _) => true,
-            // A restart must not override the cluster: the file may be an outdated one.
+            // At boot, the file may be outdated, so it must not override a revision that the cluster has.
             (_, true) => overrules || was_alone && self.manifest(cx, part).revision == 0,
             (_, false) => changed.contains(*part) && !self.is_in_effect(cx, part),
         };
@@ -171,8 +171,8 @@ impl ConfigSync {
             };
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
-            // This node was upgraded from a release that did not share sections. List the section as its own
-            // earlier version. It then counts as an edit, and does not replace another node's section.
+            // After an upgrade from a release that did not share sections, list the current checksum as an
+            // earlier version too. The section then counts as an edit, and does not replace another node's.
             previous.extend(is_upgrade.then_some(sum));
             previous.truncate(EDITS_KEPT);
             if !previous.is_empty() {
@@ -234,8 +234,7 @@ impl ConfigSync {
         }
     }
 
-    /// Handles the response to [`crate::Output::ReadFile`]. The targets are used only if the file is
-    /// unchanged.
+    /// Handles the response to [`crate::Output::ReadFile`]. Ignores targets that changed since the last load.
     fn accept_requested_file(&mut self, cx: &Context<'_>, targets: Option<Targets>) {
         self.loads.push_back(Load::new(None, false));
         let last = self.own_file.reading.parts.get(TARGETS);

@@ -19,9 +19,9 @@ pub(super) struct Load {
     comparison: Option<Comparison>,
     /// `None` if the load changes no target.
     diff: Option<Diff>,
-    /// The report waits until the newest targets are in effect.
+    /// Whether the load's diff is reported only once the newest targets are in effect.
     awaits_targets: bool,
-    /// The store's latest write at the time the targets took effect. The report waits until it is on disk.
+    /// The store's latest write when the targets took effect. The diff is reported once it is on disk.
     last_write: Option<Version>,
 }
 
@@ -57,7 +57,8 @@ impl Load {
     }
 }
 
-/// Computes a diff in two passes: the rows yield the removed targets, then the file yields all others.
+/// Computes a diff in two passes. The first scans the rows for removed targets. The second scans the file for
+/// added, changed and unchanged targets.
 #[derive(Debug, Default)]
 struct Comparison {
     targets: Targets,

@@ -11,7 +11,7 @@ use crate::file::TARGETS;
 
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// Replaces `SETTLED` when merging concurrent manifests, or recording a cluster's id or first member count.
+/// The shorter wait before merging concurrent manifests, or recording a cluster's id or first member count.
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
@@ -37,15 +37,15 @@ impl ConfigSync {
         is_reload: bool,
     ) -> Manifest {
         let wall = wall_ms(cx);
-        // A peer's manifest is normally reported only once it is on disk, so look for one in the store now.
-        // The new manifest will overwrite it, and must get a higher revision number.
+        // The store reports a peer's manifest only once it is on disk, so read the store directly. The new
+        // manifest overwrites the peer's, and must therefore get a higher revision number.
         self.manifest_stored(cx, part, &manifest_key(part));
         let before = self.manifest(cx, part);
         let by = Arc::clone(&cx.cluster.name);
         let mut next = before.next(wall, written, sum, by);
         if next.root.id == 0 && before.revision == 0 {
             let past = self.own_file.past.map(|past| past.0.max(0).unsigned_abs());
-            // The id is made odd because 0 means that there is none.
+            // `| 1` keeps the random cluster id from being 0, which means "no id".
             next.root = Root {
                 id: cx.cluster.draw() | 1,
                 since: past.unwrap_or(wall),
@@ -53,7 +53,8 @@ impl ConfigSync {
             };
         }
         if is_reload && next.root.size == 0 {
-            // While `size` is 0, the config file that most nodes have wins, and could override this reload.
+            // While a cluster's `size` is 0, the config file that most nodes have wins. Set the size now, so
+            // that such a file cannot override this reload.
             next.root.size = cx.cluster.membership.living() as u64;
         }
         self.mark_provisional(cx, before.root, &mut next.root);
@@ -89,10 +90,10 @@ impl ConfigSync {
     }
 
     /// Keeps the cluster's id and size in the manifest current, and merges concurrent manifests into one.
-    /// Only the first node by name does this.
+    /// Only the live node whose name sorts first does this work.
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
         let (now, wall) = (cx.now, wall_ms(cx));
-        // While a revision is being written, wait, because its manifest would overwrite this update.
+        // Skip the update while a revision is being written, because its manifest would overwrite the update.
         if !cx.cluster.is_first() || cx.cluster.revisions.announced().is_some() {
             self.identity = None;
             return;
@@ -106,8 +107,7 @@ impl ConfigSync {
         let siblings = held.len();
         let manifest = cx.cluster.revisions.manifest();
         let mut next = manifest.clone();
-        // Keep the highest revision number: older releases pick a manifest by number and ignore the cluster
-        // id.
+        // Keep the highest revision number, because older releases ignore the cluster id and pick by number.
         next.revision = next.revision.max(last);
         if next.root.id == 0 && next.revision == 0 {
             (next.root.id, next.root.since) = (cx.cluster.me.0 | 1, wall);

@@ -19,7 +19,7 @@ const RANK_PER_BYTE: Duration = Duration::from_micros(10);
 const RANK_MAX: Duration = Duration::from_secs(30);
 /// How often files are compared when nothing happens.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-/// How long this node's file must differ from the revision before that is logged, to keep rollouts quiet.
+/// A difference between this node's file and the revision is logged after this long, to keep rollouts quiet.
 const LOG_AFTER: Duration = Duration::from_secs(5);
 /// How soon an unanswered [`Output::ReadFile`] is repeated.
 const REQUEST_AGAIN: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ const REQUEST_AGAIN: Duration = Duration::from_secs(5);
 pub(super) struct Publisher {
     /// When this node will write each part of its file (targets or a section), unless a peer does so first.
     due: BTreeMap<Arc<str>, Time>,
-    /// Parts that were reloaded before this node could publish them.
+    /// The parts of the file (targets or sections) that were reloaded before this node could publish them.
     deferred: BTreeMap<Arc<str>, Cause>,
     /// A peer's unfinished revision that has the same targets as the file that this node has just reloaded.
     /// This node waits for that revision instead of writing its own.
@@ -37,7 +37,8 @@ pub(super) struct Publisher {
     compare_at: Time,
     /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// Per part of the file: whether the log last reported it as in effect, and since when that is outdated.
+    /// For the targets and each section: whether the log last reported this node's version as in effect, and
+    /// since when that report has been wrong.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 
@@ -53,7 +54,7 @@ impl Publisher {
         }
     }
 
-    /// Makes this node write its targets without further delay, if its file is still the chosen one.
+    /// Makes this node publish its targets without further delay, provided that the cluster chooses its file.
     pub(super) fn write_at_once(&mut self, now: Time) {
         self.due.insert(TARGETS.into(), now);
         self.compare_at = now;
@@ -121,7 +122,7 @@ impl ConfigSync {
         let Some(chosen) = chosen.filter(|it| mine.is_some_and(|mine| mine.is_same(it))) else {
             self.publisher.due.remove(part);
             if **part == *TARGETS && manifest.revision > 0 && self.publisher.awaited.is_none() {
-                // Free the memory; the file can be read again if it is chosen later.
+                // Drop the targets to save memory. The file is read again if the cluster chooses it later.
                 own.targets = None;
             }
             return;
@@ -152,7 +153,7 @@ impl ConfigSync {
             if let Some(targets) = self.own_file.targets.take() {
                 return self.write_revision(cx, targets, reload.is_some());
             }
-            // The content was dropped to save memory, so the agent must read the file again.
+            // `choose_part` dropped the targets to save memory, so ask the agent to read the file again.
             let is_requested = self
                 .publisher
                 .requested

@@ -20,7 +20,7 @@ use crate::slice::Slice;
 /// How long a revision's entries may be missing before a node with the same targets rewrites them.
 const REPAIR_AFTER: Duration = Duration::from_secs(2);
 
-/// By target name, the definition that a store write has replaced; `None` if the name was not in the file.
+/// Maps each target name to the definition that a store write has replaced, or to `None` if there was none.
 pub(super) type Overwritten = BTreeMap<Arc<str>, Option<Vec<u8>>>;
 
 /// The content of a revision, kept to repair it if a concurrent or abandoned revision overwrites
@@ -38,7 +38,7 @@ enum Held {
 #[derive(Debug, Default)]
 pub(super) struct Revisions {
     held: Option<Held>,
-    /// Saved values that are no longer needed. They are freed in slices, as there may be a million.
+    /// Old definitions that no repair needs any more. They are freed in slices, as there may be a million.
     garbage: Vec<Overwritten>,
     /// When to rewrite missing entries, and the checksum of the stored entries when that timer was set.
     repair_at: Option<(Time, u64)>,
@@ -204,7 +204,8 @@ impl ConfigSync {
         let revisions = &cx.cluster.revisions;
         let manifest = revisions.manifest();
         let is_damaged = !revisions.is_complete() && manifest.revision > 0;
-        // Unexpected entries may belong to a winning revision whose manifest is still on its way.
+        // Do not repair while a member is writing a newer revision. The unexpected entries may belong to that
+        // revision, whose manifest has not arrived yet.
         let needs_repair = is_damaged
             && self.revisions.held_sum() == Some(manifest.sum)
             && revisions.announced().is_none()
@@ -221,7 +222,7 @@ impl ConfigSync {
             cx.now + REPAIR_AFTER + RANK * cx.cluster.rank(),
             revisions.sum(),
         );
-        // The timer restarts as long as entries keep arriving.
+        // Restart the timer if the checksum of the stored entries has changed, because more may be arriving.
         let running = self
             .revisions
             .repair_at
@@ -290,7 +291,7 @@ impl ConfigSync {
     ) -> Option<Arc<Definition>> {
         let content = cx.cluster.store.get(&definition_key(source, name))?;
         match definition::decode(content) {
-            // A peer on another release may have written it, so it is validated again.
+            // A peer on another release may have written the definition, so validate it again.
             Ok(definition) if self.is_valid(name, &definition) => Some(Arc::new(definition)),
             _ => {
                 self.effects.push(Effect::Unreadable(Arc::clone(name)));

@@ -23,7 +23,7 @@ const CHUNK: usize = 48 << 10;
 const EVALUATE_EVERY: Duration = Duration::from_secs(1);
 /// How long a section's revision is held back if it is incomplete or matches no live node's config file.
 const HOLD_BACK: Duration = Duration::from_secs(10);
-/// How long chunks that no revision refers to are kept, because they may arrive before their manifest.
+/// How long unreferenced chunks are kept, because chunks may arrive before the revision that refers to them.
 const UNUSED_KEPT: Duration = Duration::from_mins(1);
 
 #[derive(Debug, Default)]
@@ -110,7 +110,8 @@ impl ConfigSync {
         let last = self.sections.manifest(part);
         let readings = cx.cluster.readings.values();
         let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
-        // An edit replaces only versions of the same file: other nodes' files may differ on purpose.
+        // By default, the revision replaces only earlier versions from this node's file, because other nodes'
+        // files may differ on purpose.
         let mut replaced = self.own_file.reading.previous(part).to_vec();
         if reload == Some(Cause::Forced) {
             replaced.extend(files.iter().chain([&last.sum]));
@@ -143,8 +144,7 @@ impl ConfigSync {
         self.sections.receive(cx.now, part, next);
     }
 
-    /// Writes an empty revision for each section that was deleted from this node's file and is in no other
-    /// file.
+    /// Writes an empty revision for each section that was deleted from this node's file and that no peer has.
     fn end_deleted_sections(&mut self, cx: &mut Context<'_>) {
         let is_in_no_file = |name: &str| {
             let mut peers = cx.cluster.peers_with_files().into_iter();
@@ -155,7 +155,8 @@ impl ConfigSync {
                     .map_or(!is_live, |file| file.sum(name).is_none())
             })
         };
-        // Wait a moment after a new revision, because its author's file checksums may still be on their way.
+        // Skip a section whose revision has just arrived. Its author's file checksums may not have arrived
+        // yet, so the section could wrongly seem to be in no file.
         let ended = self.sections.parts.iter().filter(|(name, part)| {
             part.is_deleted
                 && part.newest.count > 0
@@ -216,7 +217,7 @@ impl ConfigSync {
         self.is_stored(cx, sum) || self.sections.contents.contains_key(&sum)
     }
 
-    /// Records the section items that this node cannot use, so that other nodes take them over.
+    /// Records the config items, such as sinks, that this node cannot use, so that peers take them over.
     pub(crate) fn set_unusable(&mut self, cx: &mut Context<'_>, items: BTreeSet<u64>) {
         self.own_file.reading.set_unusable(items);
         self.sections.due = cx.now;
@@ -296,8 +297,8 @@ impl ConfigSync {
                 Some(_) | None => section.is_complete = false,
             }
         }
-        // A section stays in effect after all nodes whose files had it are gone. `maintenance` is an
-        // exception, because it suppresses alerts.
+        // A section stays in effect even after all nodes whose files had it are gone. Only `maintenance` ends
+        // in that case, because it would keep suppressing alerts.
         if files.is_empty() && (revision.count == 0 || part == MAINTENANCE) {
             return None;
         }
@@ -337,7 +338,7 @@ impl ConfigSync {
         let in_files: BTreeSet<u64> = files.map(|part| part.sum).collect();
         self.sections.stored.retain(|sum, stored| {
             if !used.contains(sum) {
-                // The decoded content was dropped above, so `is_stored` must decode it again.
+                // This version was just removed from `contents`, so make `is_stored` decode it again.
                 stored.is_whole = None;
             }
             if used.contains(sum) || in_files.contains(sum) {

@@ -32,17 +32,17 @@ pub(super) enum Goal {
     Repair,
 }
 
-/// The position of an [`Update`]. Targets are removed last, because a removal cannot be undone without losing
-/// the status.
+/// The position of an [`Update`]. Targets are removed last, because a removed target loses its status even if
+/// the removal is undone.
 #[derive(Debug)]
 enum Cursor {
-    /// At this index in the list of targets.
+    /// The update is at this index in its list of targets.
     Target(usize),
-    /// Looking for removed targets among the stored definitions that are not applied yet. This phase precedes
-    /// `Row`, which scans the rows, because such a definition may get a row in the meantime.
+    /// The update is searching the stored but unapplied definitions for removed targets. This phase precedes
+    /// `Row`, which searches the rows, because an unapplied definition may get a row in the meantime.
     Unsettled(Bound<Arc<str>>),
     Row(usize),
-    /// Restoring the entries that were overwritten since the newest revision took effect.
+    /// The update is restoring the definitions that were overwritten since the newest revision took effect.
     Overwritten(Bound<Arc<str>>),
     End,
 }
@@ -161,7 +161,8 @@ impl ConfigSync {
         self.in_flight.retain(|last| !is_durable(cx, *last));
         let newest = cx.cluster.revisions.manifest();
         if self.publishing().is_some_and(|own| newest.outranks(own)) {
-            // A newer revision has won, so stop. The nodes that have that revision repair its entries.
+            // A newer revision has won over the one that this node is writing, so stop writing. The nodes
+            // that have the newer revision restore any of its entries that this node overwrote.
             self.update = None;
         }
         if self.loads.iter_mut().all(|load| load.compare(cx)) && self.may_update() {

@@ -44,7 +44,7 @@ enum Basis {
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) record: Record,
-    /// A monotonic time, and the heartbeat's age at that time.
+    /// A monotonic time, and the last heartbeat's age at that time. `age` adds the time elapsed since.
     anchor: (Time, Duration),
     basis: Basis,
     /// By how much the heartbeat's age was reduced after a wrong clock or timestamp was corrected.
@@ -81,7 +81,8 @@ impl Job {
     /// Replaces the record. The age is kept unless the record is about another heartbeat.
     pub(crate) fn update(&mut self, record: Record, now: Now, is_live: bool) {
         if record.rank() != self.record.rank() {
-            // A record without a heartbeat never counts as just written: if two merge, the older one wins.
+            // If two records without a heartbeat merge, the older one wins. Such a record may therefore be
+            // old when it arrives, so never treat it as just written.
             let is_live = is_live && record.last.is_some();
             *self = Self {
                 down_since: self.down_since,
@@ -99,9 +100,9 @@ impl Job {
 
     /// The record of a heartbeat that arrives now.
     pub(crate) fn next(&self, heartbeat: Heartbeat, now: Now) -> Record {
-        // The heartbeat's logical timestamp is the previous one's plus the time elapsed since, so a wrong
-        // wall clock cannot reorder heartbeats. If the wall clock is within `TOLERANCE` of that sum, use it
-        // instead: the sum can be too low by the previous heartbeat's replication delay.
+        // The new heartbeat's logical timestamp is the previous timestamp plus the elapsed time, so a wrong
+        // wall clock cannot reorder heartbeats. That sum can be too low by the previous heartbeat's
+        // replication delay, so prefer the wall clock if it is within `TOLERANCE` of the sum.
         let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
         let elapsed = self.record.order.saturating_add(age);
         let agrees = Duration::from_millis(elapsed.abs_diff(now.wall.0)) <= TOLERANCE;
@@ -112,9 +113,8 @@ impl Job {
         }
     }
 
-    /// Whether `record` reached this node late: all its timestamps are more than `TOLERANCE` in the past.
-    /// Returns false if a timestamp precedes the last known heartbeat, which indicates a wrong clock, not a
-    /// delay.
+    /// Whether `record` reached this node late, with all its timestamps more than `TOLERANCE` in the past. A
+    /// timestamp before the last known heartbeat indicates a wrong clock, so it does not count as a delay.
     pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
         let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
         record.stamps.iter().all(is_past)
@@ -166,7 +166,8 @@ impl Job {
         let arrival = self.arrival(now);
         let step = |at: Wall| Duration::from_millis(at.0.abs_diff(arrival.0));
         if self.due.is_none_or(|(at, _)| step(at) > STEP_MIN) {
-            // A small clock step must not attribute the heartbeat to a different scheduled run.
+            // After a small clock step, stay close to the cached due time, so that the heartbeat is not
+            // attributed to a different scheduled run.
             let kept = self.due.filter(|(at, _)| step(*at) <= TOLERANCE);
             let due = now.calendar.due_after(push, arrival);
             let due = match kept {
@@ -196,9 +197,9 @@ impl Job {
         self.age(now).saturating_sub(due).saturating_sub(push.grace)
     }
 
-    /// The time until the next heartbeat counts as later than usual. This allows twice the delay that the
-    /// last heartbeat had after its scheduled time. `None` if the job has never reported, is already marked
-    /// as late, or has an extended deadline.
+    /// The time until the next heartbeat counts as unusually late. The next heartbeat may lag its schedule by
+    /// twice as much as the last one did. Returns `None` if the job has never reported, is already marked as
+    /// late, or has an extended deadline.
     pub(crate) fn until_late(&mut self, push: &Push, now: Now) -> Option<Duration> {
         let record = &self.record;
         if record.last.is_none() || record.is_late || !record.extension.is_zero() {
@@ -235,14 +236,15 @@ impl Job {
         is_needed
     }
 
-    /// Whether `extend` moved the deadline to a later run that is now due. Returns false once an owner has
-    /// recorded that it was running at that time (`is_extension_used`).
+    /// Whether `extend` moved the deadline to a later run of the job, and that run is now due. Returns false
+    /// once an owner of the target has recorded that it was running when the run was due
+    /// (`is_extension_used`).
     pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
-        // Round the run's due time down to a whole number of periods after the last heartbeat. If it counted
-        // from the restart, a node that restarts at regular intervals could be down every time the run is
-        // due.
+        // Round the run's due time down to a whole number of periods after the last heartbeat. If the due
+        // time were measured from this node's restart, a node that restarts regularly could be down at every
+        // due time.
         let latest = extension.saturating_sub(push.grace).as_millis();
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
         // With a cron schedule, the extended deadline is already aligned to a scheduled run.

@@ -22,10 +22,10 @@ pub(crate) struct Record {
     pub(super) order: i64,
     /// `None` until the job reports for the first time.
     pub(crate) last: Option<Heartbeat>,
-    /// The `order` of a deleted job of the same name, whose record this one replaces.
+    /// If this record replaces that of a deleted job with the same name, this is the old record's `order`.
     pub(super) replaces: Option<i64>,
-    /// The heartbeat's arrival time by different nodes' wall clocks. A node adds its own time only if that
-    /// disagrees with all stored ones. Sorted, never empty.
+    /// The heartbeat's arrival time on the wall clocks of different nodes. A node adds its own time only if
+    /// it disagrees with all stored times. The list is sorted and never empty.
     pub(crate) stamps: Vec<Wall>,
     /// A hash of the name of the node that received the heartbeat.
     pub(crate) receiver: Option<u64>,
@@ -38,14 +38,14 @@ pub(crate) struct Record {
     /// The extended deadline for the next heartbeat, measured from this one. Zero unless the next heartbeat
     /// was due while no node could receive it.
     pub(crate) extension: Duration,
-    /// `extension` waits for a later run of the job. This is set if an owner was running when that run was
-    /// due.
+    /// `extension` moves the deadline to a later run of the job. This flag is set if an owner of the target
+    /// was running when that run was due.
     pub(crate) is_extension_used: bool,
-    /// The latest failed run. Later successful runs do not clear it, so that it still causes an outage.
+    /// The latest failed run. A later successful run does not clear it, so the failure can cause an outage.
     pub(crate) failure: Option<Failure>,
 }
 
-/// A failed run. The derived ordering decides a merge.
+/// A failed run. When two records merge, the greater `Failure` by the derived `Ord` wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Failure {
     order: i64,
@@ -127,8 +127,8 @@ impl Record {
         }
     }
 
-    /// Identifies the heartbeat; the greater rank wins a merge. Of two records that wait for the
-    /// same job's first heartbeat, the earlier wins.
+    /// A key that identifies the record's heartbeat. The record with the greater key wins a merge. If two
+    /// records both wait for the same job's first heartbeat, the earlier record wins.
     pub(super) fn rank(&self) -> (Option<i64>, bool, i64, Option<u64>) {
         match self.last {
             Some(_) => (Some(self.order), false, 0, self.receiver),
@@ -161,8 +161,8 @@ impl Record {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        // Older releases read only the last of these timestamps. If the job has never reported, they mistake
-        // that timestamp for a successful run, but still compute the same deadline.
+        // Older releases read only the last timestamp. If the job has never reported, those releases mistake
+        // the timestamp for a successful run, but they compute the same deadline as this release.
         for at in &self.stamps {
             w.field(1, |w| w.signed(at.0));
         }

@@ -50,13 +50,13 @@ pub(super) struct Accumulator {
     checked: Option<Wall>,
     /// No result was expected at the last check.
     is_excused: bool,
-    /// (period number, observed milliseconds) of the last cell that was saved and replicated while the last
-    /// check result was still valid.
+    /// The period number and the observed milliseconds of the latest data that was saved and sent to peers.
+    /// Saves made after the last check result expired do not update this field.
     shared: Option<(u32, u64)>,
-    /// When the state taken over from the previous owner expires. `trust` moves this time to `until` once
-    /// that state is known to be recent.
+    /// When the state taken over from the previous owner expires. Time in that state is counted only after
+    /// `trust` has moved this value to `until`, which happens if the target's history has recent data.
     inherited: Option<Wall>,
-    /// The durations and flags of this period. `saved` is the part of them that is already stored.
+    /// The uptime, downtime and flags counted in this period. `saved` is the part that is already stored.
     counted: Cell,
     saved: Cell,
     has_outage: bool,
@@ -130,7 +130,8 @@ impl Accumulator {
 
     pub(super) fn seen(&mut self, seen: &Seen) {
         if self.is_owner && self.is_excluded && !self.is_excused && self.state == State::Up {
-            // Inconclusive checks leave time uncounted. Mark the period partial above 1.5 times `good_for`.
+            // The last check was inconclusive, so the time since then counts as neither up nor down. Mark the
+            // period as partial once such time exceeds 1.5 times the validity of a result (`good_for`).
             let span = (seen.at.0 - self.until.0).clamp(0, millis(self.terms.good_for));
             self.omitted_ms = self
                 .omitted_ms
@@ -141,7 +142,7 @@ impl Accumulator {
         self.advance(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
         self.enter(seen.state);
-        // Results that leave the state unknown add no uptime, so they do not end a gap.
+        // A result that leaves the state unknown adds no uptime, so it does not end a gap in the history.
         if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
         {
             self.expect(seen.at, seen.is_excused);
@@ -183,12 +184,13 @@ impl Accumulator {
         }
     }
 
-    /// Restarts the validity of the last result at `now`.
+    /// Treats the last result as if it had arrived at `now`, which postpones the start of a gap.
     pub(super) fn renew(&mut self, now: Wall) {
         self.checked = self.checked.map(|checked| checked.max(now));
     }
 
-    /// Ends `is_excused`, after maintenance or a job's first heartbeat. An expired result then causes a gap.
+    /// Records that results are expected, because maintenance has ended or a job has sent its first
+    /// heartbeat. From now on, an expired result causes a gap.
     pub(super) const fn expect_results(&mut self) {
         self.is_excused = false;
     }
@@ -253,7 +255,7 @@ impl Accumulator {
         self.checked = None;
     }
 
-    /// Stops counting until the next check, because results were dropped.
+    /// Stops counting uptime and downtime until the next check, because check results were dropped.
     pub(super) const fn interrupt(&mut self) {
         self.until = self.at;
         self.counted.is_partial |= self.is_owner;
@@ -297,7 +299,7 @@ impl Accumulator {
         }
     }
 
-    /// Adds the unsaved time to the stored cell, which may also hold the time of earlier owners.
+    /// Adds the unsaved uptime and downtime to `stored`, which may include time counted by earlier owners.
     pub(super) fn added_to(&self, stored: Cell, period: u32) -> Cell {
         // Both sides of a partition may have counted the same time, so cap the sum at the elapsed time.
         let elapsed = u32::try_from(self.at.0 - Ring::Minutes.start(period).0).unwrap_or(0);

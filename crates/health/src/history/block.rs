@@ -22,7 +22,7 @@ pub(super) const EMPTY: Entries = [[0; BYTES]; GROUP];
 /// `Cells` blocks, so a target's name is written before its cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
-    /// An unused block. These are written too, so that a block of zeros always means damage.
+    /// An unused block. Unused blocks get this key on disk, so that a block of zeros always means damage.
     Free,
     /// The name hashes of a group's targets, which are stored twice: (group number, copy number).
     Names(u32, u32),
@@ -68,7 +68,7 @@ pub(super) fn entries(block: &[u8; BLOCK]) -> Option<&Entries> {
 /// The file header. It records which data has been lost, because the remaining blocks cannot show that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Header {
-    /// How many blocks were written. A shorter file was truncated.
+    /// The number of blocks written. A file with fewer blocks has been truncated.
     pub(super) blocks: u32,
     /// A time span that covers all data lost to damage.
     pub(super) gap: Option<(Wall, Wall)>,

@@ -75,8 +75,8 @@ impl Cell {
         Self::unpack(ring, &self.pack(ring))
     }
 
-    /// Encodes the cell for messages and for file format 1. Unlike `pack`, this stores a tag of the period in
-    /// the first byte, and omits the flags.
+    /// Encodes the cell for messages and for file format 1. Unlike `pack`, this omits the flags, and uses the
+    /// first byte for a tag that is derived from the period number.
     pub(super) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
         let mut bytes = self.pack(ring);
         bytes[0] = tag(ring, period);
@@ -259,7 +259,7 @@ mod tests {
         }
     }
 
-    /// Other checkers show 100 % uptime despite an outage (cdnjs #381).
+    /// Other uptime monitors show 100 % uptime despite an outage (cdnjs issue #381).
     #[test]
     fn a_one_millisecond_outage_survives_rounding_in_a_weekly_cell() {
         let almost = Cell {

@@ -60,7 +60,8 @@ impl CellStore {
         });
         let mut cell_store = Self {
             pager,
-            // A restored backup may list a name twice. The later location has the newer copy, and wins here.
+            // A restored backup may list a target at two locations. The later location has the newer history,
+            // and replaces the earlier one in this map.
             locations: names
                 .iter()
                 .map(|(location, name)| (*name, *location))
@@ -72,7 +73,7 @@ impl CellStore {
         };
         for (group, used) in used {
             for location in locations_of(group).filter(|location| !names.contains_key(location)) {
-                // This location has no name. Clear leftover cells, or the next target would inherit them.
+                // No target uses this location. Clear leftover history, or the next target would inherit it.
                 if used >> location.1 & 1 == 1 {
                     cell_store.clear(location);
                     if cell_store.pager.damaged > 0 {
@@ -242,8 +243,8 @@ impl CellStore {
                 self.pager.remove(Key::Cells(group, ring, *old));
             }
         }
-        // Past periods get `capacity` places, and future periods get extra places. Either the future periods
-        // or the current clock may be wrong, so future periods must not evict past ones.
+        // The ring holds `capacity` past periods, and has extra room for future periods. A future period
+        // shows that the clock is or was wrong, so a future period must not evict a past one.
         let is_past = |period: &u32| period.saturating_sub(1) <= now;
         let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
             stored[0].min(period)
@@ -320,8 +321,8 @@ impl CellStore {
         let parts = ring.parts(period);
         let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
         let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
-        // Prefer the new sum, which is more precise. But if the stored cell has more time than rounding
-        // explains, the shorter periods lack some data, so merge the two.
+        // The new sum is more precise than the stored one, so prefer it. But if the stored sum is larger than
+        // rounding explains, the shorter periods have lost data. In that case, merge the two sums.
         match stored.up_ms <= sum.up_ms
             && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
         {
@@ -330,7 +331,7 @@ impl CellStore {
         }
     }
 
-    /// The next block that needs [`Self::roll_up`]. Skips unfinished periods, which change every minute.
+    /// The next block whose sums are outdated. Skips unfinished periods, which change every minute.
     pub(super) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
         Ring::ALL.into_iter().find_map(|ring| {
             let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);
@@ -338,7 +339,7 @@ impl CellStore {
         })
     }
 
-    /// Calls [`Self::roll_up`] for at most `count` blocks, periods in progress included.
+    /// Recomputes the sums in at most `count` outdated blocks, including blocks whose period has not ended.
     pub(super) fn roll_up_all(&mut self, count: usize) {
         for block in self.stale.iter().copied().take(count).collect::<Vec<_>>() {
             self.roll_up(block);

@@ -24,11 +24,12 @@ const TAKEOVER: i64 = 5_000;
 
 #[derive(Debug)]
 struct Gap {
-    /// The time of the last result, and how long it was valid.
+    /// The time of the target's last result before the gap. That result was valid for `good_for`.
     checked: Wall,
     good_for: Duration,
     until: Wall,
-    /// [`Cell::seen_ms`] of each cell sent to peers, to recognize this node's own cells if they come back.
+    /// The observed time ([`Cell::seen_ms`]) in each record of this target that was sent to a peer. If a peer
+    /// sends such a record back, this value identifies the record as this node's own.
     sent: Vec<u64>,
 }
 
@@ -36,7 +37,7 @@ struct Gap {
 #[derive(Clone, Copy, Debug)]
 struct Growth {
     period: u32,
-    /// The part of `total` that this node already knew. Only the rest shows that a peer checked during a gap.
+    /// The part of `total` that this node already knew of. Only the remainder counts towards filling a gap.
     shared: u64,
     total: u64,
 }
@@ -51,7 +52,7 @@ pub(super) struct Gaps {
     settled_at: Time,
     /// When this node or a peer last returned from an absence. Peers can only fill gaps that began earlier.
     returned_at: Wall,
-    /// Set if this node started with a new history file and no peers: the period of its first result.
+    /// The period of this node's first result, if the node started with a new history file and no peers.
     began_alone: Option<u32>,
     /// The history file is new, and this node has not yet seen a peer or a check result.
     is_new: bool,
@@ -84,8 +85,8 @@ impl Gaps {
     /// takeover, and `good_for` how long a result is valid.
     pub(super) fn estimate_last_check(&self, at: Wall, good_for: Duration) -> Wall {
         let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
-        // The last check may have been up to an interval before the absence began. After a long absence,
-        // assume this worst case, and estimate the interval as a third of `good_for`.
+        // The target's last check may have run up to one interval before this node stopped or slept. If the
+        // node was away for long, assume this worst case. The interval is estimated as a third of `good_for`.
         let interval_ms = if absent_ms > TAKEOVER {
             good_for.as_millis() as i64 / 3
         } else {
@@ -127,8 +128,8 @@ impl Gaps {
         }
     }
 
-    /// Notes a valid result. Unless a gap is pending, forgets what peers have recorded so far, because those
-    /// records must not count towards filling a later gap.
+    /// Notes a valid check result. Unless the target has a pending gap, forgets how much time peers have
+    /// recorded for the target, because that time must not count towards filling a later gap.
     pub(super) fn checked(&mut self, name: u64, period: u32) {
         if std::mem::take(&mut self.is_new) {
             self.began_alone = Some(period);
@@ -216,8 +217,8 @@ impl History {
         if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
             return;
         }
-        // The baseline for the peer's cell is what this node had sent to peers. The locally stored cell is
-        // only a fallback, because it keeps growing while this node is disconnected.
+        // Only time that the peer observed itself fills a gap, so find how much of the record came from this
+        // node. Prefer the amount that was sent, because the local copy keeps growing while disconnected.
         let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
         let shared =
             shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
@@ -240,8 +241,8 @@ impl History {
                 || self.by_name.is_empty())
     }
 
-    /// If gaps are pending and the file has no [`LastRun`], stores the start of the downtime as one.
-    /// Otherwise a restarted node would infer its stop time from the newest cells and miss the gaps.
+    /// If gaps are not stored yet and the file has no [`LastRun`], writes one with the start of the downtime.
+    /// Without it, a restarted node would infer its stop time from the newest history, and miss the gaps.
     pub(super) fn keep_first_absence(&mut self) {
         if self.last_run.is_none() && !self.gaps.pending.is_empty() {
             let until = Wall(self.wall.0 - FIRST_ABSENCE.as_millis() as i64);

@@ -18,7 +18,7 @@ pub(super) const NAME: u64 = u64::MAX;
 pub struct LastRun {
     /// The process was running until at least this time.
     pub until: Wall,
-    /// At that time, every target that was up had a recent result.
+    /// At the time `until`, every target that was up had a recent result.
     pub was_current: bool,
 }
 
@@ -45,8 +45,8 @@ impl LastRun {
     }
 }
 
-/// When the previous process stopped, according to `last_run`. A file from an older release has none, so the
-/// end of its last five-minute period is used. For a new file, returns the Unix epoch.
+/// When the previous process stopped, according to `last_run`. A file from an older release lacks that
+/// record, so the end of the file's last five-minute period is used. For a new file, returns the Unix epoch.
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),

@@ -64,8 +64,8 @@ pub(super) struct Extension {
     /// The sender's wall clock. `offset` is the correction that the sender adds to it, in milliseconds.
     pub(super) wall: Wall,
     pub(super) offset: i64,
-    /// Set once the sender has no more history to copy to the receiver. The value is a checksum of the names
-    /// of the targets that the sender believes the receiver keeps.
+    /// Set once the sender has no more history to copy to the receiver. The value is a checksum of the target
+    /// names whose history, in the sender's view, belongs on the receiver.
     pub(super) copied: Option<u64>,
     /// The time span in which the sender has lost data.
     pub(super) gap: Option<(Wall, Wall)>,
@@ -252,8 +252,8 @@ impl Message {
             Self::Pull(_) | Self::Request(..) => &mut [],
         };
         let Some((EXTENSION, r)) = fields.field()? else {
-            // Only older releases send no extension. They do not flag cells from which an outage was left out
-            // because of maintenance, so assume that this applies to every cell.
+            // A message without an extension comes from an older release. Such a release does not record
+            // whether maintenance excluded an outage from a period, so assume an exclusion in every period.
             records
                 .iter_mut()
                 .for_each(|record| record.cell.has_exclusion = true);

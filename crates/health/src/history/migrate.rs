@@ -92,15 +92,16 @@ impl History {
         let Some(location) = self.cell_store.location(name) else {
             return;
         };
-        // Estimate when the old process stopped: `written` is up to an hour too late, or in the future.
+        // Estimate when the file's writer stopped. `written` may be up to an hour late, or in the future.
         let stopped = if self.wall <= written {
             self.wall
         } else {
             Wall(written.0 - Ring::Hours.period_ms())
         };
         for ring in Ring::ALL {
-            // Try the periods near the file's time and near the current time, as either may be wrong. For
-            // `Minutes`, try only the file's time: the cells' one-byte period tag repeats every 3 weeks.
+            // The file stores only a one-byte tag of each period number, so try the periods near both the
+            // file's time and the clock, as either may be wrong. For `Minutes`, try only the file's time,
+            // because five-minute tags repeat every 3 weeks.
             let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
             for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
                 let mut has_begun = false;
@@ -108,8 +109,8 @@ impl History {
                     let mut cell =
                         Cell::decode(ring, period, slots[(period % ring.count()) as usize]);
                     has_begun |= !cell.is_empty();
-                    // Format 1 does not record whether an outage was left out because of maintenance. Assume
-                    // so for every period in which the old process was recording.
+                    // Format 1 does not record whether maintenance excluded an outage. Assume an exclusion in
+                    // every period in which the old process was recording.
                     cell.has_exclusion =
                         has_begun && (!cell.is_empty() || ring.start(period) <= stopped);
                     self.cell_store.put(location, ring, period, cell);

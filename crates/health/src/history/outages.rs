@@ -21,7 +21,7 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
             continue;
         }
         let end = transitions.get(index + 1).map_or(now, |next| next.at);
-        // An end in the future comes from a wrong clock. The real length is unknown, so assume the minimum.
+        // If the outage ends in the future, a clock was wrong. Assume the shortest possible outage.
         let end = if end.0 > now.0.saturating_add_unsigned(TOLERANCE) {
             begin.at
         } else {

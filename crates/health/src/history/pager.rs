@@ -29,7 +29,7 @@ pub struct Broken;
 const CACHED_MAX: usize = 4_096;
 /// The most changed blocks that are kept in memory while writes fail (32 MiB).
 const DIRTY_MAX: usize = 32_768;
-/// Blocks that one call of [`Pager::verify`] or [`Pager::export`] reads.
+/// The number of blocks that one call of [`Pager::verify`] or [`Pager::export`] reads.
 const BATCH: usize = 512;
 
 #[derive(Debug)]
@@ -85,7 +85,7 @@ impl Pager {
         }
         for position in 0..pager.end {
             let Ok(block) = pager.read(position) else {
-                // The error may be temporary, so the position is not reused.
+                // The read error may be temporary, so do not mark the block's position as free.
                 pager.damage(None);
                 continue;
             };
@@ -98,7 +98,8 @@ impl Pager {
                     }
                 }
                 (key, _) => {
-                    // Only blocks that the header counts were complete. Later ones may be left by a crash.
+                    // The block is invalid. Count it as damage only if the header says that it was written. A
+                    // block beyond the header's count may be a write that a crash interrupted.
                     if position < pager.header.blocks {
                         pager.damage(key);
                     }
@@ -113,8 +114,8 @@ impl Pager {
         self.header_on_disk = self.read_header();
         let Some(header) = self.header_on_disk else {
             self.header.blocks = self.end;
-            // The header is unreadable, but holds no history. If blocks remain, pass `Key::Free`, which
-            // counts the damage without marking any time as lost. Otherwise mark all history as lost.
+            // The header is unreadable, but holds no history. If the file has blocks, count the damage but
+            // mark no time as lost (`Key::Free`). If the file has none, mark all history as lost.
             return self.damage((self.end > 0).then_some(Key::Free));
         };
         self.header = header;
@@ -232,7 +233,7 @@ impl Pager {
 
     fn allocate(&mut self, key: Key) {
         let reused = match key {
-            // The names are stored twice. Skip 8 blocks, so that one bad disk page cannot hold both copies.
+            // Target names are stored twice. Skip 8 blocks, so the two copies never share a disk page.
             Key::Names(group, copy) if self.index.contains_key(&Key::Names(group, copy ^ 1)) => {
                 (self.end..self.end + 8).for_each(|position| self.release(position));
                 self.end += 8;
@@ -268,7 +269,7 @@ impl Pager {
         self.dirty.len() + self.blank.len() + usize::from(self.header_on_disk != Some(self.header))
     }
 
-    /// Writes all changes. It continues after an error, because a full disk still accepts overwrites.
+    /// Writes all changes. Continues after a failed write, because a full disk still accepts overwrites.
     pub(super) fn flush(&mut self) {
         let failures = self.failures;
         for (key, entries) in std::mem::take(&mut self.dirty) {
@@ -339,8 +340,8 @@ impl Pager {
             if let Key::Names(group, _) | Key::Cells(group, ..) = key {
                 export.groups = export.groups.max(group.saturating_add(1));
             }
-            // The names are stored twice. Skip the second copy: opening the export recreates it, on a
-            // different disk page than the first.
+            // The file stores target names twice. Export only the first copy. Opening the export recreates
+            // the second copy on a different disk page.
             if let Some(entries) = self.get(key).filter(|_| !matches!(key, Key::Names(_, 1))) {
                 bytes.extend(block::encode(key, entries));
                 export.blocks += 1;

@@ -43,7 +43,7 @@ impl Question {
 pub(super) struct PendingQuery {
     query: Question,
     histories: Vec<TargetHistory>,
-    /// For each target of the query: whether any replica so far had a complete copy of its history.
+    /// For each target of the query, whether any replica read so far has the target's complete history.
     complete: Vec<bool>,
     silent: BTreeSet<Arc<str>>,
     until: Time,
@@ -191,7 +191,7 @@ impl History {
         self.finish_or_wait(number, pending);
     }
 
-    /// When the next query times out. That is the first in the map: numbers increase, and timeouts are equal.
+    /// When the next query times out. All queries have the same timeout, so the oldest one expires first.
     pub(super) fn query_deadline(&self) -> Option<Time> {
         self.pending_queries.values().next().map(|it| it.until)
     }
@@ -216,7 +216,7 @@ impl History {
     fn finish_query(&mut self, pending: PendingQuery) {
         let (query, mut histories, silent) = (pending.query, pending.histories, pending.silent);
         for (at, (_, replicas)) in query.targets.iter().enumerate() {
-            // With a nonzero offset, the local clock is wrong, so the caller asked for the wrong periods.
+            // If `clock.offset` is nonzero, the local clock is wrong, so the query named the wrong periods.
             if !pending.complete[at]
                 || self.clock.offset != 0
                 || replicas.iter().any(|peer| silent.contains(peer))

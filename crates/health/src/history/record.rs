@@ -16,8 +16,8 @@ pub enum Note {
     Terms(Slot, Terms),
     /// This node has checked a target that it owns.
     Seen(Slot, Seen),
-    /// This node became the owner at the given time. If the previous owner recorded until recently, assume
-    /// the given state until this node's first check, but for no longer than the given duration.
+    /// This node became the target's owner at the given time. If the target has recent history, the given
+    /// state is recorded until this node's first check, but for no longer than the given duration.
     Trusted(Slot, Wall, State, Duration),
     /// This node has become the owner of a target that has been checked before.
     Resumed {
@@ -94,7 +94,7 @@ impl History {
                 self.trust(slot);
             }
             Note::StateChanged(name, at, to) => {
-                // Clamp the time to this period: it may be old, or come from another node's clock.
+                // The change may be old, or timed by another node's clock, so clamp it to this period.
                 let at = self
                     .corrected_time(at)
                     .max(Ring::Minutes.start(self.period))
@@ -192,7 +192,7 @@ impl History {
         self.by_name.insert(terms.name, slot);
     }
 
-    /// After a takeover, assumes that the target's state still holds, if its history has recent data.
+    /// After a takeover, keeps recording the previous owner's state if the target has recent history.
     pub(super) fn trust(&mut self, slot: Slot) {
         let name = self
             .at(slot)
@@ -240,8 +240,9 @@ impl History {
         self.save_all(at, |_, _| true);
     }
 
-    /// Like [`Self::checkpoint`], but skips targets with a gap that a peer may still fill. Of two copies of a
-    /// cell, a merge keeps the one with more observed time, so saving now could override the peer's copy.
+    /// Like [`Self::checkpoint`], but skips targets with a gap that a peer's history may still fill. A merge
+    /// of two copies of a period keeps the one with more observed time, so saving now could override the
+    /// peer's copy.
     pub(super) fn checkpoint_unless_waiting(&mut self, at: Wall) {
         self.save_all(at, |this, name| !this.awaits_cover(name));
     }

@@ -74,8 +74,8 @@ impl<'a> Replicas<'a> {
             .take(TOP)
     }
 
-    /// The members and replicas for the history of node `me`. `is_checking` is false until the
-    /// node has loaded its targets.
+    /// Builds the table of live peers and of each target's replicas, as node `me` sees them. `is_checking` is
+    /// false until the node has loaded its targets.
     #[must_use]
     pub fn layout(&self, me: &str, is_checking: bool) -> Layout {
         let cluster_view = self.view.cluster_view();
@@ -113,7 +113,8 @@ impl<'a> Replicas<'a> {
         if self.may_be_lost || is_unreachable || queried.any(|node| silent.contains(node)) {
             mark_partial(history, slices);
         }
-        // Add outages only if the history could be read. Without any uptime beside them, they would show 0 %.
+        // Add the outages from the target's status only if its history could be read. With outages but no
+        // recorded uptime, the target would show 0 % uptime.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
             let status = row.status();
             for slice in slices {

@@ -16,7 +16,7 @@ use super::cell_store::Location;
 use super::message::{Extension, NAMES_MAX, RECORDS_MAX};
 use super::{Defect, History, Layout, Message, Output, Record, Ring, Slice};
 
-/// The first and the longest wait before a request is repeated.
+/// The wait before an unacknowledged request is first repeated. Later waits grow up to `RETRY_MAX`.
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 /// How often a replica with an incomplete copy asks its peers whether they have more to send.
@@ -34,7 +34,7 @@ pub(super) struct Replication {
     links: BTreeMap<Arc<str>, Link>,
     /// An ID that changes when this node may have lost data. Peers then offer all their history again.
     pub(super) session: u64,
-    /// A checksum of the targets of which this node is a replica.
+    /// A checksum of the names of the targets whose history this node must keep.
     share: u64,
     /// The targets of which this node is a replica, but whose history may not have arrived from peers yet.
     pub(super) incoming: BTreeSet<u64>,
@@ -46,10 +46,10 @@ pub(super) struct Replication {
 /// The state of replication with one peer.
 #[derive(Debug, Default)]
 struct Link {
-    /// The peer's `Replication::session`. `None` until it is known. `Some(None)` if the peer runs an older
-    /// release, which has no sessions, checksums or acknowledgements.
+    /// The peer's session ID, which changes when the peer may have lost data. `None` until the ID is known.
+    /// `Some(None)` if the peer runs an older release, which has no sessions, checksums or acknowledgements.
     session: Option<Option<u64>>,
-    /// A checksum of the targets of which the peer is a replica.
+    /// A checksum of the names of the targets whose history the peer must keep.
     share: u64,
     /// The targets whose checksums are to be sent to the peer, in file order so that each block is read once.
     offers: BTreeSet<(Location, u64)>,
@@ -157,7 +157,7 @@ impl History {
             self.gaps.unsettle(self.now);
         }
         if this.layout.peers.len() > old.peers.len() {
-            // A peer has returned. Save and send the current period now, to show it that checks went on.
+            // A peer has returned. Save and send the current period now, to show that checks continued.
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
@@ -168,8 +168,8 @@ impl History {
             this.links.entry(Arc::clone(peer)).or_default().share = 0;
         }
         let mut has_gained = this.layout.is_joined && !old.is_joined;
-        // A starting node takes its config's targets before it meets the peers that hold their history. When
-        // it first meets peers, it must therefore wait for the history of all its targets.
+        // A starting node loads its targets before it meets the peers that hold their history. When the node
+        // first meets peers, it therefore waits for the history of all its targets, not only of new ones.
         let was_apart = old.peers.is_empty() || this.joined_at.is_none();
         this.share = 0;
         this.incoming.retain(|name| this.layout.is_mine(*name));
@@ -202,7 +202,7 @@ impl History {
         this.links.is_empty() || this.layout.is_mine(name) && !this.incoming.contains(&name)
     }
 
-    /// Starts a new session, in which this node and its peers compare everything again.
+    /// Changes this node's session ID, which makes this node and its peers compare all their history again.
     pub(super) fn resync(&mut self) {
         self.replication.session = self.next_number();
         self.offer_all(None);
@@ -228,7 +228,7 @@ impl History {
         self.replication.for_replicas(name, |_, link| {
             let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
-            // Unsent cells have already expired from the five-minute ring, so fall back to a full comparison.
+            // If unsent five-minute periods have already expired, compare the target's whole history.
             if period - *first >= Ring::Minutes.count() {
                 link.offers.insert((location, name));
             }
@@ -243,7 +243,7 @@ impl History {
             .links
             .iter()
             .filter(|(_, link)| link.deadline().is_some_and(|due| due <= now));
-        // Only a few peers per call, so that recording and reads are not delayed.
+        // Send to at most 8 peers per call, so that replication does not delay recording and queries.
         for peer in due
             .map(|(peer, _)| Arc::clone(peer))
             .take(8)
@@ -271,8 +271,8 @@ impl History {
                 if this.links.values().any(|link| link.can_repair) {
                     pager.header.gap = None;
                 } else if !pager.header.is_replica {
-                    // This node has just finished its first copy. Whatever its peers had lost is missing here
-                    // too, so record the same time spans as lost.
+                    // This node has just copied the history from its peers for the first time. Data that the
+                    // peers had lost is missing from the copy too, so record the same time spans as lost.
                     for (from, until) in this.links.values().filter_map(|link| link.gap) {
                         pager.widen_gap(from, until);
                     }
@@ -292,8 +292,8 @@ impl History {
     ) -> Request {
         let number = self.next_number();
         let is_poll = link.backlog() == 0;
-        // Alternate between offers (checksums) and cells. Always start with an offer, because the response to
-        // it shows whether the peer runs an older release.
+        // Requests alternate between checksums to compare (an offer) and history data. The first request is
+        // always an offer, because the response shows whether the peer runs an older release.
         let is_offer = link.session.is_none()
             || link.wanted.is_empty()
                 && (link.recent.is_empty() || !link.offers.is_empty() && !link.has_just_offered);
@@ -317,8 +317,8 @@ impl History {
             }
             message = Message::Request(number, windows.to_vec(), Vec::new());
         } else if link.session == Some(None) {
-            // An older release does not acknowledge cells. Send them separately, followed by the empty query
-            // in `message`. The response to that query serves as the acknowledgement.
+            // The peer runs an older release, which does not acknowledge history data. Send the data now, and
+            // then the empty query in `message`. The response to that query serves as the acknowledgement.
             let cells = Message::Response(UNNUMBERED, self.next_records(link));
             self.outputs
                 .push_back(Output::Send(Arc::clone(peer), cells.encode()));
@@ -459,7 +459,7 @@ impl History {
                     self.cell_store
                         .put(location, record.ring, record.period, record.cell);
             }
-            // The sender mistook this node for a replica, so pass the cells on to the real replicas.
+            // If the sender mistook this node for a replica, offer the new history to the real replicas.
             if is_changed && !self.replication.layout.is_mine(name) {
                 self.replication.offer(location, name, None);
             }

@@ -435,7 +435,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
     old.write(16, &Ring::Hours.period_at(Wall(BEGIN)).to_le_bytes())
         .unwrap();
     old.write(4_096, &block::entry_of(1)).unwrap();
-    // The fourth target of the second group.
+    // `at(page)` is the file offset of the fourth target in the second group of 256 targets.
     let at = |page: u32| 4_096 + (1 << 20) + u64::from(page) * 3_072 + 36;
     old.write(at(0), &block::entry_of(7)).unwrap();
     for ((ring, page), scale) in Ring::ALL
@@ -629,7 +629,7 @@ fn all_resolutions_report_the_same_uptime_across_a_week_boundary() {
     }
 }
 
-/// A standalone node that has checked target 0 for 50 s, of which it has saved nothing.
+/// A standalone node that has checked target 0 for 50 s, and has not saved any of those results.
 fn standalone_node() -> Keeper {
     let mut node = Keeper::new().take_over("a", &[]);
     node.run_checks(50, PASSED);
@@ -638,8 +638,8 @@ fn standalone_node() -> Keeper {
 
 #[test]
 fn a_crash_or_sleep_marks_history_partial_only_if_a_result_may_have_expired() {
-    // A result is valid for 10 s. After a crash, the node does not know when it last checked, and assumes a
-    // whole interval before the crash. The result may then have expired after only 8 s of downtime.
+    // A check result is valid for 10 s. A crashed node assumes that its last check ran a whole interval
+    // before the crash, so 8 s of downtime already make the history partial.
     for (seconds, after_sleep, after_crash) in [
         (0, false, false),
         (5, false, false),

@@ -33,8 +33,8 @@ impl Incidents {
                 .filter(|(_, row)| row.is_suspended());
             self.touched.extend(paused.map(|(slot, _)| slot));
         }
-        // Write nothing before the store has synced with peers. They may hold a fault entry from this node
-        // that did not reach its own disk before a restart.
+        // Write no faults until the store has synced with peers. A peer may hold a fault entry that this node
+        // wrote before a restart, but that never reached this node's disk.
         if !cx.cluster.is_ready() {
             return;
         }

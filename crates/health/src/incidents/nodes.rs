@@ -21,7 +21,7 @@ const UNSTEADY_FOR: Duration = Duration::from_mins(1);
 pub(super) struct Unsteady {
     until: Time,
     is_absent: bool,
-    /// How often the member has gone missing. The count restarts once it stays for [`UNSTEADY_FOR`].
+    /// How often the member has gone missing. Resets once the member has been present for [`UNSTEADY_FOR`].
     absences: u32,
 }
 
@@ -96,7 +96,8 @@ impl Incidents {
                     continue;
                 }
                 true => Subject::returned_node(&name, wall),
-                // Keep the incident, because this node may not know all members yet.
+                // The absent node is unknown, but this node has just started and may not know all members
+                // yet. Keep the incident open.
                 false if has_just_started => continue,
                 false => Subject::forgotten(&id, wall),
             };
@@ -105,8 +106,8 @@ impl Incidents {
     }
 
     /// While this node's uplink loses packets, excludes recently suspected members from sending alerts. Such
-    /// a member may look alive here, while its report that it cannot reach a sink gets lost. It would then
-    /// remain that sink's sender, even if only this node can reach the sink.
+    /// a member may look alive while its report that it cannot reach a sink gets lost. Without the exclusion,
+    /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
         let missing = cx.cluster.missing().map(|(name, _)| name);
         let missing = BTreeSet::from_iter(missing.chain(&presence.suspects));
@@ -147,7 +148,7 @@ impl Incidents {
             let (text, zone) = (Some(text.into()), zone.cloned());
             absent.insert(Arc::clone(name), Why { text, zone });
         };
-        // If only one node is alive, do not alert about the node. Its overdue targets alert as gaps instead.
+        // Alert about a live node only if another node is alive. A lone node alerts about its targets' gaps.
         let is_live_peer =
             |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
         for name in presence.late.iter().filter(|name| is_live_peer(name)) {
@@ -168,8 +169,8 @@ impl Incidents {
         }
         let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
         if verdicts.uplink().is_disconnected() && has_gaps() {
-            // The peers only seem absent because this node is disconnected. Clear the texts to suppress their
-            // alerts. The targets' gaps alert instead.
+            // The peers only seem absent, because this node is disconnected. An absence without a text raises
+            // no alert, so clear the texts. The gaps in the targets' checks raise alerts instead.
             absent.values_mut().for_each(|why| why.text = None);
         }
         absent

@@ -36,8 +36,8 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
-        // Store the times at which peers went absent only if the live nodes are no majority. Otherwise other
-        // live nodes remember those times while this node restarts.
+        // Store when each absent peer went missing, but only if the live nodes are not a majority. In a
+        // majority, the other live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
         let servers = verdicts.uplink().responded_servers();
@@ -145,11 +145,11 @@ impl Incidents {
         }
     }
 
-    /// Why a target has a gap, if it has one.
+    /// Returns the cause of a target's gap, or `None` if the target has no gap.
     ///
-    /// A target that is checked from each zone may be down in one zone before its owner reports that. The
-    /// wait for the report counts towards the alert delay of a gap. If the owner keeps going missing, an
-    /// overdue report is itself a gap.
+    /// A target that is checked from each zone may be down in one zone before its owner reports the failure.
+    /// If the target has a gap, the time spent waiting for that report counts towards the gap's alert delay.
+    /// If the owner keeps going missing, an overdue report is itself a gap.
     fn cause_of_gap(&mut self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> Option<Cause> {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
@@ -159,8 +159,9 @@ impl Incidents {
             return cause;
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
-        // An overdue report also keeps an existing gap open, because over a lossy link the original cause
-        // comes and goes. This requires fresh data: a zone that was absent may show a long-ended failure.
+        // The owner's report of a zone's failure is late. This keeps an open gap open, because over a lossy
+        // link the gap's first cause comes and goes. The failure must be current, because a zone that was
+        // absent may still show a failure that ended long ago.
         let is_current = verdicts.has_current_failure(cx, slot);
         let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
@@ -188,15 +189,16 @@ impl Incidents {
         let cause = self.cause_of_gap(cx, verdicts, slot);
         let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
-        // A target whose zones have no live node is shown as `unknown` ("masked"). Use its real status here.
-        // Otherwise its outage would alert a second time.
+        // While a target's zones have no live node, its row is masked as `unknown`. Use the real status
+        // behind the mask, so that an ongoing outage does not alert a second time.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
         let is_new = row.transition() == 0 && !self.core.knows(row.name());
         let row = (!is_new || cause.is_some()).then(|| row.open());
         let waited = self.pending.remove(&slot).flatten();
         let steady_at = self.steady.remove(&slot);
         let was_recovering = self.recovering.remove(&slot);
-        // The outage may have ended with a partition. Only checks after this node learned of it confirm it.
+        // News of an outage may have been delayed by a partition, and the outage may be over. Only a check
+        // that ran after this node learned of the outage (`since`) can therefore confirm it.
         let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
         let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
         let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot, since)
@@ -209,8 +211,8 @@ impl Incidents {
                 self.gaps
                     .open((now, wall), (slot, floor), &row.definition, cause)
             }
-            // The cause is gone, but there is no new result yet. Keep the gap open: over a lossy link the
-            // cause comes and goes, and must not restart the gap each time.
+            // The gap's cause is gone, but the target has no new result yet. Keep the gap open, because over
+            // a lossy link the cause comes and goes, and the gap must not restart each time.
             (Some(row), None) if self.gaps.is_open(slot) && !is_confirmed && !row.is_outage() => {
                 self.pending.insert(slot, None);
                 None
@@ -226,12 +228,13 @@ impl Incidents {
         let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
         alerts::add_long_pause(&mut subject, pauses, &row, wall);
         if row.is_outage() {
-            // If the uplink has just returned, the target may have recovered meanwhile. Allow `rise` checks.
+            // The target may have recovered while the uplink was down. If the uplink has just returned,
+            // extend the wait for confirmation by the `rise` checks that a recovery needs.
             let is_reconnected =
                 cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
             let rise = row.definition.interval * u32::from(row.definition.rule.rise);
             let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
-            // Measure the outage's age from its start. A partition may have delayed the confirming votes.
+            // Measure the outage's age from its start, not from its verdict, as a partition can delay votes.
             let outage = subject.incident(alerts::Kind::Outage);
             let began = outage.map_or(row.status.since, |it| it.began);
             let is_late = alerts::after(began, OLD) < wall
@@ -239,7 +242,7 @@ impl Incidents {
                     || !self.core.has_outage(row.name())
                     || self.core.has_gap(row.name())
                     || is_reconnected && cx.owns(slot));
-            // Remember that the target passed a check here, even if this node has handed it over since.
+            // A target that passed a check on this node counts as recovering, even after a handover.
             let active = &cx.active[slot.index()];
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;
@@ -260,7 +263,7 @@ impl Incidents {
         }
         let floor = gap_floor(&row);
         if let Some((since, cause)) = gap.zip(cause.clone()) {
-            // Keep the incident's start from before a restart, or the sinks' `after` delays would reset.
+            // After a restart, keep the incident's original start, so the sinks' `after` delays do not reset.
             let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
             let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
             let zones = zones.map_or(&[][..], |zones| zones);
@@ -312,8 +315,8 @@ impl Incidents {
     }
 }
 
-/// Whether to check a down target ahead of its schedule. Its alert has been on hold since `since`, and needs
-/// a check if none has run since then, or if the target has begun to recover.
+/// Whether to check a down target ahead of its schedule. `since` is when the target's alert was put on hold.
+/// A check is needed if none has started since then, or if the target has begun to recover.
 fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
     active.role != Role::None

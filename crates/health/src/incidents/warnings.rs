@@ -76,7 +76,7 @@ impl Incidents {
             match warning {
                 Warning::Certificate(..) => certificate = Some(warning),
                 Warning::Slow(..) => slow = Some(warning),
-                // Drop this warning, which is left over from when the target was checked from each zone.
+                // Drop a partial-outage warning. It dates from when the target was checked from each zone.
                 Warning::Partial(_) => {}
             }
         }
@@ -116,14 +116,15 @@ impl Incidents {
             return found;
         };
         let is_replaced = match found {
-            // The check saw another certificate, or none. Accept that if the check passed, or if the new one
-            // expires sooner. A failed check may not have reached the old one, so it proves no renewal.
+            // The check saw a different certificate, or none. Replace the warning if the check passed, or if
+            // the new certificate expires sooner. A failed check proves no renewal, because it may not have
+            // reached the old certificate.
             _ if seen != Some(ends) => {
                 probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen < ends)
             }
             Some(Warning::Certificate(_, now)) => now > steps,
-            // The same certificate no longer causes a warning. End the warning only if `cert_valid_for` has
-            // changed. Otherwise this node's clock is just behind the clock that raised the warning.
+            // The certificate is unchanged, but no longer causes a warning. End the warning only if
+            // `cert_valid_for` has changed. If it has not, this node's clock is behind the one that warned.
             _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for)),
         };
         if is_replaced { found } else { stored }

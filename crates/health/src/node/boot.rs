@@ -86,10 +86,10 @@ impl Node {
                 Some(Kind::Definition(Source::Api, name)) => api.extend(self.api_definition(&name)),
                 Some(Kind::Unable(_, target)) => {
                     self.stored(&key);
-                    // Take back a target that this node had yielded: a restart may fix the cause.
+                    // Take back a target that this node yielded. The restart may have fixed the cause.
                     self.verdicts(|it, cx| it.take_back_target(cx, &target));
                 }
-                // Nothing to do yet: a status is read later, when its target is added.
+                // Skip statuses. Each status is read later, when its target is added.
                 Some(Kind::Status(_)) => {}
                 _ => self.stored(&key),
             }
@@ -148,8 +148,8 @@ impl Node {
         }
     }
 
-    /// Ends the boot, and pauses or resumes each target as its definition says. This must wait until the
-    /// config file is loaded. Otherwise an API definition could change a status before the file overrides it.
+    /// Ends the boot, and pauses or resumes each target as its definition says. Call this only after the
+    /// config file is loaded, or an API definition that the file overrides could change a target's status.
     pub(super) fn end_boot(&mut self) {
         if std::mem::take(&mut self.shared.is_booting) {
             for slot in self.shared.targets.slots() {

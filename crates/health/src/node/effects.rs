@@ -142,8 +142,8 @@ impl Node {
                     self.verdicts
                         .drop_vote_round(&mut self.shared.context(), slot);
                     self.verdicts.stop_checking(slot);
-                    // Tell the agent to drop the probe. If the probe is running for another node's vote, this
-                    // happens later, when that run ends.
+                    // This node no longer checks the target, so tell the agent to drop the prepared probe. If
+                    // the probe is running for another node's vote, it is dropped when that run ends.
                     if !self.verdicts.is_probed_for_others(slot) {
                         self.outputs.push_back(Output::Undefine(slot));
                     }
@@ -154,7 +154,7 @@ impl Node {
 
     fn acquired(&mut self, slot: Slot) {
         self.pause_or_resume(slot);
-        // Merge any concurrent versions of the status. Only an owner does so, and the last one may not have.
+        // Merge concurrent versions of the status. Only an owner can, and the previous owner may not have.
         self.verdicts(|it, cx| it.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
         let (active, defect) = (&self.shared.active[slot.index()], self.shared.defect);

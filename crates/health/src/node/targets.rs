@@ -133,8 +133,8 @@ impl Node {
             return;
         }
         let bytes = targets::encode(&mut self.shared.cluster, &after);
-        // Stop only if the row still points to the store's bytes. If the store has rewritten the entry with
-        // equal content, the row must switch to the new allocation, so that the old one is freed.
+        // The definition is unchanged, but the store may have rewritten it into a new allocation. Return only
+        // if the row shares the current allocation. Updating the row frees the old allocation.
         if *before == after && self.row(slot).keeps(&bytes) {
             return;
         }
@@ -215,7 +215,7 @@ impl Node {
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        // Do this even if this node is no longer the owner: during a handover it may still collect votes.
+        // Clear the target's votes on any node, because a former owner may collect votes during a handover.
         self.verdicts(|it, cx| it.remove(cx, slot));
         self.shared
             .cluster
@@ -281,8 +281,8 @@ impl Node {
         if is_changed {
             self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
         }
-        // Also update the row if the store has rewritten the entry with equal content. The row must switch to
-        // the new allocation, so that the old one is freed.
+        // Update the row if the status has changed, or if the store has rewritten an equal status into a new
+        // allocation. Switching the row to the new allocation frees the old one.
         if is_changed || !row.keeps_entry(&bytes.0) {
             self.put(row.with_entry(bytes, state));
         }
@@ -351,7 +351,7 @@ impl Node {
     /// Makes a target's status agree with whether it is paused.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
-        // If a pause has changed but the row does not show it yet, wait. The row changes later in this turn.
+        // Do nothing if the row does not show the latest pause change yet. It is updated later this turn.
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
@@ -362,7 +362,7 @@ impl Node {
         }
     }
 
-    /// Changes a target's zones. Call it before the row changes.
+    /// Restricts a target's checks to `zones`, or lifts the restriction. Call this before the row changes.
     fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
         if !self.shared.cluster.is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
@@ -442,8 +442,8 @@ impl Node {
             }
             self.apply_cluster_effects();
         }
-        // The loops above stop early only when this tick's slice is used up, and then this loop does not run
-        // either. It therefore never sees a half-applied change of zones.
+        // Recompute the overall status of multi-zone targets. This loop never sees a half-applied change of
+        // zones, because the loops above stop early only when this tick's slice is used up.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
@@ -483,8 +483,8 @@ impl Node {
     fn replace_row(&mut self, row: Row) {
         let slot = row.slot;
         self.put(row);
-        // Update the checksum of the owner's targets. It includes the status's writer, which a masked row
-        // does not record.
+        // Update the checksum of the owner's targets, which includes the node that wrote each status. A row
+        // that is masked as `unknown`, because its zones have no live node, does not record that node.
         self.scheduler(|it, cx| it.count_assignment(cx, slot));
     }
 }

@@ -48,7 +48,7 @@ struct Harness {
 
 impl Harness {
     fn new(mut config: Config, disk: BTreeMap<Key, Vec<u8>>) -> Self {
-        // Each boot gets a different seed.
+        // Derive the random seed from the disk's content, so that each boot gets a different seed.
         let bytes: Vec<u8> = disk.values().flatten().copied().collect();
         config.cluster = ClusterConfig::alone(base::hash64(&bytes));
         let records = disk
@@ -771,8 +771,8 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     assert_eq!(harness.events.last().unwrap(), "web 4 down>up");
 }
 
-/// Regression: a node counts failures whose reason differs from the stored one, and a slot kept this count
-/// when its target was removed. The next target in the slot changed its reason after one such failure.
+/// Regression: a node counts a down target's failures that have a new reason. The count outlived the target's
+/// removal, so the next target in the same slot changed its reason after only one such failure.
 #[test]
 fn a_reused_slot_does_not_keep_the_count_of_failures_with_a_different_reason() {
     let mut harness = Harness::fresh();

@@ -260,7 +260,7 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
     new.push(target("added", 0));
     cluster.load_file(1, new);
     cluster.run(3);
-    // n2's file is still the old one.
+    // Restart n2, whose config file still has the old content.
     cluster.kill(2);
     cluster.run(1);
     cluster.boot(2);
@@ -272,7 +272,7 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
     let is_adoption = |it: &LogEvent| matches!(it, LogEvent::File { is_in_effect: false, by, .. } if &**by == "n1");
     let log_events = &cluster.hosts[2].log_events;
     assert!(log_events.iter().any(is_adoption), "{log_events:?}");
-    // To roll back, reload the old content on the node that loaded the new one.
+    // Roll back by loading the old file on n1, which is the node that loaded the new file.
     cluster.load_file(1, old);
     cluster.run(3);
     assert!(cluster.has_target(2, "t0"));

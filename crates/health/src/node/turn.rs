@@ -65,7 +65,7 @@ impl Node {
         }
         self.apply_pauses();
         self.update_zones();
-        // The steps above may have requested tests of the uplink.
+        // Run the uplink logic again, because the steps above may have requested a test of the uplink.
         self.verdicts(Verdicts::turn_uplink);
         self.update_incidents();
         // The steps above write to the store, which produces further effects.
@@ -80,7 +80,7 @@ impl Node {
             self.config_sync(ConfigSync::report_loads);
         }
         self.send_packets();
-        // Last, because the steps above may have changed ownership.
+        // Start checks last, because the steps above may have changed which targets this node owns.
         self.start_checks();
     }
 
@@ -120,8 +120,8 @@ impl Node {
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();
-        // If no peer confirms a write in time, the local disk suffices. The exception is a reset (a full
-        // resync of the store from a peer), during which writes do not reach the local disk either.
+        // If no peer has confirmed a write in time, treat it as confirmed by the local disk alone. Skip this
+        // during a full resync of the store from a peer, when writes do not reach the local disk either.
         if !self.shared.cluster.store.is_resetting() {
             for write in self.commits.timed_out(now) {
                 self.confirmed(write);
@@ -134,8 +134,8 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
-        // Write this node's list of store origins before its watermarks. A peer that receives a watermark
-        // then also waits for that list.
+        // Publish the list of this node's origins before its watermarks, so that a peer that receives a
+        // watermark also waits for the list.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);
         self.incidents
@@ -216,9 +216,9 @@ impl Node {
                 self.config_sync(ConfigSync::files_changed);
             }
             Effect::FirstSync => {
-                // The state of the first sync is stored with the member list. Save it now, so that it reaches
-                // the disk no later than the first entries from peers. Otherwise a restarted node could
-                // mistake a partial store for a complete one.
+                // The progress of this node's first store sync is saved with the member list. Save the list
+                // now, so that it reaches the disk no later than the first entries from peers. Without it, a
+                // restarted node could mistake a partial store for a complete one.
                 self.commits.members_changed();
                 self.save_members();
                 self.config_sync(ConfigSync::files_changed);
@@ -348,7 +348,7 @@ impl Node {
     fn end_handovers(&mut self) {
         while self.scheduler.is_handover_due(self.shared.now) && self.shared.cluster.slice.take() {
             if let Some(slot) = self.scheduler(Scheduler::end_handover) {
-                // This node may now be the first standby of a suspected owner.
+                // Recompute the role, because this node may now be the first standby of a suspected owner.
                 self.update_role(slot, None);
             }
         }

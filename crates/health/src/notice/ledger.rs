@@ -37,8 +37,8 @@ pub enum Change {
 /// All notice updates in the store, including this node's writes that are not on disk yet.
 #[derive(Debug, Default)]
 pub struct Ledger {
-    /// The notices by ID, each with the time when this process last saw it change. Includes notices whose
-    /// first update is missing, although those are not shown.
+    /// The notices by ID, each with the time when this process last saw the notice change. A notice whose
+    /// first update is missing is in this map too, but is not shown to users.
     entries: BTreeMap<Arc<str>, (Notice, Time)>,
     is_changed: bool,
 }
@@ -93,7 +93,7 @@ impl Ledger {
     fn delete(&mut self, id: &str) -> Vec<Write> {
         let removed = self.entries.remove(id).into_iter();
         let mut updates: Vec<u64> = removed.flat_map(|(a, _)| a.updates).map(|u| u.id).collect();
-        // Delete the first update before the others: without it, the whole notice is hidden at once.
+        // Sort so that the first update is deleted first. A notice without its first update is hidden.
         updates.sort_unstable();
         self.is_changed = true;
         let write = |update| (update_key(id, update), None);
@@ -146,7 +146,7 @@ impl Ledger {
         all.into()
     }
 
-    /// [`Self::list`], if it may have changed since the last call.
+    /// Returns [`Self::list`] if the notices may have changed since the last call.
     pub(crate) fn take_changed(&mut self) -> Option<Arc<[Notice]>> {
         std::mem::take(&mut self.is_changed).then(|| self.list())
     }

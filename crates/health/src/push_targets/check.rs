@@ -17,9 +17,9 @@ use crate::verdicts::Verdicts;
 
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// How long a target stays down after its job reports a failed run, even if a successful run follows.
-/// `HOLD_MIN` applies once an alert is being sent, and gives all nodes that send alerts time to see the
-/// outage. Until then `HOLD_MAX` applies, which is longer than any delay for batching alerts.
+/// How long a target stays down after its job reports a failed run, even if a successful run follows. Once an
+/// alert is being sent, `HOLD_MIN` applies, so that every node that sends alerts can see the outage. Before
+/// the alert, `HOLD_MAX` applies, which is longer than any delay for batching alerts.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
 /// How much later than requested the check of an [`Effect::Retry`] may run.
@@ -59,8 +59,8 @@ impl PushTargets {
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
-            // Voters on older releases do not see a failed run if a successful run has followed it, so they
-            // vote against the outage. Stop reporting the failed run once they have done so twice.
+            // Voters on older releases do not see a failed run that a successful run has followed, so they
+            // vote that the target is up. After losing two votes, stop reporting the failed run.
             let is_outvoted = verdicts.times_outvoted(slot) > 1;
             self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
         }
@@ -112,7 +112,8 @@ impl PushTargets {
             && proof == Proof::Missing
             && !job.overdue(push, now).is_zero()
         {
-            // The deadline is extended, but without an uplink it is unknown whether the job still runs.
+            // The heartbeat is overdue, and the job's deadline has been extended. The uplink may be down, so
+            // this node cannot tell whether the job is running.
             return Outcome::new(CheckResult::Inconclusive(
                 InconclusiveReason::NothingAnswers,
             ));
@@ -120,16 +121,17 @@ impl PushTargets {
             // The job was already late when its deadline was extended. It is probably dead, but its heartbeat
             // may also have been lost.
             if status.state == State::Up {
-                // Let `show_wait` below make the target `unknown`, and report the gap only on the retry. Once
-                // the target has a gap, this node no longer owns it and cannot write its status.
+                // Keep the result `Waiting` for now, so that `show_wait` sets the target to `unknown`. The
+                // retry then reports `NothingAnswers`. That result starts a gap, during which this node no
+                // longer owns the target and cannot write its status.
                 self.effects.push_back(Effect::Retry(slot, cx.now));
             } else {
                 outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 outcome.detail = Some(LATE.into());
             }
         } else if result == waiting.result && waited > push.every + push.grace && is_extended {
-            // The deadline was extended to wait for the next run, but that run's heartbeat could not be
-            // received either.
+            // The deadline was extended to wait for the job's next run. A full period and the grace period
+            // have now passed, and the heartbeat of that run could not be received either.
             outcome.result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
             return outcome;
         } else if result == CheckResult::Passed && writes && is_listening && !is_extended {
@@ -144,8 +146,8 @@ impl PushTargets {
         outcome
     }
 
-    /// Creates a record for a job that has none, which starts the wait for its first heartbeat. `defined` is
-    /// when the target was created, if it has had no status yet.
+    /// Creates a record for a job that has none, which starts the wait for the first heartbeat. `defined` is
+    /// the target's creation time, or `None` if the target already has a status.
     fn ensure_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -170,8 +172,8 @@ impl PushTargets {
         self.store_job(cx, name);
     }
 
-    /// Marks a job as late as soon as its heartbeat is late, so that a later restart does not extend its
-    /// deadline. Also schedules another check for the end of the grace period.
+    /// Sets `is_late` in a job's record as soon as the heartbeat is late, so that a later restart does not
+    /// give the job more time. Also schedules another check for the end of the grace period.
     fn note_lateness(
         &mut self,
         cx: &mut Context<'_>,
@@ -198,8 +200,8 @@ impl PushTargets {
         }
     }
 
-    /// Whether the uplink works, so that a due heartbeat could arrive. If not, extends the job's deadline
-    /// until its next run.
+    /// Returns whether the uplink works, so that a due heartbeat could arrive. If the uplink may be down,
+    /// extends the job's deadline until the job's next run.
     fn prove_reachable(
         &mut self,
         cx: &mut Context<'_>,
@@ -218,7 +220,8 @@ impl PushTargets {
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
         let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
         let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
-        // Limit uplink tests: jobs can stay due for a long time, in their grace period or before a first run.
+        // Rate-limit the uplink tests, because a heartbeat can stay due for a long time: throughout the grace
+        // period, or until the job's first run.
         let is_overdue = !job.overdue(push, now).is_zero();
         let pause = (push.every / 20).min(TEST_EVERY_MAX);
         let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
@@ -238,8 +241,8 @@ impl PushTargets {
     fn show_wait(&mut self, cx: &Context<'_>, slot: Slot, status: Status, outcome: &Outcome) {
         let is_first = |detail: &Option<Arc<str>>| detail.as_deref() == Some(FIRST_HEARTBEAT);
         let detail = outcome.detail.clone();
-        // A heartbeat may still be waiting in a socket or on a peer. Until that is ruled out, do not make the
-        // target `unknown`, even if its status becomes stale.
+        // After a stall or a disconnection, a heartbeat may be unread in a socket or not yet replicated. Do
+        // not set the target to `unknown` during that time, even if its status becomes stale.
         let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
         match outcome.result {
             _ if status.state != State::Up => {}
@@ -255,8 +258,8 @@ impl PushTargets {
         }
     }
 
-    /// Clears a failed run from the job's record once it has caused an outage and an alert. Until then, later
-    /// successful runs do not make the check pass.
+    /// Marks a job's failed run as handled, once the run has caused an outage and an alert. Until the failed
+    /// run is handled, the check fails even if later runs succeed.
     fn settle_failure(
         &mut self,
         cx: &mut Context<'_>,

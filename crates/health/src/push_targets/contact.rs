@@ -11,8 +11,8 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::status::State;
 
-/// A pause this long between two inputs means that the process was stalled. It is also the time allowed
-/// afterwards for reading the requests that waited in a socket.
+/// If this much time passes between two inputs, the process was stalled. After a stall, the node gets the
+/// same amount of time to read the heartbeat requests that waited in its sockets.
 const STALL: Duration = Duration::from_millis(2_500);
 /// After a stall this long, clients may have given up sending their heartbeats.
 const LONG_STALL: Duration = Duration::from_secs(10);
@@ -20,8 +20,8 @@ const LONG_STALL: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(4);
 /// How long a missing member is assumed to be running behind a partition, where it may receive heartbeats.
 const PARTITION_MAX: Duration = Duration::from_mins(10);
-/// A member that goes missing repeatedly may have a lossy link. It counts as absent for this long after it
-/// returns.
+/// A member that goes missing repeatedly may have a lossy link, so it counts as absent for this long after
+/// each return.
 const UNSTEADY_FOR: Duration = Duration::from_secs(30);
 
 /// A member that is or recently was unreachable.
@@ -31,9 +31,10 @@ pub(super) struct Missing {
     since: Time,
     /// When the member returned, if it has.
     returned: Option<Time>,
-    /// The member has left gracefully, so it receives no heartbeats.
+    /// Whether the member has left the cluster gracefully, in which case no job can send it a heartbeat.
     has_left: bool,
-    /// The member went missing again soon after a return, so its heartbeats may not have been replicated.
+    /// Whether the member went missing again soon after a return. If so, the heartbeats that the member
+    /// received may not have been replicated.
     has_relapsed: bool,
 }
 
@@ -43,8 +44,8 @@ impl PushTargets {
         let missing = &self.missing;
         let job = self.jobs.get(name)?;
         let receiver = job.record.receiver;
-        // A job that always reports to the same node cannot be using a member that was already missing at its
-        // last heartbeat. `arrived` is used below to ignore such members.
+        // If a job always reports to one node, that node was reachable at the last heartbeat. `arrived` is
+        // the time of that heartbeat, and rules out the members that were already missing then.
         let arrived = job
             .arrived(self.clocks(cx))
             .filter(|_| job.record.has_one_receiver());
@@ -80,8 +81,8 @@ impl PushTargets {
         // While the store is being resynchronized from a peer, it ignores newly replicated heartbeats.
         if idle > STALL || cx.cluster.store.is_resetting() {
             self.catching_up_until = cx.now + CATCH_UP;
-            // In a cluster, wait longer: a peer may have received the heartbeat, and it takes time to notice
-            // that the peer is gone.
+            // Wait longer for delayed heartbeats in a cluster. A peer may have received a heartbeat and then
+            // failed, and detecting that failure takes time.
             let wait = if cx.is_alone { STALL } else { CATCH_UP };
             self.draining_until = cx.now + wait;
         }
@@ -98,7 +99,8 @@ impl PushTargets {
             self.catching_up_until = cx.now + CATCH_UP;
             return;
         }
-        // The API rejects a job's heartbeats until the job is in the view, so the downtime lasts until then.
+        // The API rejects a job's heartbeats until the view shows the job's target. Count that time as
+        // downtime too, and extend the deadlines only afterwards.
         let is_hidden = |name: &Arc<str>| cx.known(name).is_some() && cx.view().get(name).is_none();
         if self.restored.first().is_some_and(is_hidden) {
             self.draining_until = cx.now + STALL;
@@ -143,13 +145,13 @@ impl PushTargets {
         let me = hash64(cx.cluster.name.as_bytes());
         let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
         let may_be_lost = match is_restart {
-            // A running owner would have noticed a job that is long overdue. So in that case all nodes were
-            // down, and the heartbeat may be lost whichever node the job reports to.
+            // If the job is long overdue, all nodes must have been down, because a running owner would have
+            // noticed. The heartbeat may then have been lost, whichever node the job reports to.
             true if job.record.last.is_some() => {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
             true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
-            // A job that has never reported may use any node of a cluster, so do not assume it uses this one.
+            // In a cluster, a job that has never reported may send to any node, so do not assume this node.
             false => reports_here && (is_alone || job.record.last.is_some()),
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
@@ -176,7 +178,6 @@ impl PushTargets {
             .filter(|it| it.state == membership::State::Left)
             .map(|it| &it.name);
         let left = left.filter(|name| cx.cluster.living(name).is_none());
-        // Maps each absent member to whether it has left gracefully.
         let missing = missing.map(|name| (name, false));
         let missing: BTreeMap<_, _> = left.map(|name| (name, true)).chain(missing).collect();
         self.missing.retain(|_, it| {

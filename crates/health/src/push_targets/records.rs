@@ -95,20 +95,20 @@ impl PushTargets {
         let is_marked_late = record.is_late && !has_new_stamps;
         self.set_job(cx, target, record, self.is_in_contact(cx));
         self.unstamped.insert(Arc::clone(target));
-        // A record that arrives during startup may be old, and its timestamps may be wrong. Like a record
-        // from disk, add it to `restored`, so that its deadline can be extended for the downtime.
+        // A record that arrives during startup may be old, and its timestamps may be wrong. Treat it like a
+        // record from disk: `allow_for_restart` extends the deadlines in `restored` for this node's downtime.
         let is_starting = !cx.is_alone && cx.now.since(cx.cluster.began()) < REJOIN;
         if cx.is_booting || is_starting && !is_marked_late {
             self.restored.push(Arc::clone(target));
         }
     }
 
-    /// Merges the job's records from peers into `self.jobs`, even if they are not on disk yet. Otherwise a
-    /// stalled disk would hide a heartbeat, and this node's next write would overwrite that heartbeat.
+    /// Merges the job's records from peers into `self.jobs`, even if the records are not on disk yet. If this
+    /// waited for a stalled disk, the node would miss a heartbeat and overwrite it with its next write.
     pub(super) fn refresh_job(&mut self, cx: &Context<'_>, target: &Arc<str>) {
         let known = self.jobs.get(target);
         if known.is_none() && self.pending.contains(target) {
-            // The store still holds a record that this node has deleted.
+            // This node has deleted the record, but the store returns it until the deletion is on disk.
             return;
         }
         let held = cx.cluster.store.entries(&key_of(target));
@@ -130,7 +130,7 @@ impl PushTargets {
     ) {
         let now = self.clocks(cx);
         if let Some(job) = self.jobs.get_mut(target) {
-            // A node that was unreachable delivers old heartbeats, which must not count as new.
+            // A peer that was unreachable may deliver old heartbeats, which must not count as new.
             let may_be_old = record.receiver.is_some_and(|receiver| {
                 let since = self.reachable.get(&receiver);
                 since.is_none_or(|since| cx.now.since(*since) < REJOIN)
@@ -138,7 +138,7 @@ impl PushTargets {
             let is_old = may_be_old && job.is_delayed(&record, now);
             let is_first = job.record.last.is_none() && record.last.is_some();
             job.update(record, now, is_live && !is_old);
-            // Check at once after the first heartbeat, so that the status stops saying that none has arrived.
+            // Until the next check, the status says that no heartbeat has arrived, so check the target now.
             if is_first && let Some(entry) = cx.known(target) {
                 self.effects.push_back(Effect::CheckNow(entry.slot));
             }
@@ -161,8 +161,8 @@ impl PushTargets {
             let age = job.age(now);
             job.recompute(now);
             self.unstamped.insert(Arc::clone(name));
-            // The heartbeat is older than it seemed, so the next one may have been due while this node was
-            // down. Let `allow_for_restart` look at the job again.
+            // By the new clock the last heartbeat is older, so the next heartbeat may have been due while
+            // this node was down. Queue the job for `allow_for_restart`, which extends such deadlines.
             if job.age(now) > age {
                 self.restored.push(Arc::clone(name));
             }

@@ -39,13 +39,13 @@ impl Scheduler {
             restart(active, active.counters.state);
             // Check early, so that the operator sees soon whether the change works.
             active.was_checked = false;
-            // Update the saved streak too, or a crash would restore the old counters.
+            // Save the reset counters, so that a crash does not bring back the old streak from disk.
             self.streak_changed(cx, slot);
         }
         let active = &mut cx.active[slot.index()];
         if row.is_paused() {
-            // A paused target must not count towards a watermark, so discard its running probe. The `Paused`
-            // state also stops a queued check from starting.
+            // A paused target must not count towards a watermark, so `restart` discards the result of any
+            // running probe. Setting the `Paused` state also stops a queued check from starting.
             restart(active, State::Paused);
         } else if old.is_paused() && !verdicts.is_writing(slot) {
             // The pause ended before the `Paused` status was written. No status change will follow to reset
@@ -76,9 +76,10 @@ impl Scheduler {
         }
     }
 
-    /// Handles a new status that the target's owner may not know: one written by another node, chosen among
-    /// concurrent writes, or written before the owner's restart. For such a status, returns `true` and stops
-    /// existing watermarks from covering the target. The owner must check the target again to cover it.
+    /// Stops existing watermarks from covering a target if the owner may not know the target's new status,
+    /// and returns whether it did so. The owner may not know a status that another node wrote, that was
+    /// chosen among concurrent writes, or that predates the owner's restart. The owner's next check covers
+    /// the target again.
     pub(crate) fn uncover(
         &mut self,
         cx: &mut Context<'_>,

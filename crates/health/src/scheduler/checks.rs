@@ -15,8 +15,8 @@ use crate::input::{Check, Probed};
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// A scheduled check may be skipped if an extra check of the target started less than this long before. This
-/// limit bounds how far the time between two checks can exceed the interval.
+/// A check outside the schedule may replace a scheduled check that is due within this time. The limit bounds
+/// how far the time between two checks of a target can exceed the interval.
 const REPLACES_FOR: Duration = Duration::from_secs(5);
 /// A new target whose interval is longer than this gets its first check ahead of the schedule.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(1);
@@ -156,14 +156,15 @@ impl Scheduler {
         if active.role == Role::None {
             // The target is being removed from the schedule.
         } else if active.in_flight {
-            // Checks of one target never overlap. `owed_check` may start this one when the running one ends.
+            // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
             active.owed = true;
             self.totals.skipped += 1;
             if active.was_late {
                 self.overload.skipped();
             }
         } else if active.was_checked && is_covered(now, active, self.jumped) {
-            // Skip this check. The previous one is too recent: it ran late or early, or the clock jumped.
+            // Skip the due check, because the last check is too recent after a late or early start or a clock
+            // jump.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.skipped();
@@ -178,8 +179,8 @@ impl Scheduler {
                 self.totals.skipped += 1;
                 self.overload.skipped();
             } else {
-                // Queue it even if the target already waits for its first check: first checks have the lowest
-                // priority, and may wait indefinitely.
+                // Queue the due check even if the target's first check is already queued. First checks have
+                // the lowest priority, and may wait indefinitely.
                 let needed = active.last_start + active.interval;
                 self.pace.queue_due(slot, due, needed);
             }
@@ -226,9 +227,9 @@ impl Scheduler {
         is_current
     }
 
-    /// Starts or queues the check that became due while the target's previous check was still running.
-    /// Otherwise an unresponsive target would miss the scheduled check that follows an early check. If its
-    /// timeout equals its interval, it would even miss every second check.
+    /// Starts or queues the check that became due while the target's previous check was running. Without this
+    /// step, an unresponsive target would miss the scheduled check that follows an early check. If the
+    /// target's timeout equals its interval, the target would miss every second check.
     pub(crate) fn owed_check(
         &mut self,
         cx: &mut Context<'_>,
@@ -250,7 +251,7 @@ impl Scheduler {
             }
             return None;
         }
-        // `admit` counted this check as skipped when it found the previous one in flight.
+        // `admit` counted the owed check as skipped while the previous check was running. Undo that count.
         self.totals.skipped -= 1;
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
@@ -299,7 +300,7 @@ mod tests {
     use super::*;
     use crate::testing::definition;
 
-    /// One packet can give this node a target and take it away again. The slot must not stay scheduled.
+    /// One packet can both assign a target to this node and take it away. The target must end up unscheduled.
     #[test]
     fn scheduling_and_unscheduling_within_one_input_keeps_only_the_last_change() {
         let (target, other) = (definition("a"), definition("gone"));
@@ -328,8 +329,8 @@ mod tests {
         }
     }
 
-    /// When a node starts with many targets, most get a scheduled check while their first check is still
-    /// queued. Those queue entries are then obsolete.
+    /// When a node starts with many targets, most targets get a scheduled check before their queued first
+    /// check starts. The queue entries of those first checks become obsolete.
     #[test]
     fn one_turn_drops_a_limited_number_of_obsolete_queue_entries() {
         let (mut scheduler, checks) = (Scheduler::new(1, 1), &mut ActiveChecks::default());

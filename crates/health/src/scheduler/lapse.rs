@@ -19,10 +19,10 @@ const BOOT_KNOWN_AFTER: Duration = Duration::from_secs(1);
 pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
 /// The longest assumed transit time of a peer's last packet.
 const TRANSIT: Duration = Duration::from_millis(250);
-/// A missed check is not made up for if the next one is due within this time.
+/// A new owner does not repeat a missed check if the target's next check is due within this time.
 const SOON: Duration = Duration::from_secs(1);
-/// The longest delay of a verdict that a lost check result may cause. Alerts are guaranteed to be at most one
-/// minute late, and the rest of that minute is reserved for grouping them.
+/// The longest time by which a lost check result may delay a verdict. Alerts are guaranteed to be at most one
+/// minute late, and the rest of that minute is reserved for grouping alerts.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(40);
 /// How long an owner may take to report a failure, apart from the timeouts of the check and the votes.
 const REPORT_TAKES: Duration = Duration::from_secs(3);
@@ -88,12 +88,12 @@ impl Lapse {
         let next = next_due(now, interval, phase(row.name(), interval));
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
         let is_far = next.0 - now.0 > micros(SOON);
-        // This node may have made the last due check itself, as a standby or before a handover. `TRANSIT`
-        // allows for small adjustments of the wall clock since then.
+        // This node may have run the last due check itself, as a standby or before a handover. Adding
+        // `TRANSIT` (250 ms) tolerates small adjustments of the wall clock since that check.
         let is_made =
             active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
-        // A check that was due before `self.from` is lost too if the owner failed before it could report the
-        // result. Repeat such a check only if waiting for the next one would exceed `DELAY_MAX`.
+        // A check that was due before the lapse began is also lost if the owner failed before reporting the
+        // result. Repeat such a check only if waiting for the next check would exceed `DELAY_MAX`.
         let is_reported = reported.is_some_and(|age| is_latest(cx, row, age));
         let is_lost = interval > DELAY_MAX
             && !is_reported

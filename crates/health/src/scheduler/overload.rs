@@ -7,7 +7,8 @@ use base::{Duration, Time};
 
 /// The period over which skipped checks are counted.
 const WINDOW: Duration = Duration::from_secs(10);
-/// How many windows in a row must agree to report or clear overload. Even a short burst can span two windows.
+/// Overload is reported or cleared only after this many consecutive windows give the same result, because
+/// even a short burst can span two windows.
 const WINDOWS: u8 = 4;
 /// A capacity shortage below this percentage is not reported.
 const TOLERATED: u64 = 5;
@@ -76,7 +77,8 @@ impl Overload {
 mod tests {
     use super::*;
 
-    /// Runs one window per element, with that many skipped and 200 started checks. Returns each review.
+    /// Runs one window for each element of `windows`, with that many skipped checks and 200 started checks.
+    /// Returns the result of `review` for each window.
     fn reports(windows: &[u64]) -> Vec<Option<Option<String>>> {
         let mut overload = Overload::default();
         assert_eq!(overload.review(Time::ZERO, 0, None), None);

@@ -13,19 +13,19 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A busy node delays due checks so that it can start up to `GROUP` of them together. The limit on that delay
-/// grows with the mean check interval, and is clamped to `GROUPING_MAX`.
+/// A busy node delays due checks so that it can start up to `GROUP` checks together. The longest delay grows
+/// with the mean check interval, within the range `GROUPING_MAX`.
 const GROUP: u64 = 64;
 const GROUPING_MAX: RangeInclusive<Duration> =
     Duration::from_millis(16)..=Duration::from_millis(50);
-/// A check that starts this late must queue, so that it cannot add to a burst.
+/// A check that is later than this is queued and rate-limited, so that late checks do not start in a burst.
 const ON_TIME: Duration = Duration::from_millis(10);
 
 /// If a queued check is released this much later than it could have been, the process was stalled.
 const STALL: Duration = Duration::from_secs(1);
 
-/// If more due checks than this are queued, they start at 1.35 × the rate that the schedule needs, so that
-/// the queue is empty before they are due again.
+/// If more due checks than this are queued, they start at 1.35 times the rate that the schedule needs, so
+/// that the queue empties before the same targets are due again.
 const LONG_QUEUE: usize = 1_000;
 
 /// The number of tokens that one check costs.
@@ -37,8 +37,8 @@ const LEAST: u64 = 2_000_000;
 /// with long intervals get a status soon.
 const FIRST: u64 = 20_000_000;
 
-/// At the concurrency limit, one in this many started checks comes from `Pace::missed` or `Pace::first`. This
-/// share is small enough that the queue of due checks still shrinks.
+/// At the concurrency limit, one in this many started checks is a missed check or a new target's first check.
+/// This share is small enough for the queue of due checks to keep shrinking.
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
 /// The concurrency limit, the token bucket, and the queues of checks that wait for them.
@@ -55,7 +55,7 @@ pub(super) struct Pace {
     /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
     /// reload does not delay other targets.
     first: VecDeque<Slot>,
-    /// The concurrency limit was reached and `due` has not emptied since, so new checks must queue too.
+    /// Set from when the concurrency limit is reached until `due` is empty. While set, all new checks queue.
     is_crowded: bool,
     /// The steady rate: the checks per second that the schedule needs, in millionths.
     steady: u64,
@@ -99,7 +99,8 @@ impl Pace {
         (late <= ON_TIME || late <= ON_TIME + self.grouping()) && !self.is_crowded
     }
 
-    /// Queues a check that was scheduled for `due`. `needed` is one interval after the target's last check.
+    /// Queues a check that was scheduled for `due`. `needed` is the time one interval after the target's last
+    /// check. The earlier of the two times decides the position in the queue.
     pub(super) fn queue_due(&mut self, slot: Slot, due: Time, needed: Time) {
         self.due.push(Reverse((needed.min(due), due, slot)));
     }
@@ -189,7 +190,7 @@ impl Pace {
         match self.per_second() {
             ..GROUP => Duration::ZERO,
             rate => {
-                // A five-hundredth of the mean interval.
+                // `targets / rate` is the mean interval in seconds. Allow a delay of 1/500 of that interval.
                 let most = Duration::from_micros(self.targets * 2_000 / rate);
                 let most = most.clamp(*GROUPING_MAX.start(), *GROUPING_MAX.end());
                 most.min(Duration::from_micros(GROUP * 1_000_000 / rate))
@@ -206,11 +207,11 @@ impl Pace {
         self.due.len() + self.missed.len() + self.first.len()
     }
 
-    /// Millionths of a check that the bucket gains per second.
+    /// Returns the token bucket's refill rate, in millionths of a check per second.
     ///
-    /// While there is a backlog, the rate rises by a quarter of the steady rate. Making up for a dead owner's
-    /// missed checks must fit within the detection time. The worst case is a two-node cluster:
-    /// the survivor must make up for 5 seconds of checks, for half of all targets.
+    /// While there is a backlog, the rate rises by a quarter of the steady rate, because the checks that a
+    /// dead owner missed must be run within the detection time. In the worst case, the survivor of a two-node
+    /// cluster must catch up on 5 seconds of checks for half of all targets.
     fn gain(&self) -> u64 {
         let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
             0

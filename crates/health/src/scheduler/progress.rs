@@ -19,18 +19,18 @@ use crate::status::State;
 /// How many times per interval a progress watermark is renewed, at most.
 const RENEWALS: u32 = 4;
 
-/// The timers and the running pass for this node's progress watermarks.
+/// The timers and the running scan for progress watermarks, which are sent while a regular watermark lags.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// For each interval whose regular watermark is late, when to compute the next progress watermark.
     renewals: BTreeMap<Duration, Time>,
-    /// Finds the owned targets with the oldest results, over several turns. It is harmless if a target gets a
-    /// newer result meanwhile. But the scan must visit every target that the watermark will cover.
+    /// Finds the owned targets with the oldest results, over several turns. A target may safely get a newer
+    /// result during the scan, but the scan must visit every target that the watermark will cover.
     pub(super) scan: Scan<Oldest>,
 }
 
-/// The targets with the oldest last results. A watermark can list up to `EXCEPTIONS_MAX` targets that it does
-/// not cover. The heap holds one more, whose time can then become the watermark.
+/// The targets whose last results are oldest. A watermark can exclude up to `EXCEPTIONS_MAX` targets, so the
+/// heap holds one target more. The result time of that extra target can become the watermark.
 type Oldest = BinaryHeap<(Dated, Slot)>;
 
 impl Progress {
@@ -91,8 +91,8 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     if row.is_paused() || owned.is_fallback {
         return;
     }
-    // The time of the last status change also counts as a result. It is the time of a check, or of the
-    // target's creation.
+    // A status changes only at a check or when the target is created, so count the time of the last status
+    // change as the time of a result.
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
     let status = Dated::ago(cx.now, status_age);
     let at = own
@@ -104,9 +104,9 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     }
 }
 
-/// When this node last checked a target. For a target that is up, the result is at most the time of the last
-/// passed check plus the time that a verdict takes. A target that keeps failing without a verdict thus
-/// becomes stale.
+/// Returns when this node last checked a target. For a target that is up, the time is capped at the last
+/// passed check plus the time that a verdict takes. The cap makes a target stale if it keeps failing without
+/// reaching a verdict.
 fn own_evidence(active: &ActiveCheck) -> Option<Dated> {
     let checked = active.checked.get()?;
     if active.counters.state != State::Up {

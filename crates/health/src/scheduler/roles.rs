@@ -32,8 +32,8 @@ fn my_place(cx: &mut Context<'_>) -> u16 {
 }
 
 impl Scheduler {
-    /// The period in which a target may have gone unchecked before a change of its owners. Returns `None` if
-    /// the change cannot affect this node's role, which is true of nearly all changes in a large cluster.
+    /// Returns the period before a change of owners in which the target may not have been checked. Returns
+    /// `None` if the change cannot affect this node's role, as with nearly all changes in a large cluster.
     pub(crate) fn lapse_after(
         &self,
         cx: &mut Context<'_>,
@@ -62,9 +62,9 @@ impl Scheduler {
             && !has_yielded(&cx.cluster.name)
             && (row.pace().0 > AWAY || yields.nodes(row.name()).count() > 2)
         {
-            // The previous owner's last check had no result, so extend the lapse to force a check at once.
-            // Waiting for the due time would be too slow: either the interval is long, or many nodes may have
-            // to try the target in turn before it is known that none can check it.
+            // The previous owner yielded the target, so its last check had no result. Widen `lapse` to force
+            // a check now. The next due time is too late if the interval is long, or if many nodes must try
+            // the target in turn to find out that no node can check it.
             (lapse.from, lapse.until) = (NodeTime(0), cx.clock.node(cx.now));
         }
         Some(lapse)
@@ -110,13 +110,13 @@ impl Scheduler {
         }
     }
 
-    /// Gives this node a role for the target, and starts its checks if it had none.
+    /// Gives this node a role for the target. If the node had no role before, it starts to check the target.
     fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
         let reported = self.streaks.age(cx.now, cx.row(slot).name());
         if cx.active[slot.index()].role != Role::None {
             cx.active[slot.index()].role = role;
-            // This node already checks the target, but may have started only after the last due time. If that
-            // check was missed and the interval is long, make up for it now.
+            // This node already checks the target, but may have begun only after the last due time. If no
+            // node ran the check at that time and the interval is long, queue the check now.
             let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
             if missed.is_some() && cx.active[slot.index()].interval > AWAY {
                 self.catch_up(cx.active, slot);
@@ -136,8 +136,8 @@ impl Scheduler {
             rule: definition.rule,
             is_live: true,
             role,
-            // `false` causes an early first check. A target that has a status needs none, unless no peer
-            // checked it while this node was down.
+            // If `was_checked` is false, the first check runs early. A target that has a status needs an
+            // early check only if no peer checked the target while this node was down.
             was_checked: row.transition() > 0 && !is_uncovered && !ignores_phase,
             ..ActiveCheck::default()
         };
@@ -193,7 +193,7 @@ impl Scheduler {
         })
     }
 
-    /// Drops the entries of `stopped` older than [`SILENT_MAX`]. A takeover never needs older ones.
+    /// Drops the entries of `stopped` that are older than [`SILENT_MAX`], because no takeover needs them.
     pub(crate) fn forget_stopped(&mut self, now: Time) {
         let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
         expired.take(self.scan_max).for_each(drop);

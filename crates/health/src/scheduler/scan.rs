@@ -10,9 +10,9 @@ use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 #[derive(Debug, Default)]
 pub(super) struct Scan<T> {
     found: BTreeMap<Duration, T>,
-    /// The next position in the active checks.
+    /// The position in `ActiveChecks` at which the pass continues.
     next: usize,
-    /// Targets that were added or changed since the last slice. The pass may already be past their position.
+    /// Targets that were added or changed since the last `advance`. The pass may have skipped them.
     changed: Vec<Slot>,
 }
 

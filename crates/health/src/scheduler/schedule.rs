@@ -15,8 +15,9 @@ pub(crate) use crate::definition::phase;
 
 /// A check that would start later than this is skipped, because the process must have stalled.
 pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
-/// A check may be this many microseconds late per scheduled target, up to a tenth of its interval. `TOO_LATE`
-/// alone is too short for a large node, which stays busy for longer during a reload or a mass outage.
+/// The lateness that a check may have before it is skipped grows by this many microseconds per scheduled
+/// target, up to a tenth of the interval. A large node can be busy for longer than `TOO_LATE` during a reload
+/// or a mass outage.
 const LATE_PER_TARGET: u64 = 20;
 /// A late check is skipped only if the target's next check is due within this time.
 pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
@@ -46,7 +47,7 @@ struct Ring {
     lap: u64,
     /// Due times up to and including this time have been handled, and are not returned again.
     done: u64,
-    /// The clock's reading after its last jump. Checks that were due earlier count as late from here.
+    /// The clock's reading after its last jump. Checks due before the jump count as late from this time.
     jumped_to: u64,
 }
 
@@ -150,7 +151,7 @@ impl Schedule {
     }
 
     /// Continues the schedule from `now` after a jump of the node clock. After a short jump forward, the
-    /// checks that were jumped over stay due. Their targets would otherwise go unchecked for almost two
+    /// checks that were jumped over stay due, so that their targets do not go unchecked for almost two
     /// intervals.
     pub(super) fn anchor(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
@@ -220,7 +221,7 @@ impl Ring {
         self.find_cursor();
     }
 
-    /// The first entry for which `is_before` is false, or the start of the block after the last.
+    /// Returns the block and index of the first entry for which `is_before` is false, or `(blocks.len(), 0)`.
     fn find(&self, is_before: impl Fn(&Entry) -> bool) -> (usize, usize) {
         let at = (self.blocks).partition_point(|block| block.last().is_some_and(&is_before));
         let index = self.blocks.get(at).map(|it| it.partition_point(&is_before));
@@ -242,7 +243,7 @@ impl Ring {
         }
     }
 
-    /// The number of due times from time zero to the cursor, as if the ring's entries had never changed.
+    /// Counts the due times from time zero to the cursor, as if the ring had always had its current entries.
     fn position(&self) -> u64 {
         let before: usize = self.blocks[..self.cursor.0].iter().map(Vec::len).sum();
         (self.lap / self.interval)
@@ -360,7 +361,7 @@ mod tests {
         let mut schedule = three();
         assert_eq!(drain(&mut schedule, at(5_110)), (vec![1], 0));
         assert_eq!(drain(&mut schedule, at(5_440)), (vec![], 0));
-        // Stalled from 5.44 s to 35.52 s, which misses 30 checks of slot 1, 30 of slot 2 and 15 of slot 3.
+        // A stall from 5.44 s to 35.52 s misses 30 checks of slot 1, 30 of slot 2 and 15 of slot 3.
         let (due, missed) = drain(&mut schedule, at(35_520));
         assert_eq!(due, [2], "only what is due now");
         assert_eq!(missed, 30 + 30 + 15);

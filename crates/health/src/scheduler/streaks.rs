@@ -29,7 +29,7 @@ const HELD_MAX: usize = 100_000;
 const FLUSH_AFTER: Duration = Duration::from_secs(1);
 /// An owner writes a streak of failures to disk once its first and last check are this far apart.
 const SAVE_AFTER: Duration = Duration::from_secs(5);
-/// When a new owner repeats a check to reach a verdict, it waits this long after its own last check.
+/// If a new owner repeats a check to reach a verdict, the repeat starts this long after its last check.
 const REPEAT_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
@@ -56,9 +56,9 @@ impl Held {
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     held: BTreeMap<Arc<str>, Held>,
-    /// The last name in `held` that was tested for expiry. The next search continues after it.
+    /// The last name in `held` that `expire_streaks` has examined. Its next call continues after this name.
     tested: Arc<str>,
-    /// The owned targets that have begun to fail. It may also contain targets that no longer do.
+    /// The owned targets that have begun to fail. The set may also contain targets that have stopped failing.
     pub(super) failing: BTreeSet<Slot>,
     /// Targets whose streaks are on this node's disk.
     saved: BTreeSet<Arc<str>>,
@@ -69,7 +69,7 @@ pub(super) struct Streaks {
     pub(super) flush_at: Time,
     /// The targets that the running flush has not reached yet.
     flushing: VecDeque<Slot>,
-    /// Members that may have lost streaks, each with the slot from which resending continues.
+    /// The members that may have lost this node's streaks, each with the next slot whose streak to resend.
     repeats: BTreeMap<NodeId, Slot>,
 }
 
@@ -102,7 +102,7 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
 /// The streak to send for a target that this node checks.
 fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
     Streak {
-        // Only for long intervals does a new owner repeat a check whose result was lost, so set it only then.
+        // A new owner uses this flag to repeat a check whose result was lost, but only for long intervals.
         is_checking: active.in_flight && active.interval > DELAY_MAX,
         ..streak_of(row.title(), row.transition(), active.counters)
     }
@@ -117,8 +117,8 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     counters
 }
 
-/// Call this when a target's owner or standbys have changed. If this node was the owner until now, sends them
-/// the streak, which they may never have had or may have lost in a restart.
+/// Sends a target's streak to its new owner and standbys, if this node was the owner until now. Call this
+/// when those nodes change, because they may never have received the streak or may have lost it in a restart.
 pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
@@ -132,7 +132,7 @@ fn is_valid(interval: Duration, age: Duration) -> bool {
     age < Duration::from_secs(60).max(interval * 2)
 }
 
-/// Whether counting this many failures again would delay the verdict by more than [`DELAY_MAX`].
+/// Whether losing a streak of `failures` failed checks would delay the verdict by more than [`DELAY_MAX`].
 fn is_costly(interval: Duration, failures: u16) -> bool {
     interval * failures.into() > DELAY_MAX
 }
@@ -175,9 +175,9 @@ impl Scheduler {
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
         if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
-            // This node already owns the target, but the previous owner may have made one more check. Adopt
-            // the received streak if it has more failures or has ended, unless this node's own results
-            // contradict that.
+            // This node already owns the target, but the previous owner may have run one more check. Adopt
+            // the received streak if it has more failures and no check has passed here, or if it has no
+            // failures and no check has failed here.
             let is_current = streak.transition == cx.row(slot).transition();
             let active = &mut cx.active[slot.index()];
             let has_passed = active.passed.get().is_some();
@@ -189,7 +189,7 @@ impl Scheduler {
                 self.streak_changed(cx, slot);
             }
         } else {
-            // If the sender's check is still running, the streak is from the check one interval earlier.
+            // If the sender is in the middle of a check, the streak is already one interval old.
             let age = slot
                 .filter(|_| streak.is_checking)
                 .map(|it| cx.row(it).pace().0);
@@ -201,7 +201,7 @@ impl Scheduler {
     fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
         let row = cx.known(&streak.target).map(|it| cx.row(it.slot));
         let Some(row) = row.filter(|row| {
-            // Save only streaks that are in `held`, because only those are deleted when they expire.
+            // `expire_streaks` deletes only the streaks in `held` from disk, so do not save any other streak.
             self.streaks.held.contains_key(row.name())
                 && row.transition() == streak.transition
                 && !row.is_outage()
@@ -209,8 +209,8 @@ impl Scheduler {
         }) else {
             return self.delete_streak(&streak.target);
         };
-        // The disk record has no `is_checking` flag, so it would seem to include the result of the sender's
-        // running check. Save the streak only once that check has ended.
+        // While the sender's check is running, the streak lacks the result of that check. The disk record
+        // cannot store the `is_checking` flag that says so. Save the streak only after the check has ended.
         if !streak.is_checking {
             let counters = counters_of(streak, row.state(), row.scheduled().rule);
             self.write_streak(cx, row, &row.status(), &counters);
@@ -231,8 +231,8 @@ impl Scheduler {
         is_uncovered: bool,
     ) -> Counters {
         let interval = row.pace().0;
-        // A streak from the disk is usable only if no other node can have checked the target since it was
-        // saved: no check was due, or no peer took the target over.
+        // A streak from disk is usable only if no other node can have checked the target since the streak was
+        // saved. That holds if no check has been due, or if no peer took the target over.
         let has_lasted = |it: &Held| {
             is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
         };
@@ -317,7 +317,7 @@ impl Scheduler {
         }
     }
 
-    /// Call this when an owned target may have begun or ceased to fail.
+    /// Updates the set of failing targets. Call this when an owned target may have begun or ceased to fail.
     pub(crate) fn update_failing(&mut self, checks: &ActiveChecks, slot: Slot) {
         if is_failing(&checks[slot.index()]) {
             self.streaks.failing.insert(slot);
@@ -326,7 +326,7 @@ impl Scheduler {
         }
     }
 
-    /// Checks the targets that have begun to fail ahead of schedule, unless their interval is short anyway.
+    /// Queues an early check of each target that has begun to fail, unless the target's interval is short.
     pub(crate) fn check_failing(&mut self, checks: &mut ActiveChecks) {
         for slot in self.streaks.failing.clone() {
             if checks[slot.index()].interval > SAVE_AFTER * 2 {
@@ -423,11 +423,11 @@ impl Scheduler {
             let Some(slot) = self.streaks.flushing.pop_front() else {
                 return self.streaks.flushing.shrink_to_fit();
             };
-            // The target may have been removed or handed over since it was marked.
+            // The target may have been removed or handed over since it was queued for the flush.
             let active = &mut cx.active[slot.index()];
             let is_owner = active.role == Role::Owner;
-            // A former owner still sends the streak from its last check. The exception is a streak that was
-            // reset after an inconclusive check: the new owner must keep counting the earlier failures.
+            // After a handover, the former owner sends the streak from its last check. It does not send a
+            // streak that an inconclusive check has reset, so that the new owner keeps the earlier failures.
             let is_owed =
                 active.owes_streak && (active.has_result || !active.counters.is_at_rest());
             if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
@@ -440,8 +440,8 @@ impl Scheduler {
             }
             if !cx.is_alone {
                 let streak = current_streak(row, &cx.active[slot.index()]);
-                // If the target is restricted to zones, its standbys may fail together with its owner. Send
-                // the streak to the nodes that send alerts too.
+                // If the target is restricted to zones, its standbys may fail together with its owner.
+                // `is_local` makes `send_streak` send the streak to the nodes that send alerts too.
                 let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
                 cx.cluster.send_streak(slot, &streak, is_local);
             }
@@ -454,7 +454,7 @@ impl Scheduler {
     /// have the streak, or the target is checked early after the restart.
     fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
-        // Save early failures after a start, so that a node in a crash loop still reaches a verdict.
+        // Save any failure soon after the node's start, so that a node in a crash loop can reach a verdict.
         let has_just_started =
             active.last_start.since(cx.cluster.began()) < active.interval.max(SAVE_AFTER);
         failing_for >= SAVE_AFTER
@@ -472,7 +472,7 @@ impl Scheduler {
         }
         if !self.is_worth_saving(cx, active) {
             self.streaks.unsaved.insert(row.slot);
-            // An outdated streak on disk could cause a false verdict after a crash.
+            // Delete any older streak from disk, because it could cause a false verdict after a crash.
             return self.delete_streak(row.name());
         }
         let status = verdicts.newest_of(row, cx.cluster);

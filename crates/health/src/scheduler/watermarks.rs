@@ -23,7 +23,7 @@ use crate::status::State;
 #[derive(Debug, Default)]
 pub(super) struct Hanging {
     round: Stamp,
-    /// Collect every target that the watermark waits for, not only those with a pending verdict.
+    /// Whether to collect every target that the watermark waits for, not only those with a pending verdict.
     is_overdue: bool,
     /// The targets found so far, at most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,
@@ -33,8 +33,8 @@ impl Hanging {
     /// Creates a search for each interval whose watermark is late and has room for more exceptions.
     fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
         let rounds = &cx.cluster.rounds;
-        // Targets with a pending verdict become exceptions early, when the watermark is about to become stale
-        // (`expiring`). Otherwise one failing target would make all others stale.
+        // When a watermark is about to become stale (`expiring`), exclude the targets with a pending verdict
+        // from it. This keeps one failing target from making all other targets stale.
         let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
         let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
         let mut all = BTreeMap::new();
@@ -63,21 +63,21 @@ impl Hanging {
     }
 }
 
-/// Whether a target belongs in its owner's watermark. A target that no node can probe (`is_fallback`) does
-/// not: it would hold the watermark back, and older releases assign it no owner.
+/// Whether a target belongs in its owner's watermark. A target that no node can probe (`is_fallback`) is left
+/// out, because it would hold the watermark back, and because older releases assign it no owner.
 fn is_watermarked(row: &Row, owned: Owned) -> bool {
     !row.is_paused() && !owned.is_fallback
 }
 
-/// A target's [`Owned`] record, with `carried` raised to the time of the target's last check, as far as the
-/// owner's watermarks prove that time.
+/// Returns a target's [`Owned`] record with an updated `carried` field, which is the last known check time.
+/// The field is raised to the latest check time that the owner's watermarks prove.
 fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     let mut owned = cx.owned(slot);
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
-    // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. Add
-    // the time that a verdict takes to compensate.
+    // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. To
+    // estimate the time of the last check, add the time that a verdict takes.
     let settled = covered(cx, owned, row, Basis::Settled);
     let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
     if let Some(checked) = settled.max(covered(cx, owned, row, Basis::Progress)) {
@@ -86,7 +86,7 @@ fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     owned
 }
 
-/// The time up to which an owner's watermark covers a target. The view may not show it yet.
+/// Returns the time of the owner's latest watermark that covers a target, even if no view shows it yet.
 fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
     let (cluster, interval) = (&*cx.cluster, row.pace().0);
     let shown = cx.view().cluster();
@@ -99,8 +99,8 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
     shown.max(held.map(|it| it.at))
 }
 
-/// Updates a target's part of its owner's assignment checksum. If the checksum changes, returns the new
-/// `Owned::epoch`, which counts such changes.
+/// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
+/// returns the target's new `Owned::epoch`, which counts such changes.
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
@@ -141,8 +141,8 @@ impl Scheduler {
         self.effects.push_back(Effect::Owners(slot, owned));
     }
 
-    /// Updates this target's part of its owner's assignment checksum. If the checksum changes, older
-    /// watermarks stop covering the target.
+    /// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
+    /// older watermarks stop covering the target.
     pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let mut owned = cx.owned(slot);
         if let Some(epoch) = recount(cx, slot, owned) {
@@ -176,7 +176,7 @@ impl Scheduler {
         }
     }
 
-    /// Makes an owned target an exception to the watermark until it has been checked again.
+    /// Excludes an owned target from this node's watermark until the target has been checked again.
     pub(crate) fn unsettle(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if cx.owns(slot) {
             self.leave_round(cx, cx.row(slot));
@@ -184,7 +184,7 @@ impl Scheduler {
         }
     }
 
-    /// Lets late watermarks advance, by listing the targets they wait for as exceptions. Call once a second.
+    /// Lets late watermarks advance by excluding the targets that hold them back. Call this once a second.
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
         cx.cluster.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
@@ -203,7 +203,7 @@ impl Scheduler {
         if found.is_empty() {
             return;
         }
-        // The rounds and their targets may have changed during the pass.
+        // The scan can span several turns, so verify that each found target still holds its watermark back.
         let current = Hanging::rounds(cx);
         for (interval, Hanging { mut slots, .. }) in found {
             slots.retain(|&slot| {

@@ -30,9 +30,9 @@ pub(super) struct ZoneIndex {
     /// The zones with a live node; `None` until this node has caught up with the cluster.
     live: Option<BTreeSet<Arc<str>>>,
     are_members_old: bool,
-    /// After a change of `all`: the next target in `everywhere` whose per-zone checks must be updated.
+    /// The next target in `everywhere` whose per-zone checks must be updated because `all` has changed.
     next_to_define: Option<Slot>,
-    /// After a change of `live`: the next target to examine for whether its zones have a live node.
+    /// The next target that may have to be shown as `unknown`, or restored, because `live` has changed.
     next_to_mask: Option<Slot>,
     /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
     masked: BTreeMap<Slot, Row>,
@@ -157,13 +157,13 @@ impl Targets {
     }
 
     /// Saves a target's row, and returns an `unknown` row to show while its zones have no live node. Returns
-    /// `None` if that was done already.
+    /// `None` if the target's row is already saved.
     pub(crate) fn mask(&mut self, slot: Slot, zones: &Zones, since: Wall) -> Option<Row> {
         if self.zones.masked.contains_key(&slot) {
             return None;
         }
         let row = self.row(slot).clone();
-        // Keep the status's transitions, so that masking neither ends nor repeats the alert for an outage.
+        // Keep the real transitions, so that the substitute row does not end or repeat an outage's alert.
         let mut status = Status {
             state: State::Paused,
             since,
@@ -200,14 +200,14 @@ impl Targets {
             .collect()
     }
 
-    /// Whether any target needs a zone. Targets with `each: all` do not need one whose nodes have all left.
+    /// Whether any target needs `zone`. Targets with `each: all` do not need a zone that all nodes have left.
     fn is_needed(&self, cluster: &Cluster, zone: &str) -> bool {
         let index = &self.zones;
         let is_in = |zones: &Zones| zones.iter().any(|named| **named == *zone);
         let named = index.named.iter().filter(|(zones, _)| is_in(zones));
         let named: usize = named.map(|(_, count)| count).sum();
-        // `named` also counts the per-zone checks derived from `each: all`. Only the rest name this zone
-        // explicitly.
+        // `named` includes the per-zone checks of targets with `each: all`, which `derived` counts. A target
+        // names this zone explicitly only if `named` exceeds `derived`.
         let derived = usize::from(index.all.as_ref().is_some_and(is_in)) * index.everywhere.len();
         named > derived || derived > 0 && cluster.zones.get(zone).is_some_and(|it| !it.is_empty())
     }

@@ -22,9 +22,9 @@ pub(super) struct Hosts {
     responded: Time,
     /// The last two hosts that have responded and have not timed out since, latest first.
     responsive: [Option<Host>; 2],
-    /// The target that is being probed ahead of its schedule, and since when.
+    /// The target that is being probed as a witness, and when that probe was requested.
     probing: Option<(Slot, Time)>,
-    /// The first host that has stopped responding since the last response, and whether a second host has too.
+    /// The first host to time out since any host last responded, and whether a second host has timed out too.
     silent: Option<(Option<IpAddr>, bool)>,
     is_lost: bool,
     restored: Time,
@@ -94,9 +94,9 @@ impl Hosts {
         Some(slot)
     }
 
-    /// Records the end of a probe, and returns whether a pending timeout was waiting for it. If the probe
-    /// timed out, its host stays in `responsive` and may be probed again. Otherwise the host is removed,
-    /// until `responded` adds it back.
+    /// Records the end of a probe, and returns whether a pending timeout was waiting for the probe. A host
+    /// whose probe timed out stays in `responsive` and may be probed again. After any other result, the host
+    /// is removed from `responsive` until `responded` adds it back.
     pub(super) fn probed(&mut self, slot: Slot, is_timeout: bool) -> bool {
         let is_awaited = self.probing.take_if(|it| it.0 == slot).is_some();
         self.is_lost |= is_awaited && is_timeout && self.silent.is_some();

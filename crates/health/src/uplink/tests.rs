@@ -152,7 +152,6 @@ fn a_timeout_counts_after_a_minute_if_the_only_sink_has_never_responded() {
         .uplink
         .responded(harness.now, location(PUBLIC), None, &mut responses);
     harness.handle(sinks(&["chat"]));
-    // For the first minute the timeout does not count, because the link may only be lossy.
     assert_eq!(harness.times_out(PUBLIC, responses), Proof::Missing);
     harness.wait(60);
     assert_eq!(harness.times_out(PUBLIC, responses), Proof::Given);

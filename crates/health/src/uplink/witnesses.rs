@@ -18,7 +18,7 @@ const URGENT_ROUND_EVERY: Duration = Duration::from_millis(150);
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// On a link that keeps losing packets, a test may pass by chance. This many passes in a row count as slow.
+/// On a lossy link, a test may pass by chance, so this many consecutive passed tests are treated as slow.
 const PROBATION: u8 = 2;
 /// A server that has failed for this long gets no notifications for [`SETTLE`] after it returns.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
@@ -26,12 +26,12 @@ const OUTAGE_MIN: Duration = Duration::from_secs(5);
 const SETTLE: Duration = Duration::from_secs(20);
 /// If the uplink fails again during the [`SETTLE`] wait, the next wait is halved, down to this minimum.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
-/// A failed test adds this to `Tests::losses`, and a slow test subtracts 1. That score grows on a link that
-/// loses most packets, and stays near zero on one that loses a quarter.
+/// A failed test adds this to the score in `Tests::losses`, and a slow test subtracts 1. The score grows on a
+/// link that loses most packets, and stays near zero on a link that loses a quarter of its packets.
 const LOSS_PER_FAILURE: u8 = 3;
 const LOSSES_MAX: u8 = 12;
-/// After a link has been lossy for this long, its servers are removed from `Avoided::lossy`, because there
-/// may be no better link to notify them over.
+/// Servers behind a lossy link are avoided (`Avoided::lossy`) for at most this long, because there may be no
+/// better link over which to notify them.
 const LOSSY_MAX: Duration = Duration::from_mins(5);
 
 /// The servers to which notifications must not be sent.
@@ -97,7 +97,7 @@ impl Rank {
 /// Whether a server accepts connections. Used to detect a router that resets all connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acceptance {
-    /// The server itself refuses connections, or is not beyond the uplink. Its refusals count as responses.
+    /// A refusal counts as a response, because the server itself refuses or is on this side of the uplink.
     Unknown,
     /// The server accepts connections. This is also the initial state, so that a router which is already
     /// resetting connections at startup is detected.
@@ -105,14 +105,14 @@ enum Acceptance {
     /// Connections have been refused since this time, either by the server or by the router.
     Refuses(Time),
     /// A public target responded at this time, while this server was refusing connections. Either the uplink
-    /// is back, or the refusals come from the server and not from the router. The next test shows which.
+    /// is back, or the server itself refuses and not the router. The next test tells these cases apart.
     Contradicted(Time),
 }
 
 /// The test results of one witness.
 #[derive(Debug)]
 pub(super) struct Tests {
-    /// `None` for a server on this machine, which proves nothing.
+    /// The witness's rank, or `None` for a server on this machine, which proves nothing about the uplink.
     rank: Option<Rank>,
     /// The start of the test in progress.
     running: Option<Time>,
@@ -121,7 +121,7 @@ pub(super) struct Tests {
     pub(super) last: Option<Connection>,
     acceptance: Acceptance,
     has_accepted: bool,
-    /// How many more passed tests are ignored; see [`PROBATION`].
+    /// How many more passed tests are treated as slow because the link was lossy; see [`PROBATION`].
     probation: u8,
     /// The link's loss score; see [`LOSS_PER_FAILURE`].
     losses: u8,
@@ -129,7 +129,7 @@ pub(super) struct Tests {
     lossy: Option<(Time, Time)>,
     /// The start of the first of consecutive failed tests.
     failing_since: Option<Time>,
-    /// Until when the server is avoided after an outage, with the last error.
+    /// After an outage, the time until which the server gets no notifications, and the outage's last error.
     settling: Option<(Time, Arc<str>)>,
     /// The end and the length of the latest `settling` period.
     settled: Option<(Time, Duration)>,
@@ -168,11 +168,11 @@ impl Tests {
 #[derive(Debug, Default)]
 pub(super) struct Witnesses {
     all: BTreeMap<Witness, Tests>,
-    /// Set if a round of tests is requested: the minimum time since the last round.
+    /// If a round of tests is requested, the minimum time between the previous round and the requested round.
     requested: Option<Duration>,
     last_round: Option<Time>,
     retest_at: Time,
-    /// A connection to a public target was refused, and no public target has sent another response since.
+    /// Whether a public target has refused a connection, with no other response from a public target since.
     is_target_refused: bool,
 }
 
@@ -342,8 +342,8 @@ impl Witnesses {
             }
             (connection, acceptance) => {
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
-                // The connection was not refused. A router that resets connections would have refused it at
-                // once, so leave the states `Refuses` and `Contradicted`.
+                // The connection was not refused, so the router is not resetting connections: such a router
+                // refuses at once. Reset `acceptance` if it was `Refuses` or `Contradicted`.
                 tests.has_accepted |= accepts;
                 let is_expected =
                     accepts || tests.has_accepted && acceptance != Acceptance::Unknown;
@@ -359,12 +359,13 @@ impl Witnesses {
         } else if let Some(since) = tests.failing_since.take()
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
-            // On a lossy link (`probation > 0`), start the `settling` wait only after several failures, and
-            // do not extend a wait that is running.
+            // A server that returns gets no notifications during the `settling` wait. On a lossy link
+            // (`probation > 0`), start that wait only after several failures, and never extend the wait.
             && (tests.probation == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
-            // Halve the wait if the uplink failed again during the previous wait. A failure is noticed only
-            // when a check times out, so also count one that is noticed up to `SETTLE_MIN` after that wait.
+            // If the uplink failed again during the previous `settling` wait, halve the wait. Failures are
+            // noticed only when a check times out, so also count a failure that is noticed up to `SETTLE_MIN`
+            // after the previous wait ended.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
             let wait = interrupted.map_or(SETTLE, |(_, wait)| SETTLE_MIN.max(wait / 2));
             (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));
@@ -436,7 +437,8 @@ impl Witnesses {
                 Some(Connection::Failed(_, error)) => error,
                 _ => &tests.settling.as_ref()?.1,
             };
-            // Skip a server on this machine (no rank). It is not retested, so it would be avoided forever.
+            // A server without a rank is on this machine and is never retested. Skip such a server, or it
+            // would be avoided forever.
             tests.rank?;
             Some((Arc::clone(server), Arc::clone(error)))
         });

@@ -24,13 +24,14 @@ const INCOMPLETE_MAX: usize = 10_000;
 /// all of them would double the traffic of a mass outage.
 const AGREEING_MAX: u32 = 10;
 
-/// The stored statuses whose votes may have to be updated. Slots are reused, so each entry is verified
-/// against the store before it is used.
+/// Tracks the stored statuses whose list of votes may need an update. A deleted target's slot is reused, so
+/// each entry is compared with the store before it is used.
 #[derive(Debug, Default)]
 pub(super) struct Amendments {
-    /// The targets whose owner was outvoted. Derived from the store, so it survives restarts and takeovers.
+    /// The targets whose owner was outvoted. The set is read from the store, so it survives restarts and
+    /// changes of owner.
     contested: BTreeSet<Slot>,
-    /// Rounds that were decided with votes missing: round id -> (target, `age_of` the resulting status).
+    /// Maps the id of each vote round that was decided with votes missing to (target, `age_of` its status).
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
@@ -115,8 +116,8 @@ impl Verdicts {
             parked.insert(from, reply.clone());
         }
         let entry = self.amendable(cx, slot)?;
-        // Ignore the vote if the status has changed since its round. Also ignore it if one node of a two-node
-        // cluster declared the target down alone: that status gets a new vote round instead.
+        // Ignore the vote if the status has changed since the round was decided. Also ignore the vote if one
+        // node of a two-node cluster declared the target down alone, because that status gets a new round.
         if age_of(&entry.status) != status || entry.sole_voter().is_some() {
             return None;
         }

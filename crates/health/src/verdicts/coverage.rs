@@ -19,9 +19,9 @@ const CUT_OFF: Duration = Duration::from_secs(10);
 /// How long an owner's watermarks must be overdue before its targets can have gaps. An owner that has just
 /// returned from a partition looks late until its next watermark arrives.
 const LATE_MIN: Duration = Duration::from_secs(20);
-/// How often to review all targets for gaps while an owner's watermarks are overdue. One review is not
-/// enough, because its targets become stale one by one. Each target adds `REVIEW_PER_TARGET` to this
-/// interval, and to the minimum time between two reviews when the set of late owners changes.
+/// While an owner's watermarks are overdue, its targets become stale one by one, so all targets are reviewed
+/// for gaps at this interval, plus `REVIEW_PER_TARGET` per target. When the set of late owners changes, the
+/// next review waits only for the per-target time.
 const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
 const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 
@@ -62,9 +62,9 @@ impl Verdicts {
     }
 
     /// Updates `is_cut_off`. Call it once a second. This node is cut off if no peer has sent a packet for
-    /// `CUT_OFF`. It is also cut off if its uplink is down and a peer is suspected: on a lossy link, some
-    /// packets arrive but results do not. The failure detector is too slow for this purpose. Without contact
-    /// to any peer, it needs about ten seconds per dead member.
+    /// `CUT_OFF`. It is also cut off if its uplink is down and a peer is suspected, because a lossy link
+    /// delivers some packets but no results. Waiting for the failure detector would take too long: on an
+    /// isolated node, the detector needs about ten seconds to declare each member dead.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
         let is_silent =
             cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
@@ -77,8 +77,8 @@ impl Verdicts {
         }
     }
 
-    /// Records an owner's report of how long its target has been failing. If the target later has a gap, the
-    /// gap is notified that much sooner.
+    /// Records an owner's report of how long its target has been failing. If the target later has a gap, this
+    /// time counts as part of the gap, so the gap's alert is sent sooner.
     pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.known(&streak.target).map(|it| it.slot) else {
             return;
@@ -132,8 +132,8 @@ impl Verdicts {
         }
         let checks = self.overalls.zone_checks(slot).iter();
         if checks.len() > 0 {
-            // This target is checked from several zones, and has a gap only if all of them have one. If it is
-            // up overall, skip the zones that see it down: their results cannot confirm `up`.
+            // A target that is checked from several zones has a gap only if every zone has a gap. If the
+            // target is up overall, skip the zones that see an outage: their results cannot confirm `up`.
             let is_up = row.state() == State::Up;
             let checks = checks.filter(|check| {
                 !is_up || !cx.row(**check).is_outage() || cx.masked(**check).is_some()
@@ -180,9 +180,9 @@ impl Verdicts {
         freshness.is_some_and(|it| !it.is_stale && it.checked >= since)
     }
 
-    /// For a target that is checked from several zones (`each`), the failure reason of a zone that still sees
-    /// an outage. `None` if there is no such zone, or if any zone has recovered at or after `since`. The
-    /// overall state does not show this: it can turn `up` merely because other zones are back online.
+    /// Returns the failure reason of a zone that sees an outage of a target with per-zone checks (`each`).
+    /// Returns `None` if there is no such zone, or if any zone has recovered at or after `since`. The overall
+    /// state can hide such an outage, because it can turn `up` merely when other zones come back online.
     pub(crate) fn lasting_failure(
         &self,
         cx: &Context<'_>,

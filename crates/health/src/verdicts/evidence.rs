@@ -31,8 +31,9 @@ fn host_of(probed: &Probed) -> Option<Host> {
 }
 
 impl Verdicts {
-    /// With `fall: 1`, schedules an uplink test to run during the check. Such targets have no earlier failure
-    /// to trigger a test. Testing only after the timeout would miss an uplink outage that has ended by then.
+    /// Schedules an uplink test during the check of a target that goes down at its first failure (`fall: 1`).
+    /// Such a target has no earlier failure to trigger a test. A test after the check's timeout would miss an
+    /// uplink outage that has ended by then.
     pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
         let active = &cx.active[check.slot.index()];
         if active.rule.fall == 1
@@ -111,7 +112,7 @@ impl Verdicts {
             _ if probed.local => return Proof::Given,
             CheckResult::Inconclusive(_) => return Proof::Given,
             _ if is_timeout || is_refusal && self.uplink.needs_test_for_refusal(location) => {}
-            // A plugin or a failed DNS lookup reports no address. The uplink may be at fault, so test it.
+            // Plugins and failed DNS lookups report no address. The uplink may have caused such a failure.
             CheckResult::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
             CheckResult::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
             _ if probed.address.is_none() => {
@@ -128,8 +129,8 @@ impl Verdicts {
             }
         }
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        // `since` is the earliest start time of an uplink test that counts for this failure. A repeated
-        // failure other than a timeout reuses the previous check's test instead of waiting for a new one.
+        // Only an uplink test that started at or after `since` can validate this failure. A repeated failure
+        // other than a timeout reuses the previous check's test instead of waiting for a new one.
         let is_repeated = !is_timeout && counters.failures > 0;
         let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
             // The uplink may have failed after the test that ran during this check, so require a new test.
@@ -146,7 +147,8 @@ impl Verdicts {
             interval: active.interval,
             is_up: match result {
                 CheckResult::Failed(Reason::Exit(_)) => false,
-                // Treat a new target as up too: the router may already reset connections at the first boot.
+                // Treat a new target as up too, because a router may already be resetting connections when
+                // this node first boots.
                 CheckResult::Failed(Reason::Refused) => counters.state != State::Down,
                 _ => counters.state == State::Up,
             },
@@ -159,10 +161,10 @@ impl Verdicts {
             Proof::Pending => {}
             proof => return proof,
         }
-        // Single timeouts are common, so only the last two before a `down` trigger an uplink test. The last
-        // one (`decides`) also waits for the test. If the previous check had no result, the first timeout
-        // waits too in two cases (`confirms`): the target is already down, or another node has yielded it, so
-        // this node may have to pass it on without delay.
+        // Isolated timeouts are common, so only the last two failures before a `down` trigger an uplink test.
+        // The last failure (`decides`) also waits for the test's result. After a check without a result, even
+        // the first failure waits (`confirms`) if the target is already down. It also waits if a node has
+        // yielded the target, because this node may then have to yield the target without delay too.
         let has_result = active.has_result;
         let is_yielded = || {
             self.yields
@@ -202,8 +204,8 @@ impl Verdicts {
     }
 
     fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
-        // Whether `from` restricts the target to certain zones, which shows that it is located there. This
-        // does not hold for the per-zone checks of a target with `each`, which run from several zones.
+        // A target whose `from` setting names zones is assumed to be located in those zones. Per-zone checks
+        // (`each`) are an exception, because they check one target from several zones.
         let is_in_zone = || {
             let row = cx
                 .zones_of(probed.slot)
@@ -218,9 +220,9 @@ impl Verdicts {
         }
     }
 
-    /// Converts the result of a probe that a peer requested into a vote. A timeout needs no uplink test here,
-    /// because the peer has a working uplink and has reached this node. This node abstains on a timeout only
-    /// if peers keep reaching targets that time out here.
+    /// Converts the result of a probe that a peer requested into a vote. A timeout needs no uplink test,
+    /// because the requesting peer has a working uplink and has reached this node. After a timeout, this node
+    /// abstains only if peers keep reaching the targets that time out on this node.
     pub(super) fn prove_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -274,7 +276,7 @@ impl Verdicts {
         let input = uplink::Input::Peers { any, other_zones };
         self.uplink.handle(cx.now, input);
         if cx.cluster.missing().next().is_some() {
-            // A member may be missing because this node's uplink is down. Test it now, before it recovers.
+            // A member may be missing because this node's uplink is down. Test the uplink before it recovers.
             self.suspect_uplink(cx);
         }
     }

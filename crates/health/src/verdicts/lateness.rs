@@ -31,7 +31,7 @@ impl Verdicts {
         let excused = std::mem::take(&mut self.excused_watermarks);
         let has_slept = now.since(std::mem::replace(&mut self.watermarks_reviewed, now)) > SLEEP;
         for (&(owner, interval, basis), held) in watermarks.held() {
-            // An owner may have two watermarks per interval, one for each `Basis`. Skip the older one.
+            // An owner may have a `Settled` and a `Progress` watermark per interval. Use only the newer one.
             let other = match basis {
                 Basis::Settled => Basis::Progress,
                 Basis::Progress => Basis::Settled,
@@ -45,8 +45,8 @@ impl Verdicts {
             let place = (owner, interval);
             let name = cx.cluster.name_of(owner);
             let (count, _) = cx.cluster.assignments.of(&name, interval);
-            // Measure lateness from now on if the owner has no targets at this interval, or is this node and
-            // has just woken from sleep. In both cases it needs time before it can send a watermark.
+            // Restart the lateness timer if the owner has no targets with this check interval, or if the
+            // owner is this node and has just woken from sleep. Either owner needs time to send a watermark.
             let excused = match count == 0 || has_slept && owner == cx.cluster.me {
                 true => Some(now),
                 false => excused.get(&place).copied(),
@@ -58,7 +58,8 @@ impl Verdicts {
                 continue;
             }
             let age = held.at.age(now);
-            // Cap the age at the owner's uptime. Its SWIM incarnation is roughly its boot time in ms.
+            // Cap the watermark's age at the owner's uptime, unless the owner already has an alert. A
+            // member's SWIM incarnation number is roughly its boot time in milliseconds.
             let booted = cx
                 .cluster
                 .membership
@@ -70,8 +71,8 @@ impl Verdicts {
                 _ => age,
             };
             let counted = excused.map_or(counted, |at| counted.min(now.since(at)));
-            // Assume the longest possible timeout, which equals the interval. The watermark is then late only
-            // when all its targets are stale.
+            // Pass the interval as the check timeout too, since no timeout is longer. A watermark then counts
+            // as late only when all the targets that it covers are stale.
             let is_late = is_stale(Some(counted), (interval, interval), spacing);
             let was_late = late.remove(&place);
             if is_late {

@@ -13,8 +13,8 @@ use crate::cluster::{WIRE, unable_key};
 use crate::context::Context;
 use crate::definition::probe_wire_version;
 
-/// The maximum number of targets examined per second for probes that an older member cannot run. A million
-/// take 20 s, at 10 ms of work a second.
+/// The maximum number of targets examined per second for probes that a member on an older release cannot run.
+/// Scanning a million targets takes 20 s, with 10 ms of work in each second.
 const SCAN_MAX: usize = 50_000;
 
 impl Verdicts {
@@ -22,7 +22,7 @@ impl Verdicts {
     /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        // Lists the members that lack protocol version `wire`. Empty unless this node must yield for them.
+        // Lists the members that lack protocol version `wire`, if this node is the one that yields for them.
         let behind = |wire| match cx.cluster.is_first_since(wire) {
             true => cx.cluster.older_than(wire),
             false => Vec::new(),

@@ -30,12 +30,13 @@ const GATHER_MAX: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
     all: BTreeMap<Slot, Overall>,
-    /// `touched` targets are evaluated now. `waiting` targets have a running timer, and are evaluated each
-    /// second.
+    /// The targets in `touched` are due for evaluation. The targets in `waiting` have a running timer, and
+    /// are evaluated once a second.
     touched: BTreeSet<Slot>,
     waiting: BTreeSet<Slot>,
-    /// Timer start times. `stale`: a per-zone check has no fresh data. `partial`: a target is down in too few
-    /// zones to be down overall. `falling`: a `down` is held back. Losing a timer only delays a change.
+    /// The times at which three conditions began. In `stale`, a per-zone check has no fresh data. In
+    /// `partial`, a target is down in too few zones to be down overall. In `falling`, an overall `down` is
+    /// being delayed. Losing one of these times only delays a status change.
     stale: BTreeMap<Slot, Time>,
     partial: BTreeMap<Slot, Time>,
     falling: BTreeMap<Slot, Time>,
@@ -147,7 +148,7 @@ impl Verdicts {
         {
             return None;
         }
-        // Cap it at the time since this node started or woke up: other zones' data may still be in transit.
+        // Count only the time since this node started or woke up, as other zones' data may be in transit.
         Some(lasted.min(cx.cluster.awake_for()))
     }
 
@@ -167,9 +168,8 @@ impl Verdicts {
         checks.any(|it| cx.row(*it).state() == State::Down && self.has_result(cx, *it, None))
     }
 
-    /// Finds a zone's outage that the target's owner, another node, has not reported yet. Returns (time
-    /// waited, limit). Past the limit the target has a gap, because an owner on a lossy link may never
-    /// report.
+    /// If a zone sees an outage that the target's owner, a peer, has not reported, returns (time waited,
+    /// limit). Past the limit the target has a gap, because an owner on a lossy link may never report.
     pub(crate) fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -192,7 +192,7 @@ impl Verdicts {
         self.overalls.touch(slot);
     }
 
-    /// Handles a changed row. If it belongs to a target with `each`, schedules an evaluation of that target.
+    /// Schedules an evaluation of the target with per-zone checks (`each`) that a changed row belongs to.
     pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if !self.overalls.all.is_empty()
             && let Some(entry) = cx.known(split_zone(cx.row(slot).name()).0)
@@ -211,7 +211,8 @@ impl Verdicts {
     /// Evaluates a target with `each` at its scheduled time.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         if self.evaluate_overall(cx, slot, warnings) {
-            // Scheduled checks run at the end of a turn, too late to send their writes. Force another turn.
+            // The evaluation wrote to the store at the end of a turn, too late for the write to be sent.
+            // Schedule another evaluation, which forces another turn.
             self.overalls.touch(slot);
         }
     }
@@ -248,8 +249,8 @@ impl Verdicts {
         }
         self.effects
             .push_back(Effect::Output(Output::Overall(slot, result)));
-        // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh through
-        // watermarks, so waiting for fresh data here could deadlock.
+        // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh only when a
+        // watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
         let active = &mut cx.active[slot.index()];
         (active.last_start, active.was_checked) = (cx.now, true);
         active.counters = crate::verdict::Counters::new(active.counters.state);
@@ -305,8 +306,8 @@ impl Verdicts {
         let status = self.newest(cx, slot);
         let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
         let detail = describe(zones);
-        // Delay a `down` while a zone still sees the target up. Zones fail within moments of each other, and
-        // one notification should name them all.
+        // Delay an overall `down` while some zone sees the target as up. Zones fail within moments of each
+        // other, and one notification should name all the failing zones.
         let is_split = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data != Data::Missing);
@@ -372,7 +373,7 @@ impl Verdicts {
         let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
         let reason = down.map(|zone| zone.reason).min_by_key(|it| it.is_silent());
         match (decide(down_if, zones), reason) {
-            // The zones that saw the target up have no data now. Keep treating the outage as partial.
+            // An outage in only some zones stays partial if the healthy zones merely stop sending data.
             (Some(State::Down), _)
                 if !is_complete
                     && partial_since
@@ -381,7 +382,7 @@ impl Verdicts {
                 Some((State::Up, Reason::None))
             }
             (Some(State::Down), Some(reason)) => Some((State::Down, reason)),
-            // The zones that saw the outage have no data now. That is no recovery, so keep the status.
+            // The failing zones have stopped sending data, which is not a recovery. Keep the status.
             (Some(_), _) if status.is_outage() && !is_complete && lasts(down_if, zones) => None,
             (Some(_), _)
                 if status.state == State::Down
@@ -405,10 +406,10 @@ impl Verdicts {
         }
     }
 
-    /// Whether this node may still lack the per-zone status that caused an overall `down` or a warning at
-    /// time `at`. Replication can deliver the overall status first, while all zones still appear up.
+    /// Whether the per-zone status that caused an overall `down` or a warning at time `at` may not have
+    /// reached this node yet. The overall status can be replicated first, while all zones appear up.
     fn lacks_cause(&self, cx: &Context<'_>, slot: Slot, at: Wall, zones: &[ZoneState<'_>]) -> bool {
-        // Look back 10 s, because the failing zone may have recovered just before the verdict.
+        // The failing zone may have recovered just before `at`, so include recoveries up to 10 s earlier.
         let since = Wall(at.0 - 10_000);
         let may_lag = cx.wall().0.abs_diff(at.0) < 45_000
             || zones.iter().any(|zone| zone.data != Data::Fresh);
@@ -435,8 +436,8 @@ impl Verdicts {
     ) {
         let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
         let state = cx.active[slot.index()].counters.state;
-        // The fresh zones call for `down`, but the verdict waits for another zone. Do not warn about a
-        // partial outage yet, because it may turn out to be a full one.
+        // If the zones with fresh data amount to `down`, the verdict may be waiting for another zone. Do not
+        // warn about a partial outage in that case, because the outage may turn out to be a full one.
         let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down)
             && !self.awaits_only_watermarks(cx, slot, rules, zones);
         let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
@@ -462,7 +463,7 @@ impl Verdicts {
         let may_fail = |zone: &ZoneState<'_>| {
             zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
         };
-        // Keep the partial-outage warning during a full outage. Users would mistake its end for a recovery.
+        // Keep the partial-outage warning during a full outage, since ending it would look like a recovery.
         let is_open = |warning: &Warning| {
             state != State::Up
                 || zones.iter().any(may_fail)
@@ -505,7 +506,7 @@ impl Verdicts {
             && checks.all(|it| self.gap_cause(cx, *it).is_none())
     }
 
-    /// Ends a paused target's partial-outage warning, which would otherwise be sent again when it is resumed.
+    /// Ends a paused target's partial-outage warning, so that resuming the target does not send it again.
     fn drop_partial_warning(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         let stored = warnings.get(cx.row(slot).name());
         let mut warnings = stored.map_or_else(Vec::new, |all| all.to_vec());
@@ -521,7 +522,7 @@ impl Verdicts {
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        // `lasted` restarts when the owner changes, so also consider `down_for`, which uses stored times.
+        // The `lasted` timer restarts when the owner changes. `down_for` uses stored times and does not.
         lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD
             && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
             && !Defect::PartialIsSilent.is_in(cx.defect)

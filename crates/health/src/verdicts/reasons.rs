@@ -16,8 +16,8 @@ use crate::status::State;
 const RECENT_CONTACT: Duration = Duration::from_mins(1);
 
 impl Verdicts {
-    /// Counts a failure of a target that is already down. Returns whether to record a new reason, which takes
-    /// `fall` such failures in a row and recent contact with a quorum.
+    /// Counts a failure of a target that is already down, and returns whether to record a new reason. A new
+    /// reason needs `fall` failures of the new kind in a row, and recent contact with a quorum.
     pub(super) fn has_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -45,7 +45,7 @@ impl Verdicts {
     }
 
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
-    /// not write a transition. When the partition heals, the status with more transitions wins.
+    /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let since = Time(
             cx.now
@@ -66,8 +66,8 @@ impl Verdicts {
         self.reasons.remove(&slot);
         let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {
-            // The first vote must be that of the status's writer. The owner may have changed, so put this
-            // node first.
+            // A status lists its writer's vote first. A previous owner may have collected these votes, so
+            // move this node's vote to the front.
             let node = Arc::clone(&cx.cluster.name);
             votes.votes.retain(|vote| vote.node != node);
             let passed = Some(false);

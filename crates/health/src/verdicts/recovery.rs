@@ -11,7 +11,7 @@ use super::Verdicts;
 use crate::context::Context;
 use crate::status::State;
 
-/// A node that has been absent for less than this may be restarting, together with its machine.
+/// A node that has been absent for less than this time may just be rebooting.
 const RESTART_MAX: Duration = Duration::from_mins(2);
 
 impl Verdicts {
@@ -27,14 +27,14 @@ impl Verdicts {
             return None;
         }
         let entry = row.entry();
-        // A pass counts for push targets, which look the same from every node. It also counts if one node of
-        // a two-node cluster declared the target down without the other's vote.
+        // A push target looks the same from every node, so a pass on any node ends its outage. Any pass also
+        // ends an outage that one node of a two-node cluster declared without the other node's vote.
         if row.definition().probe.is_push() || entry.sole_voter().is_some() {
             return None;
         }
         let votes = entry.votes.as_ref().map_or(&[][..], |it| &it.votes);
-        // If no voter saw the target pass, nothing suggests that the unconfirmed outage concerns some nodes
-        // only. A pass on this node then proves the recovery.
+        // Too few voters confirmed this outage, but none saw the target pass. Nothing then suggests that the
+        // target fails from only some nodes, so a pass on this node proves the recovery.
         if row.state() != State::Down && !votes.iter().any(|it| it.passed == Some(true)) {
             return None;
         }
@@ -44,8 +44,9 @@ impl Verdicts {
         if failed.contains(&me) {
             return None;
         }
-        // Keep the nodes that saw the failure and can still check the target, or may be restarting. If this
-        // node voted "passed" during the outage, keep dead nodes too: another pass here proves no recovery.
+        // Leave the recovery to the nodes that saw the failure, if they can check the target or may be
+        // restarting. If this node voted "passed" during the outage, another pass here proves no recovery. In
+        // that case, wait even for dead nodes.
         let has_passed = (votes.iter()).any(|it| it.node == *me && it.passed == Some(true));
         failed.retain(|name| {
             let mut members = cx.cluster.ownership.members();

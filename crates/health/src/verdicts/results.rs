@@ -32,8 +32,8 @@ impl Verdicts {
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {
                     self.end_gap(cx, slot);
                 }
-                // A push target is waiting for its heartbeat. Advance the watermark unless the target is up:
-                // a watermark would then present `up` as freshly confirmed.
+                // A push target is waiting for its heartbeat. Do not advance the watermark if the target is
+                // up, because the watermark would claim that a check has just confirmed `up`.
                 if cx.row(slot).state() != State::Up {
                     self.advance_watermark(cx, slot);
                 }
@@ -54,11 +54,11 @@ impl Verdicts {
         // The check confirms the current status only if it causes no transition and leaves no streak open.
         let has_result = next.is_none() && active.counters.is_at_rest();
         active.has_result = has_result;
-        // A failed check ends a gap only if the target already has an outage. Otherwise the gap's alert would
-        // be resolved before the outage's alert is raised.
+        // A failed check ends a gap only if the target already has an outage. Ending the gap earlier would
+        // resolve the gap's alert before the outage's alert is raised.
         let ends_gap = has_result || next == Some(State::Up) || cx.row(slot).is_outage();
-        // This node may have yielded the target and now check it as a standby. On failures, it takes the
-        // target back only at its second verdict, so that the current owner can finish its own verdict first.
+        // This node may be a standby for a target that it has yielded. If the target fails, this node takes
+        // it back only at the second verdict, so that the current owner can finish its own verdict first.
         let is_overdue = next.is_some() && !cx.owns(slot) && self.yields.repeats_verdict(slot);
         if ends_gap {
             self.end_gap(cx, slot);
@@ -74,7 +74,7 @@ impl Verdicts {
         self.conclude(cx, slot, (before, next), (reason, detail));
     }
 
-    /// Acts on a conclusive result. `before` holds the counters before it, and `next` the new state, if any.
+    /// Acts on a pass or a failure. `before` holds the previous counters, and `next` the new state, if any.
     pub(super) fn conclude(
         &mut self,
         cx: &mut Context<'_>,
@@ -86,7 +86,7 @@ impl Verdicts {
         let rule = active.rule;
         match (active.role, next) {
             (Role::None, _) => {}
-            // A standby never writes a status. Undo the transition, so that it stays one result short of it.
+            // A standby never writes a status, so set its counters back to one result before the transition.
             (Role::ActiveStandby, Some(State::Down)) => active.counters = before.held(rule),
             (Role::ActiveStandby, Some(_)) => active.counters = before,
             (Role::ActiveStandby, None) => {}
@@ -97,7 +97,8 @@ impl Verdicts {
                 self.effects.push_back(Effect::CountersChanged(slot));
                 self.request_votes(cx, slot, why);
             }
-            // One node of a two-node cluster declared it down alone. Both are alive again, so vote now.
+            // One node of a two-node cluster declared the target down alone. Both nodes are alive again, so
+            // put that `down` to a vote.
             (Role::Owner | Role::HandingOver, None)
                 if why.0 != Reason::None && self.can_be_confirmed_now(cx, slot) =>
             {
@@ -123,14 +124,15 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Counts a target's last check towards this node's watermarks. Watermarks with `Basis::Settled` count it
-    /// only if no verdict is pending.
+    /// Includes a target's last check in this node's watermarks. A `Basis::Settled` watermark includes the
+    /// check only if no verdict is pending.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let now = cx.now;
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
-        // An unconfirmed failure keeps its streak, but no verdict is pending: `unknown` is already written.
+        // If too few voters confirmed a failure, the streak stays open. No verdict is pending in that case,
+        // because the status `unknown` is already written.
         let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
         if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {
@@ -141,7 +143,8 @@ impl Verdicts {
             return;
         }
         if self.awaited.contains(&slot) {
-            // The target's new status is not on this node's disk yet, so do not tell peers that it is fresh.
+            // Another node's new status for this target is not on this node's disk yet, so do not tell peers
+            // that the target's status is fresh.
             return;
         }
         let active = &mut cx.active[slot.index()];

@@ -27,7 +27,7 @@ use crate::outcome::{CheckResult, InconclusiveReason};
 use crate::status::State;
 use crate::verdict;
 
-/// The maximum number of queued requests. Further ones are dropped.
+/// The maximum number of queued vote requests. Further requests are dropped.
 const REQUESTS_MAX: usize = 10_000;
 /// The minimum rate limit for probes that peers request, in probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
@@ -38,7 +38,7 @@ const OLD: Duration = Duration::from_millis(500);
 /// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
 const CONFIRMATION: u32 = 1 << 31;
 
-/// (hash of this node's id and the target's name, requesting node, target's name).
+/// A vote request's queue position: (hash of this node's id and the target's name, requester, target's name).
 type QueueKey = (u64, NodeId, Arc<str>);
 
 /// The queued and running probes that peers have requested from this node, to get its votes.
@@ -46,7 +46,7 @@ type QueueKey = (u64, NodeId, Arc<str>);
 pub(super) struct ConfirmationProbes {
     /// Queued requests, each with the time at which it first arrived.
     waiting: BTreeMap<QueueKey, (VoteRequest, Time)>,
-    /// The cursor: the queue is served from just after this key.
+    /// The key of the request that was served last. The next request is the one after this key.
     last_taken: Option<QueueKey>,
     /// Running probes, with the requester and its vote round.
     running: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
@@ -75,7 +75,7 @@ impl ConfirmationProbes {
         }
     }
 
-    /// The next request after the cursor, wrapping around so that none starves.
+    /// Removes and returns the request after `last_taken`. The search wraps around, so no request starves.
     fn take(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
         let behind = self.last_taken.take().and_then(|last| {
             let mut rest = self
@@ -92,7 +92,7 @@ impl ConfirmationProbes {
 
     fn fill(&mut self, now: Time, rate: u64) {
         let gained = crate::clock::micros(now.since(self.filled)) * rate / 1_000_000;
-        // Advance `filled` only when a whole token is gained, or frequent calls would never gain one.
+        // Advance `filled` only after a whole token is gained. Frequent calls would round every gain to zero.
         if gained > 0 {
             (self.tokens, self.filled) = ((self.tokens + gained).min(rate), now);
         }
@@ -176,7 +176,7 @@ impl Verdicts {
             cx.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == request.sum
         });
         let Some(slot) = slot else {
-            // Abstain: the target is unknown, paused, defined differently or not for this zone.
+            // Abstain if the target is unknown, paused, defined differently here or meant for other zones.
             let result = CheckResult::Inconclusive(InconclusiveReason::Unable);
             return self.send_vote(cx, from, request.vote_round, None, result);
         };
@@ -318,7 +318,6 @@ mod tests {
         assert_eq!(rest, [(1, 10), (2, 77)]);
     }
 
-    /// Repeated requests must not starve the others.
     #[test]
     fn the_queue_is_bounded_and_serves_every_request_in_turn() {
         let mut confirmation_probes = ConfirmationProbes::default();

@@ -24,7 +24,7 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 /// For targets with a longer interval than this, missing votes are requested again when a round expires.
 const REPEAT_ABOVE: Duration = Duration::from_secs(10);
 /// How long to wait for votes when a push target has missed its heartbeat. A silent voter may be the node
-/// that received the heartbeat. This is long enough for it to respond or to be detected as missing.
+/// that received the heartbeat, so the wait allows that voter to respond or be detected as missing.
 const HEARTBEAT_WAIT: Duration = Duration::from_secs(9);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
@@ -88,7 +88,7 @@ impl Verdicts {
         let mut voters: Vec<NodeId> = others
             .filter_map(|member| cluster.living(&member.name))
             .collect();
-        // Unresponsive members go last. The sort is stable, so ownership order is otherwise kept.
+        // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
         voters.sort_by_key(|id| !cluster.may_answer(*id, open));
         voters.truncate(voters_wanted);
         // The time of the streak's first failure is not stored; derive it from the rule.
@@ -182,7 +182,8 @@ impl Verdicts {
         for (id, _) in silent {
             cx.cluster
                 .send_section(*id, &Section::VoteRequest(request.clone()));
-            // The vote may be stuck in a queue, so also ping the voter. Any response counts for the quorum.
+            // The vote may be stuck in a queue. Ping the voter too, because any response from the voter
+            // counts towards the quorum.
             cx.cluster.send_section(*id, &Section::Ping);
         }
     }
@@ -214,9 +215,9 @@ impl Verdicts {
         }
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);
         if is_timeout && is_contradicted && decision == Decision::Unconfirmed {
-            // During this round, peers reached another target that timed out here. This node's route is
-            // probably broken, and its many requests have overloaded the voters. Yield the target instead of
-            // writing a status.
+            // During this vote round, peers reached another target that timed out on this node. This node's
+            // route is probably broken, and its many vote requests have overloaded the voters. Yield the
+            // target instead of writing a status.
             cx.cluster.vote_rounds.drop(slot);
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
@@ -240,7 +241,7 @@ impl Verdicts {
                     let why = (Reason::Unconfirmed, Some(reason.description().into()));
                     self.declare_with(cx, slot, State::Unknown, why, Some(votes));
                 }
-                // The round stays open for late votes; the next failure repeats the request.
+                // The round stays open for late votes. Keep the streak full, so the next failure asks again.
                 let active = &mut cx.active[slot.index()];
                 active.counters.failures = active.rule.fall;
                 self.advance_watermark(cx, slot);
@@ -273,7 +274,7 @@ impl Verdicts {
                 cx.cluster.vote_rounds.drop(slot);
                 Decision::Outvoted
             }
-            // A peer has received the job's heartbeat, but the heartbeat has not been replicated here yet.
+            // A peer has received the push target's heartbeat, which has not been replicated here yet.
             Decision::Unconfirmed
                 if !is_down
                     && vote_round.reason == Reason::Missed

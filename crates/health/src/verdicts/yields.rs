@@ -29,9 +29,9 @@ const AFTER_RETURN: Duration = Duration::from_mins(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// After this long without a packet from any peer, a node does not yield, as no peer would learn of it.
 const CONTACT: Duration = Duration::from_millis(2_500);
-/// How long a new owner that gets no result needs to yield the target again, excluding the check's timeout.
+/// The longest time, excluding the check's timeout, that a new owner without results needs to yield in turn.
 const PASS_ON_MAX: Duration = Duration::from_secs(20);
-/// A target that keeps passing from node to node ([`Relay`]) has a gap after this long, plus the time that a
+/// If one owner after another yields a target, the target has a gap after this time plus the time that a
 /// verdict normally takes.
 const RELAY_MAX: Duration = Duration::from_secs(35);
 
@@ -46,14 +46,14 @@ pub(super) enum Unable {
     Inherited,
 }
 
-/// A target that passes from node to node, because each yields it for lack of a result. It is tracked so that
-/// its gap can be reported before every node has yielded it.
+/// Tracks a target that one owner after another yields for lack of a result. This allows the target's gap to
+/// be reported before every node has yielded the target.
 #[derive(Debug)]
 struct Relay {
     /// The time of the first yield, and its cause.
     began: Time,
     cause: Cause,
-    /// The relay ends at this time, unless the current owner yields the target too.
+    /// When to stop tracking the target, unless its current owner yields it too.
     until: Time,
     /// Whether the target had been without a result for long enough to have a gap, as of the latest yield.
     is_long: bool,
@@ -73,7 +73,7 @@ pub(crate) struct Yields {
     failed: BTreeSet<Slot>,
     /// Extra checks ahead of the schedule, by the time at which they are due.
     retries: BTreeSet<(Time, Slot)>,
-    /// The yielded target that was last probed to see whether the route works again.
+    /// The yielded target that was probed last. Such probes detect when this node's route works again.
     tried: Arc<str>,
 }
 
@@ -88,8 +88,8 @@ impl Yields {
         self.relays.remove(&slot).is_some()
     }
 
-    /// Raises `cause.delay` to cover the time that the target has spent passing from node to node
-    /// ([`Relay`]). If `cause` is `None` but the relay has lasted too long, returns the relay's own cause.
+    /// Extends `cause.delay`, the time without a result, to cover the time in which one owner after another
+    /// yielded the target. If `cause` is `None` but that time is too long, returns the first yield's cause.
     pub(super) fn with_relay(&self, now: Time, slot: Slot, cause: Option<Cause>) -> Option<Cause> {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
@@ -140,7 +140,7 @@ impl Yields {
 }
 
 /// Encodes a yield's value in the store. Older releases write an empty value and never read it. `cause.delay`
-/// tells when results stopped, so it is omitted if this node has never had a result.
+/// is the time since results stopped, so it is omitted if this node has never had a result.
 fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
@@ -192,7 +192,7 @@ impl Verdicts {
         if let Some(entry) = cx.known(target) {
             let slot = entry.slot;
             if !is_unable && self.yields.end_relay(slot) {
-                // The yield was withdrawn, so that node has probably had a result.
+                // The node has withdrawn its yield, so it has probably got a result for the target.
                 self.effects.push_back(Effect::GapChanged(slot));
             }
             if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
@@ -228,8 +228,8 @@ impl Verdicts {
         }
     }
 
-    /// Handles a member's return. `ownership` dropped the member's yields when it left, so this restores
-    /// them. It also reviews the targets that this node has yielded to the member: see `must_retry`.
+    /// Restores the yields of a returning member, which `ownership` dropped when the member left. Also
+    /// reviews whether this node must keep checking the targets that it yielded to the member (`must_retry`).
     pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let now = cx.now;
         let targets = self.yields.targets(name);
@@ -278,9 +278,8 @@ impl Verdicts {
         cause.delay = active.interval * u32::from(failures);
         active.has_result = false;
         if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
-            // The lost uplink may have caused the earlier failures too, so reset the streak. The standbys
-            // keep their copy of the streak, and the next owner's check shows whether those failures were
-            // real.
+            // The uplink is down and may have caused the earlier failures too, so reset the streak. The
+            // standbys keep their copy, and the next owner's check shows whether the failures were real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
             cx.cluster.vote_rounds.drop(slot);
@@ -321,7 +320,7 @@ impl Verdicts {
         }
     }
 
-    /// Once a second: repeats checks that had no result.
+    /// Repeats the checks that had no result. Call it once a second.
     pub(super) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
         while let Some(&(at, slot)) = self.yields.retries.first()
             && at <= cx.now
@@ -391,8 +390,8 @@ impl Verdicts {
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
         let now = cx.now;
         let name = cx.row(slot).title();
-        // Yield even if no other node of this zone can take over, so that the nodes that send alerts learn of
-        // the gap.
+        // Yield even if only nodes of other zones exist. They cannot take the target over, but the yield
+        // tells the nodes that send alerts about the gap.
         if cx.cluster.others() == 0 || self.yields.yielded.contains_key(&name) {
             return;
         }
@@ -416,14 +415,14 @@ impl Verdicts {
         }
     }
 
-    /// Tries the targets without a result again, because a reload may have supplied what was missing.
+    /// Retries the targets without a result after a reload, which may have fixed the cause.
     pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
         self.take_back(cx, |(_, why)| why != Unable::Outvoted);
         self.check_inconclusive(cx);
     }
 
-    /// Handles the return of the uplink: rechecks the targets without a result, and shortens this node's
-    /// yields to at most `AFTER_RETURN`, unless it was outvoted.
+    /// Rechecks the targets without a result after the uplink has returned. Also shortens this node's yields
+    /// to at most `AFTER_RETURN`, except for the yields caused by lost votes.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.yielded.values_mut();
         for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {
@@ -446,8 +445,8 @@ impl Verdicts {
         let now = cx.now;
         self.take_back(cx, |(until, _)| until <= now);
         for (until, _) in self.yields.yielded.values_mut() {
-            // If an expired yield is still here, this node is retrying its target. Extend the yield, so that
-            // it is not examined again every second.
+            // `take_back` keeps an expired yield if this node is retrying the target. Extend such a yield, so
+            // that it is not examined again every second.
             if *until <= now {
                 *until = now + RETRY_AFTER * 6;
             }

@@ -1,9 +1,9 @@
 //! Counts the targets of successive views without decoding them all for each reader.
 //!
-//! Views share their unchanged chunks, so only the rows that differ are recounted. An unchanged row can still
-//! become stale as time passes. The census therefore caches eight bytes per row, which are usually enough to
-//! show that its result is recent. Only the other rows go to [`Recency`]. Start reading at
-//! [`Census::update`].
+//! Views share their unchanged chunks, so only the rows that differ are recounted. An unchanged row can
+//! become stale as time passes. The census therefore caches eight bytes per row, which usually suffice to
+//! prove that the row's result is recent. Rows without such a proof are decoded and judged by [`Recency`].
+//! Start reading at [`Census::update`].
 
 mod counters;
 mod evidence;
@@ -24,8 +24,8 @@ use evidence::{Evidence, UpdateContext};
 
 /// Up to this many stale targets are re-evaluated in every update.
 const FEW_STALE: usize = 1_000;
-/// With more than [`FEW_STALE`] stale targets, the unchanged ones are re-evaluated less often. The pause
-/// between evaluations is this duration times the number of stale targets.
+/// If more than [`FEW_STALE`] targets are stale, the unchanged stale targets are not re-evaluated in every
+/// update. The pause between evaluations is this duration times the number of stale targets.
 const STALE_FOR_EACH: Duration = Duration::from_micros(10);
 
 /// The target counts of the view that was last read. Always use it with the same [`Observer`].
@@ -64,7 +64,7 @@ impl Census {
     /// never counted as up without a recent result.
     pub fn update(&mut self, view: &Arc<View>, observer: &dyn Observer, now: Time) -> Overview {
         let context = UpdateContext::new(view, observer, now);
-        // Rows refer to their owners by index into the node names, so recount if that list has changed.
+        // Owners are stored as indexes into the list of node names, so recount all rows if the list changes.
         let names = |view: &View| {
             view.cluster_view()
                 .map(|cluster_view| Arc::clone(&cluster_view.names))
@@ -153,7 +153,8 @@ impl Census {
             && evidence.is_recent(zone, self.flags[zone.index()], context)
     }
 
-    /// Decodes `row` and returns whether it is stale. Saves a recent per-zone check, if any, in `supporters`.
+    /// Decodes `row` and returns whether it is stale. If one of the target's per-zone checks has a recent
+    /// result, caches that check in `supporters`.
     fn decode_is_stale(&mut self, row: &Row, context: &UpdateContext<'_>) -> bool {
         self.decoded += 1;
         if context.recency().is_stale(row) {

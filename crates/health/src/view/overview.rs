@@ -161,8 +161,8 @@ impl Overview {
         }
     }
 
-    /// Like [`Self::rows`], but in the order of slots, from `first` on. That is several times faster
-    /// for a reader of all targets, because it is roughly their order in memory.
+    /// Like [`Self::rows`], but in slot order, starting at the slot `first`. Slot order roughly matches the
+    /// order in memory, so reading all targets this way is several times faster.
     pub fn rows_by_slot<'a>(
         &'a self,
         first: Slot,

@@ -85,8 +85,8 @@ impl<'a> Recency<'a> {
         if !row.is_overall() {
             return !self.has_recent_check(row);
         }
-        // This target combines several zones. Its owner re-evaluates it whenever a zone changes, so on the
-        // owner the combined state is always current.
+        // The target's state combines several zones. The owner re-evaluates that state whenever a zone
+        // changes, so the state is always current on the owner.
         let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
         let supports = |zone: &Row| row.state() != State::Up || zone.state() == State::Up;
         let mut zones = self.view.zone_rows(row);
@@ -113,16 +113,16 @@ impl<'a> Recency<'a> {
     }
 
     /// Whether all targets without an outage have recent results, so that their states can be trusted after a
-    /// restart. Results from before the last restart do not count, or a crash loop would keep them recent
-    /// forever. O(n).
+    /// restart. Results of the previous process do not count, because a crash loop would keep them recent
+    /// forever. Takes O(n) time.
     #[must_use]
     pub fn is_current(&self) -> bool {
         let own = Self {
             trusts_last_run: false,
             ..*self
         };
-        // The next process will assume that all states were valid when this one ended. Return false if a
-        // target is stored as up but its checks are inconclusive, because that assumption would be wrong.
+        // After a restart, the node assumes that its stored states were valid when it stopped. That is wrong
+        // for a target that is stored as up while its checks are inconclusive, so return false for one.
         let has_gap = |row: &Row| {
             row.state() == State::Up
                 && self.is_checked_here(row)
@@ -137,7 +137,7 @@ impl<'a> Recency<'a> {
     fn has_recent_check(&self, row: &Row) -> bool {
         let (view, observer) = (self.view, self.observer);
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
-        // The writer's clock may be ahead. With `abs_diff`, a time far in the future is not recent.
+        // `at` may come from a fast clock. `abs_diff` makes a time far in the future count as old.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
         let last_run = || {
             observer
@@ -152,8 +152,8 @@ impl<'a> Recency<'a> {
     }
 
     /// The time of this node's last result for `row`. If the target is up, the time is capped at its last
-    /// pass plus the time that a verdict takes. Otherwise a failed check after a gap would make the old `up`
-    /// look recent.
+    /// pass plus the time that a verdict takes. Without the cap, a failed check after a gap would make the
+    /// old `up` look recent.
     fn own_result(&self, row: &Row) -> Option<Time> {
         let checked = self.observer.last_check(row.slot)?;
         if row.state() != State::Up {

@@ -1,4 +1,4 @@
-//! The graph of `depends_on` and its cycles.
+//! The graph of dependencies between targets (`depends_on`), and the search for cycles in it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ impl Graph {
         )
     }
 
-    /// Keeps the edges for which `keeps` returns true, given the target and its dependency.
+    /// Keeps only the edges for which `keeps(target, dependency)` returns true.
     pub fn retain(&mut self, keeps: impl Fn(usize, usize) -> bool) {
         for (node, parents) in self.0.iter_mut().enumerate() {
             parents.retain(|parent| keeps(node, *parent));
         }
     }
 
-    /// The nodes that a node depends on.
+    /// The numbers of the targets that the target with number `node` depends on.
     pub fn parents(&self, node: usize) -> &[usize] {
         &self.0[node]
     }

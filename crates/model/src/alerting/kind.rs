@@ -24,7 +24,7 @@ macro_rules! kinds {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Kind {
             $($(#[$doc])* $kind,)*
-            /// A target works, but not as it should.
+            /// A target is not down, but has a lesser problem, such as slow responses.
             Condition(Condition),
             $($(#[$pause_doc])* $pause,)*
             /// A part of a node has failed.
@@ -37,7 +37,8 @@ macro_rules! kinds {
             $($(#[$fault_doc])* $fault,)*
         }
 
-        /// A warning about a target that lasts as long as its cause. All conditions follow the same rules.
+        /// A problem of a target that causes a warning for as long as the problem lasts. All conditions
+        /// follow the same alerting rules.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Condition {
             $($(#[$condition_doc])* $condition,)*
@@ -126,7 +127,7 @@ impl Kind {
         self.row().name
     }
 
-    /// The alert name in Alertmanager. Missing nodes and zones have their own; see [`super::alert_name`].
+    /// The alert name in Alertmanager. Missing nodes and zones use other names; see [`super::alert_name`].
     pub const fn alert_name(self) -> &'static str {
         self.row().alert_name
     }

@@ -127,7 +127,7 @@ fn longest_literal(pattern: &str) -> Option<&str> {
         let length = rest.find(|c| r"\.+*?()|[]{}^$".contains(c));
         let (run, tail) = rest.split_at(length.unwrap_or(rest.len()));
         let mut run = run.chars();
-        // A quantifier makes the character before it optional or repeated, so drop that character.
+        // A quantifier makes the preceding character optional or repeated, so leave it out of the literal.
         if tail.starts_with(['+', '*', '?', '{']) {
             run.next_back();
         }
@@ -188,8 +188,8 @@ impl<'a> Labels<'a> {
         }
     }
 
-    /// The values of a label. There are two if the target defines a label with the name of a built-in one,
-    /// such as `group`, so that neither hides the other.
+    /// Returns the values of a label. If the target defines a label with a built-in name, such as `group`,
+    /// both the target's value and the built-in value are returned, so that neither hides the other.
     pub fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
         let exact = self.own.iter().find(|(name, _)| **name == *label);
         let own = exact.or_else(|| {

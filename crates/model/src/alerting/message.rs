@@ -18,7 +18,7 @@ pub struct Message {
     pub act: Act,
     /// The alerts, oldest first. Never empty, and all of one [`Kind`].
     pub items: Vec<Item>,
-    /// Recipients that already have this message, from [`Answer::Partial`].
+    /// The recipients that got this message in an earlier attempt, as reported by [`Answer::Partial`].
     pub reached: Vec<u64>,
 }
 
@@ -94,16 +94,16 @@ impl End {
 /// The result of a delivery attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Delivered.
+    /// The message was delivered.
     Delivered,
-    /// Delivered to these recipients only. The others are retried.
+    /// The message reached only these recipients. Delivery to the others is retried.
     Partial(Vec<u64>, Arc<str>),
-    /// Not delivered because of a permanent error: the same request would fail again.
+    /// The message was not delivered because of a permanent error: the same request would fail again.
     Rejected(Arc<str>),
-    /// Definitely not delivered: the sink was unreachable or refused the credentials.
+    /// The message was definitely not delivered: the sink was unreachable or refused the credentials.
     Refused(Arc<str>),
-    /// Possibly delivered.
+    /// It is unknown whether the message was delivered.
     Lost(Arc<str>),
-    /// Not delivered; the sink requests a retry after this time.
+    /// The message was not delivered, and the sink requests a retry after this delay.
     Later(base::Duration, Arc<str>),
 }

@@ -1,7 +1,7 @@
 //! The alert settings that decide which sink receives what, and when.
 //!
-//! The agent knows the addresses and formats of sinks. It also converts the schedules of maintenance
-//! windows to absolute times.
+//! The addresses and message formats of sinks are not part of these settings; the agent keeps them. The agent
+//! also converts the schedules of maintenance windows to absolute times.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use base::Duration;
 use super::matcher::Matcher;
 use super::quiet::Silence;
 
-/// The `alerts` and `maintenance` of the config in effect.
+/// The settings from the `alerts` and `maintenance` sections of the config in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     /// The sinks, with unique names.
@@ -26,7 +26,7 @@ pub struct Plan {
 /// A destination of notifications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sink {
-    /// Unique; 1 to [`Sink::NAME_MAX`] bytes, no control characters.
+    /// The sink's unique name. It has 1 to [`Sink::NAME_MAX`] bytes and no control characters.
     pub name: Arc<str>,
     /// Which kinds of alerts the sink receives.
     pub subscriptions: Subscriptions,
@@ -43,7 +43,7 @@ pub struct Sink {
     /// Whether the receiving service tracks incidents by [`Item::group`](super::Item::group). If so, all
     /// items of a message must have the same `group`.
     pub is_keyed: bool,
-    /// The `HOST:PORT` of each server or proxy that its requests connect to.
+    /// The `HOST:PORT` of each server or proxy that the sink's requests connect to.
     pub servers: Vec<Arc<str>>,
 }
 
@@ -77,7 +77,7 @@ pub struct Subscriptions {
     pub unknown: bool,
     /// Recoveries.
     pub up: bool,
-    /// Everything else, such as expiring certificates, slow targets and faults of nodes.
+    /// All other alerts, such as those about expiring certificates, slow targets and faults of nodes.
     pub warning: bool,
 }
 

@@ -1,8 +1,8 @@
 //! Silences, acknowledgements and maintenance windows.
 //!
-//! Start reading at [`Quiet::over`]. Silences and acknowledgements are store entries, so any node
-//! accepts them and all nodes apply them; windows come from the config. They suppress new alerts,
-//! but not the end of one that was already sent.
+//! Start reading at [`Quiet::over`]. Silences and acknowledgements are in the replicated store, so any node
+//! accepts them and all nodes apply them. Maintenance windows come from the config. All three suppress new
+//! alerts. If an alert was already sent, they do not suppress its recovery message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,8 +74,8 @@ impl Silence {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
                 let incident = subject.incident(Kind::Outage);
-                // An acknowledgement is for one target. Its matchers could also match another target, which
-                // has the first one's name as a label value, so compare the name too.
+                // An acknowledgement applies to one target. Its matchers could also match a second target
+                // that has the acknowledged target's name as a label value, so compare the names too.
                 let is_named = self.of.iter().any(|m| *m.value == *subject.name);
                 is_named && incident.is_some_and(|incident| outage >= incident.floor)
             }
@@ -158,7 +158,7 @@ pub struct Quiet {
 }
 
 impl Quiet {
-    /// The silence that suppresses this incident now; of several, the one that ends last.
+    /// Returns the silence that suppresses this incident now. If several do, returns the one that ends last.
     #[must_use]
     pub fn over(&self, subject: &Subject, kind: Kind, now: Wall) -> Option<&Arc<Silence>> {
         let all = self.silences.values().chain(&self.windows);

@@ -19,11 +19,11 @@ pub struct Subject {
     pub name: Arc<str>,
     /// Whether the subject is a node.
     pub is_node: bool,
-    /// Whether the subject stands for all nodes of the zone `name`; then `is_node` is set too.
+    /// Whether the subject stands for all nodes of the zone `name`. If so, `is_node` is set too.
     pub is_zone: bool,
-    /// Whether the target is checked from several zones; then `detail` has the state from each.
+    /// Whether the target is checked from several zones. If so, `detail` lists the state in each zone.
     pub is_overall: bool,
-    /// Whether no node can check the target; then `reason` and `detail` give the cause.
+    /// Whether no node can check the target. If so, `reason` and `detail` give the cause.
     pub is_unchecked: bool,
     /// The target's group.
     pub group: Option<Arc<str>>,
@@ -63,7 +63,7 @@ pub struct Subject {
 pub struct Incident {
     /// The kind of incident.
     pub kind: Kind,
-    /// When it began; for a certificate, when it expires.
+    /// When the incident began. For a certificate warning, this is the certificate's expiry time.
     pub began: Wall,
     /// The severity. An increase is sent as a new message.
     pub level: u8,
@@ -73,7 +73,8 @@ pub struct Incident {
 }
 
 impl Incident {
-    /// A warning. It stays the same incident until its cause ends, even if `began` is corrected meanwhile.
+    /// Creates the incident for a warning. Its `floor` is the earliest possible time, so it stays the same
+    /// incident until its cause ends, even if `began` is corrected meanwhile.
     pub const fn warning(kind: Kind, began: Wall) -> Self {
         Self {
             kind,
@@ -144,8 +145,8 @@ impl Subject {
         }
     }
 
-    /// Adds an outage for a target that no node has been able to check since `began`. The target also gets a
-    /// dependency on `zones`, so that a sink gets one alert for a lost zone instead of one per target.
+    /// Adds an outage for a target that no node has been able to check since `began`. Also makes the target
+    /// depend on `zones`, so that a sink gets one alert for a lost zone instead of one per target.
     pub fn unchecked(
         self,
         (began, floor): (Wall, Wall),
@@ -198,9 +199,9 @@ impl Subject {
         self
     }
 
-    /// Moves the outage's start back to `began`, for a target that no node could check just before it went
-    /// down. Both periods then form one outage, so a sink's delay ([`Sink::after`](super::Sink::after)) does
-    /// not restart.
+    /// If no node could check the target just before it went down, `began` is the start of that gap. This
+    /// moves the outage's start back to `began`. The gap and the downtime then form one outage, so a sink's
+    /// delay ([`Sink::after`](super::Sink::after)) does not restart.
     pub fn continuing(mut self, began: Option<Wall>) -> Self {
         for outage in self
             .incidents
@@ -223,7 +224,7 @@ impl Subject {
         self.depends_on.iter().filter(|id| !is_node(id))
     }
 
-    /// A node that has been missing since `since`.
+    /// Creates the subject for a node that has been missing since `since`.
     pub fn lost_node(name: &Arc<str>, since: Wall, why: &str) -> Self {
         let incident = Incident {
             kind: Kind::Outage,
@@ -256,7 +257,7 @@ impl Subject {
         }
     }
 
-    /// A node that has returned.
+    /// Creates the subject for a node that is no longer missing.
     pub fn returned_node(name: &Arc<str>, now: Wall) -> Self {
         Self {
             state: State::Up,
@@ -265,7 +266,7 @@ impl Subject {
         }
     }
 
-    /// A target that does not exist, for tests of sinks.
+    /// Creates the subject for a made-up target, which is used to test sinks.
     #[must_use]
     pub fn example(name: &str, state: State, reason: &str) -> Self {
         Self {
@@ -306,7 +307,7 @@ impl Subject {
     }
 }
 
-/// A node's subject id. The prefix is a control character, which no target name contains.
+/// Returns a node's subject id. It starts with a control character, so it cannot equal a target's name.
 pub fn node_id(name: &str) -> Arc<str> {
     format!("\u{1}{name}").into()
 }
@@ -360,16 +361,17 @@ pub fn outage(status: &Status) -> Option<Incident> {
         .rposition(|t| !is_out(t))
         .map_or(0, |at| at + 1);
     let first = recent.get(began)?;
-    // The last change to `up` or `paused` separates this outage from the previous one. Skip `unknown`: it may
-    // be a time in which no node could check the target, and this outage continues the incident for that
-    // time.
+    // The last change to `up` or `paused` separates this outage from the previous one. Skip changes to
+    // `unknown`: they may mark a gap in which no node could check the target, and this outage continues the
+    // incident that was opened for that gap.
     let well = recent[..began].iter().rfind(|t| t.to != State::Unknown);
     let floor = match well {
         Some(well) => well.at,
         // The outage began with the target's first status. Another node may have written that status too,
         // with an earlier clock, so leave a margin.
         None if first.number == 1 => Wall(first.at.0.saturating_sub(TOGETHER)),
-        // The outage's start is no longer in `recent`, so treat every earlier notification as part of it.
+        // The outage began before the oldest transition in `recent`, so treat every earlier notification as
+        // part of this outage.
         None => Wall(i64::MIN),
     };
     Some(Incident {

@@ -76,7 +76,7 @@ impl Warning {
                     w.signed(ends.0);
                     w.number(u64::from(*passed));
                 }),
-                // Tag 3 is reserved: the `health` crate appends the `cert_valid_for` setting under it.
+                // Do not use tag 3: the `health` crate appends the `cert_valid_for` setting with it.
                 Self::Partial(since) => w.field(tag_of(Condition::Partial), |w| w.signed(since.0)),
                 Self::Slow(since, took, most) => w.field(tag_of(Condition::Slow), |w| {
                     w.signed(since.0);
@@ -131,7 +131,7 @@ pub fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let (mut downs, mut is_same_outage) = (Vec::new(), false);
     for t in recent {
         match (t.from, t.to) {
-            // A target that is still down after a pause has not recovered in between.
+            // If a target is down both before and after a pause, count that as one outage.
             (State::Down, State::Paused) => is_same_outage = true,
             (_, State::Up) => is_same_outage = false,
             (State::Down, _) | (_, State::Paused | State::Unknown) => {}

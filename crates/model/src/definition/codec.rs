@@ -105,7 +105,7 @@ fn get_probe((tag, mut field): (u64, Reader<'_>)) -> Result<Option<ProbeSpec>, D
     Ok(is_probe_tag(tag).then(|| ProbeSpec::new(tag, |w| w.raw(bytes))))
 }
 
-/// The zones in a valid encoded definition.
+/// Reads the zones (`from`) of a valid encoded definition, without decoding the other fields.
 pub fn locations_in(bytes: &[u8]) -> Option<Locations> {
     Locations::get(locations_field(bytes)?).ok()
 }
@@ -116,7 +116,7 @@ pub fn is_overall_in(bytes: &[u8]) -> bool {
     first.is_some_and(|(tag, _)| tag == 1)
 }
 
-/// The encoded `from` field, if any. It directly follows the name, so its absence is cheap to detect.
+/// Returns the encoded `from` field, if any. It directly follows the name, so no search is needed.
 fn locations_field(bytes: &[u8]) -> Option<Reader<'_>> {
     let (tag, field) = fields_in(bytes).nth(1)?;
     (tag == FROM).then_some(field)
@@ -178,7 +178,7 @@ const FROM: u64 = 41;
 /// ignore the zones. The nesting hides the probe from such a node, so it never checks or votes on the target.
 const RESTRICTED_PROBE: u64 = 42;
 
-/// The interval and timeout of an encoded definition that lacks these fields.
+/// The defaults that apply if an encoded definition has no interval or no timeout.
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -47,7 +47,7 @@ impl DownIf {
 }
 
 impl Locations {
-    /// The most zones in one list.
+    /// The maximum number of zones in one list.
     pub const ZONES_MAX: usize = 64;
     /// The first wire version whose nodes can check targets with `from`.
     pub const WIRE: u8 = 4;

@@ -1,6 +1,6 @@
 //! A probe as the core stores and replicates it: a tag and opaque bytes.
 //!
-//! Only the `probes` crate can interpret the bytes, and it gives the node [`ProbeKinds`] for that. A node
+//! Only the `probes` crate can interpret the bytes. The node calls that crate through [`ProbeKinds`]. A node
 //! rejects a probe that it cannot decode, because a wrong check is worse than no check.
 
 use std::fmt;
@@ -30,7 +30,7 @@ impl ProbeSpec {
         Self { tag, bytes }
     }
 
-    /// A GET of `url` with every default, for code that runs without the `probes` crate.
+    /// Creates an HTTP GET probe with default settings, for code that runs without the `probes` crate.
     #[must_use]
     pub fn http_get(url: &str) -> Self {
         Self::new(2, |w| {
@@ -102,7 +102,7 @@ impl ProbeKinds {
 }
 
 impl Default for ProbeKinds {
-    /// For simulations: accepts every probe and takes its first field as the address.
+    /// Returns functions for simulations. They accept every probe and use its first field as the address.
     fn default() -> Self {
         Self {
             canonical: |probe| Some(probe.clone()),

@@ -21,7 +21,8 @@ pub(super) struct Pass {
     /// The members that have left or may have dropped in rank, sorted.
     worse: Vec<u16>,
     next: usize,
-    /// The number of slots at the last change of members. Later slots were ranked when they were added.
+    /// The number of slots when the members last changed. The pass skips slots added since then, because each
+    /// target is ranked when it is added.
     len: usize,
     remaining: usize,
 }
@@ -188,9 +189,9 @@ impl Ownership {
         let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
         let cost = |at: &u16| Some(self.scorers.get(usize::from(*at))?.1.cost(key));
         let worst = three.iter().filter_map(cost).max();
-        // The top three prefer distinct zones. If two of them share a zone, a newcomer from another zone
-        // qualifies with any score. Any other newcomer must beat the worst of the three scores, which is not
-        // always the third owner's.
+        // Owners are chosen from distinct zones if possible. If two of the top three share a zone, a newcomer
+        // from another zone therefore qualifies with any score. Any other newcomer must beat the worst of the
+        // three scores, which is not always the third owner's score.
         let may_bring_a_zone = !is_spread && self.zones.len() > 1;
         newcomers.iter().any(|&at| {
             let (standing, scorer) = self.scorers[usize::from(at)];
@@ -244,7 +245,8 @@ impl Ownership {
         three
     }
 
-    /// The best member not in `taken`. Non-draining members come first, then those of a zone not yet taken.
+    /// Returns the best member that is not in `taken`. Members are ranked first by whether they are draining,
+    /// then by whether `taken` already has a member of their zone, and then by cost.
     fn next(&self, scores: &[(Standing, u64, u16)], taken: &[u16]) -> u16 {
         let standing_of = |at: u16| self.entry(at).map(|e| e.member.standing);
         let mut best: Option<(Standing, bool, u64, &str, u16)> = None;

@@ -75,8 +75,8 @@ pub struct Config {
     pub silence: Silence,
     /// How resources move between members.
     pub strategy: Strategy,
-    /// This member's relative share of the load. A member with 2 gets twice as much as one with 1.
-    /// Default: 1.
+    /// This member's relative share of the load. A member with share 2 gets twice as much load as a member
+    /// with share 1. Default: 1.
     pub share: u32,
     /// The maximum number of resources for this member; see [`Self::with_max_resources`].
     #[doc(alias = "max_resources")]
@@ -140,7 +140,7 @@ pub enum Defect {
     RejectionEndsSession,
     /// After a join with unknown outcome, the member joins again under another name.
     JoinsAgain,
-    /// A session joins with its very first write, so a delayed join may be applied after the session ended.
+    /// A session joins without first writing a heartbeat, so a delayed join may be applied after it ends.
     JoinsAtOnce,
     /// An eviction does not check that the evicted member's heartbeat is still unchanged.
     EvictsUnseen,
@@ -214,7 +214,7 @@ pub enum ConfigError {
     NoShare,
 }
 
-/// [`ConfigError::Name::what`] for a config that belongs to another group.
+/// The value of [`ConfigError::Name::what`] if `Config::group` does not name the group being joined.
 pub(crate) const OTHER_GROUP: &str = "config's group";
 
 fn name_error(what: &str, bytes: usize) -> String {

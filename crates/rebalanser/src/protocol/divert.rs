@@ -1,7 +1,8 @@
 //! Moves resources away from members on which their work keeps failing.
 //!
-//! For balancing, a moved resource still counts as load of the member where it first failed. Otherwise a
-//! broken member would look idle. It would get one healthy resource after another, and interrupt them all.
+//! When the plan is balanced, a moved resource counts as load of the member on which it first failed. Without
+//! this rule, a broken member would look idle. It would be given one healthy resource after another, and
+//! would interrupt the work on each.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +30,9 @@ pub(crate) fn plan_around(
         }
     }
     let balanced = plan(candidates, weights, &nominal);
-    // Members have resource limits, so the order of assignment matters. First, resources that have already
-    // moved off a failing member keep their new owner. Then, resources that need not move keep theirs.
+    // A member may fill up, so assign the resources in order of priority. Resources that have already moved
+    // off a failing member come first, and keep their new owner. Resources that need not move come next, and
+    // keep their current owner.
     for &name in released.keys() {
         if let Some(owner) = current
             .get(name)
@@ -83,7 +85,7 @@ struct Placing<'a> {
     weights: &'a Weights,
     released: &'a Released<'a>,
     loads: BTreeMap<&'a Name, Load>,
-    /// The members that may still have capacity.
+    /// The members that may receive resources. `find_owner` removes those that are full.
     takers: Vec<&'a Name>,
     next: Assignments,
 }
@@ -133,7 +135,8 @@ impl<'a> Placing<'a> {
         members.is_some_and(|members| members.contains(&member))
     }
 
-    /// Assigns a resource to `member`, unless it is already assigned, failed there, or the member is full.
+    /// Assigns a resource to `member`. Does nothing if the resource is already assigned or has failed on that
+    /// member, or if the member is full.
     fn offer(&mut self, name: &Name, member: &Name) {
         if !self.has_released(name, member) {
             self.place(name, member);

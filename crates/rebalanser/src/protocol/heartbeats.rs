@@ -53,8 +53,8 @@ impl Heartbeats {
         }
     }
 
-    /// Restarts the timeout of every heartbeat. Used after this member's own writes failed, because other
-    /// members' writes may have failed too.
+    /// Restarts the timeout of every heartbeat. Call this after this member's own writes have failed, because
+    /// other members may have been unable to write their heartbeats too.
     pub(crate) fn restart_ttls(&mut self, now: Duration) {
         for last in self.seen.values_mut() {
             last.since = now;
@@ -83,8 +83,9 @@ impl Heartbeats {
 
     /// The sessions that have been silent for their TTL, according to a recent read.
     ///
-    /// Time alone is not enough, because all members would seem silent after a long time without a read. The
-    /// registry would reject the resulting evictions, but n members would send n² of them.
+    /// The last read must confirm that the heartbeat has stalled. If only elapsed time counted, all members
+    /// would seem silent after a long time without a read. The registry would reject the resulting evictions,
+    /// but n members would send n² of them.
     pub(crate) fn silent(
         &self,
         now: Duration,

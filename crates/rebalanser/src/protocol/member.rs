@@ -77,12 +77,12 @@ const PAST_SESSIONS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Not in the group yet, and may not join before `after`. An evicted member waits one TTL. It reads the
-    /// others' heartbeats during that wait, so that it can detect a crash without waiting another TTL.
+    /// The member is not in the group, and may not join before `after`. An evicted member waits one TTL. It
+    /// reads the other heartbeats meanwhile, so that it can detect a crash without waiting another TTL.
     Joining { after: Duration },
-    /// In the group.
+    /// The member is in the group.
     Present,
-    /// Has left permanently.
+    /// The member has left permanently.
     Gone,
 }
 
@@ -355,8 +355,8 @@ impl Member {
         self.phase = Phase::Joining { after };
     }
 
-    /// When to read all watched keys again. The interval differs between members, to spread the reads. They
-    /// are needed because a watch may miss events after the registry was restored from a backup.
+    /// When to read all watched keys again. Periodic reads are needed because a watch may miss events after
+    /// the registry is restored from a backup. The interval differs between members, to spread the reads.
     fn next_full_read(&self) -> Duration {
         let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
         self.sync.read + self.config.ttl * (6 + stagger)
@@ -413,8 +413,8 @@ impl Member {
         } else if self.reader.is_awaited(ticket) {
             self.handle_read(ticket, response);
         } else {
-            // An unreachable registry reports its error only after the request has timed out, when the
-            // sequencer no longer tracks the ticket. Log such an error here.
+            // If the registry is unreachable, the error arrives after the write has timed out. By then the
+            // sequencer has forgotten the ticket and will not report the error, so log it here.
             if let Response::Failed(why) = &response
                 && !self.sequencer.knows(ticket)
             {

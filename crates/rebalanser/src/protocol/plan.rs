@@ -75,7 +75,8 @@ struct Item<'a> {
     weight: u64,
 }
 
-/// Uses indices instead of names, so that a plan for 1,000 members and 10,000 resources takes milliseconds.
+/// The working state of one plan. It refers to members and resources by index instead of by name, so that a
+/// plan for 1,000 members and 10,000 resources takes milliseconds.
 struct Planner<'a> {
     items: Vec<Item<'a>>,
     /// The candidates that may gain resources.
@@ -160,7 +161,8 @@ impl<'a> Planner<'a> {
         let mut left = kept + self.orphans.len();
         let mut quotas = vec![0; self.open.len()];
         let mut unfilled: Vec<usize> = (0..self.open.len()).collect();
-        // If a candidate's part exceeds its limit, give it the limit and divide the rest among the others.
+        // If a candidate's proportional number of resources exceeds its limit, set its quota to the limit.
+        // Then divide the remaining resources among the other candidates.
         while !unfilled.is_empty() {
             let shares: u128 = unfilled
                 .iter()
@@ -242,8 +244,8 @@ impl<'a> Planner<'a> {
         let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
         let (mut shares, mut load) = (total(&self.share), total(&self.load));
         let mut candidates = self.by_pressure();
-        // Overloaded candidates that no move can help, such as one with a single very heavy resource. They
-        // are left out, and the other candidates are balanced among themselves.
+        // `stuck` holds the overloaded candidates that no move can help, such as one with a single very heavy
+        // resource. They are left out, and the other candidates are balanced among themselves.
         let mut stuck = BTreeSet::new();
         for _ in 0..self.items.len() + self.open.len() {
             let enough = load.saturating_mul(1_050_000) / shares.max(1);
@@ -277,8 +279,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Picks the resource to move from `from` to `to`, as an index into `has[from]`. The best move evens out
-    /// the two the most, and must keep the `pressure` of `to` below `high`.
+    /// Picks the resource to move from `from` to `to`, as an index into `has[from]`. The best move leaves the
+    /// two candidates most evenly loaded. A move must keep the `pressure` of `to` below `high`.
     fn best_move(&self, from: usize, to: usize, high: u64) -> Option<usize> {
         let after = |item: usize| {
             let load = self.load[to] + self.items[item].weight;

@@ -88,7 +88,8 @@ impl View {
             .map(|(name, seen)| (name.clone(), seen.value.weight))
             .collect();
         let mut current = self.plan();
-        // A silent member keeps its locks. Resources that are only planned for it can go to other members.
+        // A silent member (`Silence::Wait`) keeps its locks. Unassign the resources that are planned for it
+        // but that it does not hold, so that they can go to other members.
         for (session, member) in self
             .silent
             .keys()

@@ -118,11 +118,11 @@ pub(crate) struct Floor {
 /// Records that a member with [`Silence::Wait`] has sent no heartbeat for its TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Silent {
-    /// The revision of its last heartbeat.
+    /// The revision of the member's last heartbeat.
     pub beat: u64,
 }
 
-/// Work on a resource keeps failing on one member.
+/// Records that the work on a resource keeps failing on one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Failing {
     /// Whether the resource should move to another member.
@@ -162,7 +162,7 @@ pub struct Lock {
 pub struct Ready {
     /// The id of the next owner's session.
     pub life: SessionId,
-    /// The revision of the [`Target`] that it prepared for.
+    /// The revision of the [`Target`] that the next owner prepared for.
     pub target: u64,
 }
 
@@ -191,9 +191,9 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Decodes the group's settings. Another protocol version may store them in an unreadable format. They
-    /// then count as not `open`, with the `version` found in the record, or else 0. They must not count as
-    /// absent, because a new member would then try to create them forever.
+    /// Decodes the group's settings. Another protocol version may store them in an unreadable format. In that
+    /// case, returns settings with `open` unset and the `version` found in the record, or 0. Treating them as
+    /// absent would make a new member try to create them forever.
     pub(crate) fn read(value: &[u8]) -> Self {
         read(value).unwrap_or_else(|| {
             let named = read::<serde_json::Value>(value)

@@ -48,7 +48,6 @@ impl WriteRequest {
         }
     }
 
-    /// Adds a comparison unless the write has it already.
     pub(crate) fn compare(&mut self, compare: Compare) {
         if !self.compares.contains(&compare) {
             self.compares.push(compare);
@@ -67,10 +66,11 @@ pub(crate) enum Outcome {
     Applied(WriteRequest, Revision),
     /// The write was rejected because one of the request's own comparisons failed. The session is intact.
     Refused(WriteRequest, Revision, Vec<Option<Entry>>),
-    /// An earlier write with unknown outcome was in fact applied. That write was only a heartbeat, and has
-    /// already been dropped from `WriteSequencer::sent`.
+    /// An earlier write with unknown outcome was in fact applied. That write was only a heartbeat, and the
+    /// sequencer has already forgotten it, so there is no request to return.
     AppliedEarlier,
-    /// The session's heartbeat is missing or was overwritten, so the session has ended.
+    /// The session has ended, because its heartbeat record is missing or was overwritten. `went_back` is set
+    /// if the registry has lost writes.
     SessionEnded { went_back: bool },
     /// The registry returned an error.
     Failed(Purpose, String),
@@ -138,7 +138,8 @@ impl WriteSequencer {
         self.base.is_some()
     }
 
-    /// Records a revision. If the registry later returns a lower one, it has lost writes.
+    /// Records a registry revision that the member has seen. If the response to a later write has a lower
+    /// revision, the registry has lost writes.
     pub(crate) fn observe_revision(&mut self, revision: Revision) {
         self.latest = self.latest.max(revision);
     }
@@ -153,8 +154,8 @@ impl WriteSequencer {
         !self.sent.is_empty()
     }
 
-    /// Whether a write with unknown outcome releases this resource. A leave releases all resources,
-    /// including those that were handed to this member after it was sent.
+    /// Returns whether a write with unknown outcome may have released this resource. A `Leave` write releases
+    /// all resources, including those that were handed to this member after the write was sent.
     pub(crate) fn may_have_released(&self, name: &Name) -> bool {
         let mut sent = self.sent.iter().map(|sent| &sent.request.purpose);
         sent.any(|purpose| match purpose {
@@ -169,12 +170,13 @@ impl WriteSequencer {
         self.renewed
     }
 
-    /// When the lease expires, so that all work must have stopped. Each acknowledged write extends the lease.
+    /// Returns the time at which the lease expires and all work must have stopped. Each acknowledged write
+    /// extends the lease.
     pub(crate) fn until(&self) -> Duration {
         if self.config.defect == Some(Defect::NoMargin) {
             return self.renewed + self.config.ttl;
         }
-        // Allow 1 % for differences in clock rate.
+        // End the lease 1 % early, because the clocks of different machines run at different rates.
         self.renewed + self.config.ttl - self.config.ttl / 100
     }
 
@@ -184,7 +186,6 @@ impl WriteSequencer {
         Some(last.at + self.timeout)
     }
 
-    /// Times out an overdue write.
     pub(crate) fn tick(&mut self, now: Duration) {
         if self.deadline().is_some_and(|at| at <= now)
             && let Some(last) = self.sent.back_mut()
@@ -218,8 +219,8 @@ impl WriteSequencer {
         }
         changes.extend(request.changes.iter().cloned());
         if self.sent.len() >= REMEMBERED {
-            // Drop the second oldest write, not the oldest. After a write with unknown outcome, the member
-            // sends only plain heartbeats, so only the oldest write can contain other changes.
+            // The list of writes with unknown outcome is full. Keep the oldest write, because only that one
+            // can contain real changes: after an unknown outcome, the member sends only plain heartbeats.
             self.sent.remove(1);
         }
         self.sent.push_back(Sent {
@@ -233,7 +234,6 @@ impl WriteSequencer {
         Op::Write { compares, changes }
     }
 
-    /// Interprets the response to a write.
     pub(crate) fn handle_response(
         &mut self,
         now: Duration,
@@ -273,7 +273,8 @@ impl WriteSequencer {
         self.latest = self.latest.max(revision);
         let counts_from_response = self.config.defect == Some(Defect::NoMargin);
         self.renewed = if counts_from_response { now } else { sent.at };
-        // The other pending writes cannot be applied now: they expect the heartbeat that was replaced.
+        // Forget the other pending writes. They can no longer be applied, because each is conditional on the
+        // heartbeat record that this write has replaced.
         self.sent.clear();
         Outcome::Applied(sent.request, revision)
     }

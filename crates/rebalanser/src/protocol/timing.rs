@@ -23,7 +23,7 @@ pub(crate) struct Timing {
     pub write_timeout: Duration,
     /// The pause after a failed write.
     pub retry_delay: Duration,
-    /// Whether work continues through a failover.
+    /// Whether the member's work keeps running while the registry replaces a failed leader.
     pub survives_failover: bool,
 }
 
@@ -32,8 +32,8 @@ impl Timing {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
-        // The TTL is too short: surviving the slowest failover would take about ten or more writes per TTL.
-        // Do not attempt that. Still send frequent heartbeats, because a typical failover is faster.
+        // With so little spare time, surviving the slowest failover would take about ten or more writes per
+        // TTL. Give up that guarantee, but send frequent heartbeats, because a typical failover is faster.
         if spare < ttl / 6 {
             return Self {
                 heartbeat: ttl / 8,

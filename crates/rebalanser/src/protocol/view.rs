@@ -31,7 +31,7 @@ pub(crate) enum ReplanTrigger {
     /// No new plan is needed.
     #[default]
     Nothing,
-    /// A lock changed. This matters only if some resources are waiting to move until others have moved.
+    /// A lock changed. A new plan is needed only if some resources are waiting for others to move first.
     Lock,
     /// There are new resources or members.
     Gain,
@@ -46,8 +46,8 @@ pub struct View {
     pub charter: Option<Versioned<GroupSettings>>,
     /// The coordinator.
     pub lead: Option<Versioned<Lead>>,
-    /// The number of the latest plan. Only the barrier strategies use it. They stop all work at each new
-    /// plan.
+    /// The number of the latest plan. Only the barrier strategies, which stop all work at each new plan, use
+    /// this number.
     pub round: Option<Versioned<Round>>,
     /// The member records, by member name.
     pub cards: Records<MemberRecord>,
@@ -61,7 +61,7 @@ pub struct View {
     pub(crate) ready: Records<Ready>,
     /// The names of the drained members.
     pub drained: BTreeSet<Name>,
-    /// The revision at which each of those members was drained.
+    /// The revision at which each member in `drained` was drained.
     pub(crate) drained_at: BTreeMap<Name, Revision>,
     /// For each member, the latest plan number (see `round`) for which it has reported its work as stopped.
     pub(crate) stopped: Records<Round>,
@@ -69,12 +69,12 @@ pub struct View {
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
     /// The sessions on which each resource keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
-    /// The revisions at which locks were deleted. They are kept while a late response could still bring back
-    /// an older version of the lock, which might name this member as the holder.
+    /// The revision at which each lock was deleted. Without this entry, a late response could restore an
+    /// older version of the lock, which might name this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
     floor_readers: BTreeSet<SessionId>,
     sessions: BTreeMap<SessionId, Name>,
-    /// Indexes: the resources planned for each member (`shares`), and those locked by each session (`held`).
+    /// `shares` lists the resources planned for each member, and `held` those locked by each session.
     shares: BTreeMap<Name, BTreeSet<Name>>,
     held: BTreeMap<SessionId, BTreeSet<Name>>,
     /// The view is complete up to this revision.
@@ -114,12 +114,12 @@ impl View {
         }
     }
 
-    /// Forgets the lock deletions up to `revision`. Call it once no outstanding response can be older.
+    /// Forgets the lock deletions up to `revision`. No pending response may be older than `revision`.
     pub(crate) fn forget_deletions(&mut self, revision: Revision) {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
 
-    /// The token floor: the largest fencing token of any deleted lock.
+    /// Returns the largest fencing token of any deleted lock. New locks get a token above this floor.
     pub(crate) fn floor(&self) -> u64 {
         self.floor.as_ref().map_or(0, |floor| floor.value.token)
     }
@@ -128,7 +128,8 @@ impl View {
         self.floor_readers.contains(&session)
     }
 
-    /// Whether every member gives new locks a token above [`Self::floor()`]. Version 0.1.0 does not.
+    /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
+    /// 0.1.0 ignore the floor.
     pub(crate) fn all_read_floor(&self) -> bool {
         self.floor_readers.len() == self.sessions.len()
     }
@@ -183,7 +184,6 @@ impl View {
         self.held.get(&session).into_iter().flatten()
     }
 
-    /// Applies a watch event.
     pub(crate) fn apply_event(&mut self, keys: &Keys, event: &Event) -> ReplanTrigger {
         self.synced_revision = self.synced_revision.max(event.revision());
         match event {
@@ -395,7 +395,7 @@ fn with<T: DeserializeOwned>(
     })
 }
 
-/// Inserts the record if it is newer than the stored one. Returns `true` if so, with the replaced record.
+/// Inserts the record unless the stored one is at least as new. Returns (was inserted, replaced record).
 fn insert<T>(
     records: &mut Records<T>,
     name: Name,

@@ -41,7 +41,7 @@ impl Truth<'_> {
         bridges.collect::<Spans>() | spans
     }
 
-    /// When a node runs, and a sink would accept its request.
+    /// Returns the times when the node runs and the sink would accept a request from the node.
     pub(super) fn reaches(&self, node: usize, sink: usize) -> Spans {
         let faults = [Action::SinkDown, Action::SinkHang, Action::Throttle];
         self.when(Some((Subject::Sink, sink)), |moment, at| {
@@ -51,7 +51,7 @@ impl Truth<'_> {
         })
     }
 
-    /// When all running nodes that may check a target are short of descriptors.
+    /// Returns the times when all running nodes that may check the target lack file descriptors.
     pub(super) fn lacks_descriptors(&self, target: usize) -> Spans {
         let has_some = self.when(None, |moment, at| {
             let mut nodes = moment
@@ -62,18 +62,18 @@ impl Truth<'_> {
         self.during(|it| it == Action::NoDescriptors) - &has_some
     }
 
-    /// When a sink has any fault.
     pub(super) fn sink_faults(&self, sink: usize) -> Spans {
         let effects = self.env.effects_on(Subject::Sink, sink);
         effects.map(|it| (it.from, it.until)).collect()
     }
 
-    /// When a sink rejects alerts about a target. `action` is `RejectProblems` or `RejectRecoveries`.
+    /// Returns the times when the sink rejects alerts about the target `name`. `action` is `RejectProblems`
+    /// or `RejectRecoveries`.
     pub(super) fn rejects(&self, action: Action, sink: usize, name: &str) -> Spans {
         let effects = self.env.effects_on(Subject::Sink, sink);
         let effects =
             effects.filter(|it| it.step.action == action && it.step.targets.selects(name));
-        // The sender retries a rejected alert after up to five minutes.
+        // Extend each period by five minutes, because a node may wait that long to retry a rejected alert.
         effects
             .map(|it| (it.from, it.until + SECOND * 300))
             .collect()
@@ -92,14 +92,13 @@ impl Truth<'_> {
         requests.flat_map(|request| request.alerts.iter().map(move |alert| (request, alert)))
     }
 
-    /// The target that an alert is about.
     pub(super) fn target_of(&self, alertname: &str, name: &str) -> Option<usize> {
         let is_target = ![NODE_DOWN, ZONE_UNREACHABLE].contains(&alertname) && !is_fault(alertname);
         self.env.target(name).filter(|_| is_target)
     }
 
-    /// For a `NodeDown` alert about the node `name`: when that node's checks time out for five or more
-    /// targets that other nodes reach. Empty for other alerts.
+    /// For a `NodeDown` alert, returns the times when the checks of the node `name` time out for five or more
+    /// targets that other nodes can reach. For other alerts, returns no times.
     pub(super) fn blocked(&self, alertname: &str, name: &str) -> Spans {
         let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
             return Spans::default();
@@ -122,7 +121,8 @@ impl Truth<'_> {
         is_blocked.when(|it| *it)
     }
 
-    /// When `sender` is connected with the node, or with some node of the zone, that an alert names.
+    /// Returns the times when `sender` is connected with the node `name`. If the alert is not `NodeDown`,
+    /// `name` is a zone, and any node in that zone counts.
     pub(super) fn contact(&self, sender: usize, alertname: &str, name: &str) -> Spans {
         let is_named = |node| match alertname {
             NODE_DOWN => self.env.node(name) == Some(node),
@@ -132,7 +132,7 @@ impl Truth<'_> {
     }
 }
 
-/// When a sink has an open alert with this `alertname` and a name that satisfies `is_named`.
+/// Returns the times when the sink has an open `alertname` alert whose name satisfies `is_named`.
 pub(super) fn open(
     incidents: &[Incident<'_>],
     sink: usize,
@@ -148,7 +148,7 @@ pub(super) fn open(
         .collect()
 }
 
-/// When a sink has an alert about a target, or about a target that it depends on.
+/// Returns the times when the sink has an alert about the target or about one of its dependencies.
 fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
     let mut causes = vec![target];
     for at in 0..truth.env.targets.len() {
@@ -158,19 +158,19 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    // If an alert is resolved while its target is down again, the next alert may take 2 s to follow.
+    // A node may resolve an alert although the target is already down again. Allow 2 s for the next alert.
     let replaced = truth.alerts().filter(|(request, it)| {
         request.sink == sink && *it.name == *truth.name(target) && it.state == State::Down
     });
     let replaced = replaced.filter(|it| it.1.end.is_some()).map(|it| it.0.at);
     open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
         | &Spans::after(replaced, SECOND * 2)
-        // After a dependency recovers, the targets that depend on it get five minutes to recover too.
+        // After a dependency recovers, the target needs no alert of its own for five more minutes.
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
 }
 
-/// When a sink has an alert that one of the target's zones is unreachable. The target then needs no alert
-/// about missing results. It still needs an alert about a failure that the other zones see.
+/// Returns the times when the sink has an alert that one of the target's zones is unreachable. That alert
+/// replaces one about the target's missing results, but not one about a failure that the other zones see.
 fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
     let is_needed = |zone: &str| {
         edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
@@ -182,8 +182,8 @@ fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -
 pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
     let incidents = incidents(truth);
     let sinks = 0..truth.env.sink_sites.len();
-    // Require no alert in the second after an edit. If the edit deletes a target, the target's alert may end
-    // just before the API stops listing the target.
+    // An alert is optional in the second after a config edit. If the edit deletes a target, the target's
+    // alert may end just before the API stops listing the target.
     let edits = Spans::after(super::states::edits(truth), SECOND);
     for (target, edition) in truth.editions().filter(|_| !sinks.is_empty()) {
         let (name, verdicts) = (truth.name(target), truth.verdicts(target, edition));
@@ -204,7 +204,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let covered = covered(truth, &incidents, sink, target);
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
-            // For a flapping target, only outages that last two minutes are notified.
+            // While a target is flapping, an outage must last two minutes longer before an alert is due.
             let flapping = of(FLAPPING);
             let overdue = |due: &Spans| {
                 ((due.held(limit) - &flapping) | &due.held(limit + SECOND * 120))
@@ -214,8 +214,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
-                // Require no alert in the last 250 ms before the node stops listing the target. If a new
-                // config file is rolled out by restarts, the exact time of the removal is undefined.
+                // If a new config file is rolled out by restarts, the exact time at which a target is removed
+                // is undefined. An alert is therefore optional in the last 250 ms in which it is listed.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &silenced - &removed;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
@@ -330,14 +330,15 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                     | &truth.blocked(alert.alertname, &alert.name)
             }
         };
-        // A fault may delay a correct alert until the problem is over. Collect the times of such delays.
+        // A correct alert may arrive after the problem is over, if a fault or a silence has held it back.
+        // `delayed` collects the times at which alerts can be held back.
         let limit = target.map_or(LIMIT, |it| truth.limit(it))
             + truth.env.scenario.sinks[request.sink].after;
         let silenced = target
             .map(|it| truth.spans(Action::Silence, it))
             .unwrap_or_default();
         let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
-        // Only a passed check ends a warning. While the target fails, an old warning may still be sent.
+        // A warning ends only with a passed check, so an old warning may be sent as long as checks fail.
         let delayed = delayed
             | &target
                 .filter(|_| warning.is_some())
@@ -359,12 +360,12 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Whether the sender could have known that the problem was over when it sent the alert. It could if it had
-/// time to see the recovery, or if it reconnected to the sink after the recovery.
+/// Returns whether the sender could have known that the problem was over when it sent the alert. That is so
+/// if the sender had time to see the recovery, or reconnected to the sink after the recovery.
 fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let Notification { at, node, sink, .. } = *request;
-    // If the request arrives just as a stall of the sender ends, it was sent before the stall. Judge it by
-    // the time at which the stall began.
+    // A request that arrives just as its sender resumes from a suspension (`Stall`) was sent earlier. Judge
+    // such a request by the time at which the suspension began.
     let stalls = truth.spans(Action::Stall, node);
     let at = stalls.iter().find(|it| it.1 == at).map_or(at, |it| it.0);
     let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
@@ -394,7 +395,7 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
         || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
 }
 
-/// When no running node is connected with the node or zone that an alert names.
+/// Returns the times when no running node is connected with the node or zone that an alert names.
 fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
     let contacts: Spans = truth
         .nodes()
@@ -403,8 +404,8 @@ fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
     contacts.complement()
 }
 
-/// When an alert that the target cannot be checked is justified: `node` and its connected peers may all be
-/// unable to get a result.
+/// Returns the times when `node` and its connected peers may all be unable to get a result for the target.
+/// Only then is an alert that the target cannot be checked justified.
 fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
     if truth.env.original(target).is_job() {
         return no_heartbeat(truth, node, target) | &truth.broken_links();
@@ -425,7 +426,8 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
     truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links() | &looks_lost
 }
 
-/// When a job is overdue, counting only the heartbeats that `node` or its connected peers have received.
+/// Returns the times when a job is overdue, judging by the heartbeats that `node` or its peers received. Only
+/// peers that were connected with `node` count.
 fn no_heartbeat(truth: &Truth<'_>, node: usize, job: usize) -> Spans {
     let settings = truth.env.original(job);
     let is_received = |it: &&Probe| {

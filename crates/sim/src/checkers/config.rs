@@ -15,7 +15,7 @@ pub(crate) const CONVERGENCE: Duration = Duration::from_secs(5);
 const SPREAD: Duration = Duration::from_millis(1_500);
 /// The time that a config takes to be in effect on all nodes.
 const ROLLOUT: Duration = Duration::from_secs(20);
-/// Nodes that start within this time are the cluster's founding members.
+/// Nodes that start within this time from the beginning of the run are the cluster's founding members.
 const FOUNDING: Duration = Duration::from_mins(1);
 /// Traffic budgets per node. `IDLE_BYTES` is allowed per second. `STATUS_BYTES` is allowed for each failed
 /// probe, heartbeat, transition or alert.
@@ -60,8 +60,8 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
             }
         }
     };
-    // Only the founding members' config files can remove targets from the start. The file of a node that
-    // joins later has no effect until an operator reloads it.
+    // The config files of the cluster's first nodes apply from time zero, so a target that one of them omits
+    // may vanish at once. The file of a node that joins later has no effect until an operator reloads it.
     let founders: Vec<usize> = truth.members(Time::ZERO + FOUNDING).collect();
     founders
         .iter()
@@ -80,7 +80,7 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
     from
 }
 
-/// When the nodes have had time to agree on the targets.
+/// Returns the times in `steady` when the cluster has been healthy long enough to agree on its targets.
 fn rolled_out(truth: &Truth<'_>, steady: &Spans) -> Spans {
     let changes = Spans::after(truth.changes.iter().copied(), Duration::from_millis(1));
     ((steady.clone() & &truth.whole) - &changes)
@@ -122,8 +122,8 @@ fn require_listed(
     false
 }
 
-/// Checks that the nodes list the targets of the file in effect. That is the file that all nodes have read,
-/// or else the one that an operator reloaded last.
+/// Checks that the nodes list the targets of the config file that is in effect. If all nodes have read the
+/// same file, that file is in effect. If not, the file that an operator reloaded last is.
 fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     let env = truth.env;
     let writes = env.effects_of(&[Action::Deploy, Action::Reload]);
@@ -279,7 +279,8 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
-    // Concurrent reloads take as long to reconcile as a fault does, so a reload also restarts the deadline.
+    // The nodes must agree within a time limit after the last fault. Count a reload as a fault here, because
+    // concurrent reloads take just as long to reconcile.
     let reloads = truth.env.effects_of(&[Action::Reload]);
     let changes = truth
         .changes
@@ -288,7 +289,7 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
         .chain(reloads.map(|it| it.from));
     let changes = Spans::after(changes, Duration::from_millis(1));
     let calm = truth.united.clone() - &truth.lossy - &truth.rough - &changes;
-    // Nodes that have to find each other at new addresses, or behind NAT, need longer.
+    // Allow extra time if the nodes have to find each other at new addresses or behind NAT.
     let reconnection = truth.detection_times()[0] - SECOND * 6;
     let calm = calm.held(CONVERGENCE + reconnection + truth.distance() * 20);
     // A node shows a change only once it is on disk. Allow two commits: one that is already in progress, and
@@ -346,8 +347,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     bounded_traffic(truth, violations);
 }
 
-/// When the running nodes show different states, transition numbers or definitions of a target. Nodes of
-/// older releases are ignored for targets whose checks depend on zones.
+/// Returns the times when the running nodes show different states, transition numbers or definitions of a
+/// target. Nodes of older releases are ignored for targets whose checks depend on zones.
 pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
     let is_restricted = truth.env.editions(target).any(Target::is_restricted);
     let key = |it: Option<Status>| it.map(|it| (it.state, it.number, it.edition));
@@ -393,7 +394,7 @@ fn bounded_traffic(truth: &Truth<'_>, violations: &mut Violations) {
     let probes = probes.filter(is_news).count();
     let changed =
         truth.config_bytes() * copies + STATUS_BYTES * (changes + probes) as u64 * (nodes - 1);
-    // Gossip grows with the number of nodes.
+    // Each node's idle traffic grows with the cluster, so allow `IDLE_BYTES` once for every ten nodes.
     let idle = IDLE_BYTES * nodes * nodes.div_ceil(10) * truth.env.scenario.end.as_secs().max(1);
     let budget = AMPLIFICATION * changed + idle;
     let sent = |at| {

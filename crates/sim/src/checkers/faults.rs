@@ -32,7 +32,8 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
             let mut possible = present.clone();
             match action {
                 Action::FullDisk => possible = possible | &truth.spans(Action::SlowDisk, node),
-                // A discovery list is expected to be unreadable without an uplink, so no warning is due then.
+                // Require no warning while the node's site is offline, because a discovery list is expected
+                // to be unreadable then.
                 Action::BadList => {
                     present = present - &truth.spans(Action::Offline, truth.env.nodes[node].1);
                 }
@@ -56,8 +57,8 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// When a node runs, and it or a connected peer can notify a sink. Excludes times with nodes of older
-/// releases, which send no warnings about faults.
+/// Returns the times when the node runs and can notify the sink, itself or through a connected peer. Excludes
+/// the times when any node runs an older release, because those send no warnings about faults.
 fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
     let through = |(peer, _)| truth.reaches(peer, sink) & &truth.connected(node, peer);
     truth.nodes().map(through).collect::<Spans>()

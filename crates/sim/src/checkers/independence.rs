@@ -16,7 +16,7 @@ use crate::record::Record;
 use crate::scenario::{Action, Scenario};
 use crate::spans::Spans;
 
-/// The scenario without its unrelated targets and steps; `None` if it has none.
+/// Returns the scenario without the targets and steps marked as `unrelated`, or `None` if none is marked.
 #[must_use]
 pub fn without_unrelated(scenario: &Scenario) -> Option<Scenario> {
     let mut rest = scenario.clone();
@@ -47,7 +47,7 @@ pub fn check_independence(
         .unwrap_or(Duration::ZERO);
     let steps = env.effects.iter().flat_map(|it| [it.from, it.until]);
     let steady = Spans::after(steps.chain([Time::ZERO]), limit + after).complement();
-    // Which requests get through a congested link is a matter of chance.
+    // Chance decides which requests get through a congested link, so the two runs may differ at those times.
     let congested = truths[0].during(|it| it == Action::Congest).recently(limit);
     let apart = truths[0].united.complement();
     let restarted = env
@@ -60,8 +60,8 @@ pub fn check_independence(
         .iter()
         .flatten()
         .map(|it| (it.sink, it.alertname, it.name));
-    // An unreachable zone causes an alert only if some target is checked from that zone. The added target may
-    // therefore cause alerts about its zones. Do not compare those alerts.
+    // An unreachable zone causes an alert only if some target is checked from that zone. The target that
+    // exists in only one run may thus cause alerts about its zones, so leave those out of the comparison.
     let unrelated = || env.scenario.targets.iter().filter(|it| it.unrelated);
     let is_added = |zone: &str| unrelated().any(|it| it.from.selects(zone));
     let subjects: BTreeSet<_> = subjects
@@ -73,9 +73,9 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
-    // A node that restarts during a partition needs up to 26 s to detect that its peers are missing. If it
-    // stops or goes offline within that time, it can report them only after it returns. `silence` gives the
-    // period in which those alerts may be missing.
+    // A node that restarts during a partition needs up to 26 s to detect that its peers are missing. If the
+    // node stops or goes offline within that time, its alerts about those peers wait until it returns.
+    // `silence` computes the period in which those alerts may be missing.
     let silence = |(restart, node): (&Effect, usize)| {
         let away = truths[0].spans(Action::Offline, env.nodes[node].1)
             | &truths[0].spans(Action::Stall, node)
@@ -96,8 +96,8 @@ pub fn check_independence(
             continue;
         }
         let [with, without] = all.each_ref().map(|all| {
-            // If the added target is checked from a zone, one `ZoneUnreachable` alert replaces the `NodeDown`
-            // alerts for that zone's nodes. Treat both as the same alert.
+            // If the `unrelated` target is checked from a zone, one `ZoneUnreachable` alert replaces the
+            // `NodeDown` alerts for that zone's nodes. Treat both kinds as the same alert.
             let node = env.node(name).filter(|_| alertname == NODE_DOWN);
             let zone = node.map(|node| (ZONE_UNREACHABLE, truths[0].zone(node)));
             let zone = zone.filter(|it| is_added(it.1));
@@ -112,13 +112,14 @@ pub fn check_independence(
         // it sent, and never resolves them. Ignore differences from the first such alert on.
         let is_lost = |at: &Time| !truths[0].survives(*at) && truths[1].survives(*at);
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
-        // Which checks get one of the few free file descriptors is a matter of chance.
+        // While file descriptors are scarce, chance decides which checks get one. Ignore differences then.
         let scarce = target.map(|it| truths[0].lacks_descriptors(it).recently(limit));
         let differs = differs
             - &scarce.unwrap_or_default()
             - &congested
             - &lost.map(Spans::since).unwrap_or_default();
-        // It is also a matter of chance which side of a partition receives a heartbeat or a `forget` command.
+        // Chance decides which side of a partition receives a job's heartbeat or a `forget` command, so
+        // ignore the differences that this can cause.
         let silenced = silenced.clone() & &without;
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
@@ -132,8 +133,8 @@ pub fn check_independence(
         if is_named && loses_addresses {
             continue;
         }
-        // Normally, ignore differences while the cluster is adapting to a step. The exception is a target
-        // that never fails: an alert about it in only one run is a violation at any time.
+        // Compare the runs only at `steady` times, when the cluster has adapted to the scenario's last step.
+        // But if a target never fails, an alert about it in only one run is a violation at any time.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();
         let differs = if never_fails && is_in_one {

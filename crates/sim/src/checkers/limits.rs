@@ -13,15 +13,15 @@ use crate::spans::{NEVER, Spans};
 pub(super) const RESTART_MAX: Duration = Duration::from_mins(2);
 
 impl Truth<'_> {
-    /// When a sink and a target both refuse connections. To a node, this looks as if its own router had lost
-    /// the uplink and were resetting all connections.
+    /// Returns the times when a sink and a target both refuse connections. To a node, this looks as if its
+    /// own router had lost the uplink and were resetting all connections.
     pub(super) fn looks_reset(&self) -> Spans {
         let refusals = self.during(|it| it == Action::Refuse).recently(SECOND * 6);
         (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
     }
 
-    /// When a standalone node cannot distinguish an outage from a lost uplink: it has at least two remote
-    /// targets and no remote sink, and none of those targets responds.
+    /// Returns the times when a standalone node cannot tell an outage from a lost uplink. That happens if the
+    /// node has no remote sink and at least two remote targets, and none of those targets responds.
     pub(super) fn looks_offline(&self) -> Spans {
         let env = self.env;
         let [(_, home)] = env.nodes[..] else {
@@ -52,9 +52,10 @@ impl Truth<'_> {
         probes.filter(move |it| (period.0..period.1).contains(&it.at))
     }
 
-    /// When `node` shows an outage, but is connected with none of the nodes that saw the target fail. Only a
-    /// passed check on one of those nodes ends the outage, so `node` must wait for them. It waits at most
-    /// [`RESTART_MAX`], or without limit if other nodes saw the target pass during the outage.
+    /// Returns the times when `node` shows an outage, but is connected with none of the nodes that saw the
+    /// target fail. Only a passed check on one of those nodes ends the outage, so `node` must wait for them.
+    /// It waits at most [`RESTART_MAX`], or without limit if other nodes saw the target pass during the
+    /// outage.
     pub(super) fn lacks_witness(&self, node: usize, target: usize) -> Spans {
         let shown = self.record.nodes[node].shows(target, |it| it.state.is_outage());
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {
@@ -66,7 +67,8 @@ impl Truth<'_> {
         let of = |(&(from, until), next): (&(Time, Time), Time)| {
             let mut witnesses = self.saw_failure(target, (from - original.timeout, until));
             if original.confirm == 0 {
-                // Without votes, the stored outage names only the last owner as having seen it.
+                // With `confirm: 0`, no other node votes. The stored status then names only the target's last
+                // owner as having seen the failure, so keep only that node.
                 let last = self
                     .probes_in(target, (from - original.timeout, until))
                     .last();

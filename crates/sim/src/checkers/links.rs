@@ -13,8 +13,8 @@ const MEMBERSHIP: Duration = Duration::from_secs(30);
 
 pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
     let good = truth.united.clone() - &truth.rough - &truth.lossy;
-    // A node counts as reachable once the network has been good for `MEMBERSHIP`. At the start of the run it
-    // counts at once, because there is no earlier fault to recover from.
+    // A node counts as reachable once the network has been free of faults for `MEMBERSHIP`. There is no such
+    // wait at the start of the run, because there is no earlier fault to recover from.
     let reachable = |node: usize| {
         let spans = good.clone() & &truth.runs[node];
         let first = spans.around(Time::ZERO).into_iter().collect::<Spans>();
@@ -60,11 +60,11 @@ pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// The transports that can carry long datagram messages from one kind of site to another.
+/// Returns the transports that a long datagram message may use between sites with these kinds of router.
 const fn transports(from: Access, to: Access) -> &'static [&'static str] {
     match (from, to) {
         (Access::Open, Access::Open) => &["udp"],
-        // A firewall admits datagrams only while the node behind it sends some, so UDP may or may not work.
+        // A firewall admits datagrams only while the node behind it is sending, so UDP may or may not work.
         (Access::Firewall, Access::Firewall) => &["udp", "relay"],
         (Access::Firewall, Access::Open) | (Access::Open, Access::Firewall) => &["udp", "tcp"],
         _ if from.is_dialable() || to.is_dialable() => &["tcp"],
@@ -98,8 +98,8 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
                 .pings
                 .range((from, to, size, 0)..=(from, to, size, u8::MAX));
             let counts: Vec<u32> = counts.map(|it| *it.1).collect();
-            // One message is sent per second. Allow five to be missing: the first ones may be lost before the
-            // route changes, and the last ones are still in flight.
+            // The `Ping` step sends one message of each size per second. Allow five to be missing: the first
+            // ones may be lost before the route changes, and the last ones are in flight at the end.
             if counts.iter().any(|it| *it > 1)
                 || (SECOND * (counts.len() as u32 + 5)) < end.since(ping.from)
             {
@@ -117,11 +117,11 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
         }
     }
     for (node, record) in truth.nodes().filter(|_| is_flat) {
-        // `links::Router` has two rate limits for the probes that test its links: one per 10 s, and one per
-        // second. Each limit also allows a burst of up to 17. Double the sum to count the responses.
+        // `links::Router` limits the probes that test its links with two budgets: one probe per 10 s and one
+        // per second, each with a burst of up to 17. Double the total, because responses count too.
         let budget = 2 * (2 * 17 + env.scenario.end.as_secs() * 11 / 10);
-        // The first link probe takes two round trips. With a high latency it times out, and the node opens a
-        // TCP connection. In that case, ignore the connections of the first 5 s.
+        // The first probe of a link takes two round trips. If the latency is high, that probe times out and
+        // the node opens a TCP connection. With such a latency, ignore connections in the first 5 s.
         let dials = record
             .dials
             .iter()

@@ -25,7 +25,7 @@ pub(super) struct Incident<'a> {
 }
 
 impl Incident<'_> {
-    /// The times at which the sink's latest alert was a problem.
+    /// Returns the times when the incident was open, that is, when its latest alert was not a recovery.
     pub(super) fn open(&self) -> Spans {
         let mut is_open = Series::default();
         self.alerts
@@ -92,13 +92,13 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
     groups_are_closed(truth, &incidents, violations);
 }
 
-/// The start of an incident according to its alert; `None` if a wrong clock may have produced the timestamp.
+/// Returns the incident's start according to the alert's timestamp, or `None` if a clock may have been wrong.
 pub(super) fn began(truth: &Truth<'_>, alert: &Alert, received: Time) -> Option<Time> {
     let clocks = truth.wrong_clocks();
     (!clocks.meets(Time::ZERO, received)).then(|| alert.began.min(received) - SECOND / 10)
 }
 
-/// When a sender cannot know whether a sink has received its request.
+/// Returns the times when a node cannot know whether the sink has received a notification.
 fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
     let faults = [Action::SinkHang, Action::RejectProblems].map(|it| truth.spans(it, sink));
     let side = |node, at| truth.moment(at).side(node).count();
@@ -118,8 +118,7 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
         (exits | &splits | &truth.spans(Action::Stall, node)) - &is_idle
     });
-    // Over a bad link, a node's peers may learn that it tried to notify the sink, but not that the try
-    // failed.
+    // Over a bad link, peers may learn that a node tried to notify the sink, but not that the attempt failed.
     let links = match truth.runs.len() {
         1 => Spans::default(),
         _ => truth.broken_links(),
@@ -138,8 +137,8 @@ fn has_evidence(
     let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
-    // A certificate alert does not say when the problem began. If the sink never received the problem
-    // notification either, the start is unknown, so use `earliest`.
+    // A certificate alert does not say when the problem began. If the sink received only the recovery, the
+    // start is unknown, so fall back to `earliest`.
     let is_dated = alert.alertname != "CertificateEndsSoon" || incident.alerts[0].1.end.is_none();
     let since = began(truth, alert, opened).filter(|_| is_dated);
     let since = since.unwrap_or(earliest);
@@ -156,7 +155,7 @@ fn has_evidence(
                 && (has_happened(truth.retirements(node))
                     || alert.alertname == NODE_DOWN && stops.meets(since - LIMIT, request.at))
         };
-        // An alert about a zone may also end because an operator has edited a target that is checked from it.
+        // A zone's alert may end because an operator has edited a target that is checked from that zone.
         let is_unneeded = |(target, it): (usize, &crate::scenario::Target)| {
             alert.alertname == ZONE_UNREACHABLE
                 && (it.each.is_some() || it.from.selects(&alert.name))
@@ -203,18 +202,18 @@ fn has_evidence(
         .filter(|it| !is_good(it))
         .map(group)
         .collect();
-    // Accept slightly earlier passes too. A job's heartbeat is valid for a whole period (`every`), and may
-    // reach the target's owner only after the owner has declared the job down.
+    // Accept passed checks from shortly before the incident began. A job's heartbeat is valid for a whole
+    // period (`every`), and may reach the target's owner only after the owner has declared the job down.
     let since = since - original.timeout - original.every;
-    // If the alert reported only that the target cannot be checked, a pass in any zone ends it.
+    // If the alert said only that the target cannot be checked, a passed check in any zone ends the alert.
     let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
     let is_anywhere = original.each.is_none() || problems.all(|it| it.1.state == State::Unchecked);
     let is_evidence = |it: &Probe| is_good(it) && (is_anywhere || failed.contains(group(it)));
     let is_down = incident.alerts[0].1.state == State::Down;
     let is_confirmed = is_down && original.each.is_none() && !original.is_job();
     let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
-    // A sender behind a congested link may report that no node can check the target, although other nodes do.
-    // A recent pass on another node then justifies the recovery, even if the pass preceded the alert.
+    // A node behind a congested link may report that no node can check the target, although other nodes do. A
+    // recent passed check on another node then justifies the recovery, even if it preceded the alert.
     let (first, problem) = incident.alerts[0];
     let is_cut_off = problem.state == State::Unchecked
         && (truth.env).is(Action::Congest, truth.env.nodes[first.node].1, opened);
@@ -225,8 +224,8 @@ fn has_evidence(
     passes.any(|it| !is_elsewhere(it))
 }
 
-/// Whether a passed check must be ignored because it ran on a node that never saw the outage. It must if the
-/// target still fails for every node that saw the outage, and none of those nodes has left for good.
+/// Returns whether a passed check is no evidence of a recovery, because its node never saw the outage. That
+/// is so if the target still fails for every node that saw the outage, and none of them has left for good.
 fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
     let Some((from, _)) = truth.failing(target).around(pass.at) else {
         return false;
@@ -239,13 +238,13 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
             && met.meets(pass.at - RESTART_MAX / 2, pass.at)
             && !removed.meets(Time::ZERO, pass.at)
     };
-    // Require two nodes that saw the outage. If one node of a two-node cluster has declared the outage alone,
-    // the manual lets a pass on the other node end it.
+    // Ignore the passed check only if at least two nodes saw the outage. If one node of a two-node cluster
+    // has declared the outage alone, the manual lets a passed check on the other node end it.
     witnesses.len() > 1 && witnesses.iter().all(still_fails)
 }
 
-/// When an incident must have been resolved: its target, node or zone has been healthy or removed for as long
-/// as the alert deadline, and the sink has been reachable.
+/// Returns the times when an incident must be resolved. At those times, its target, node or zone has been
+/// healthy or removed for as long as the alert deadline, and the sink has been reachable.
 fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
     let first = incident.alerts[0].0;
     let (opened, sender) = (first.at, first.node);
@@ -261,8 +260,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
                 .unwrap_or_default();
             let listed = truth.any_shows(target, |it| it.state != State::Paused);
             let reported = truth.has_reported(target, truth.env.original(target));
-            // An alert that a target cannot be checked stays open while the nodes are out of file
-            // descriptors.
+            // A "cannot be checked" alert may stay open for as long as the nodes lack file descriptors.
             let is_gap = incident.alerts[0].1.state == State::Unchecked;
             let unable = is_gap.then(|| truth.lacks_descriptors(target));
             let problem = truth.failing(target) | &warned | &unable.unwrap_or_default();
@@ -278,8 +276,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
     let limit = target.map_or(LIMIT, |it| truth.limit(it));
     let due = |(node, _)| {
-        // A node can know of the alert only if it has been connected with the sender since the alert was
-        // sent.
+        // A node knows of the alert only if it has been connected with the sender since the alert was sent.
         let met = truth.connected(node, sender) - &truth.broken_links();
         // During a partition, the problem may persist on the sender's side. Require a recovery from this node
         // only if it is connected with the sender, or if there is no partition.
@@ -294,8 +291,8 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
-    // The times at which a duplicate is excusable. They include the moments at which a node starts or exits,
-    // but not the time for which it stays stopped.
+    // `changes` holds the times at which a duplicate notification is allowed. It includes the moments at
+    // which a node starts or exits, but not the time for which a node stays stopped.
     let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND)
         | &truth.united.complement()
         | &truth.broken_links()
@@ -303,7 +300,7 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         | &truth.during(|it| matches!(it, Action::Starve | Action::SlowDisk));
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
         opened.entry(&alert.key).or_insert(request.at);
-        // Compare the state too, because an unconfirmed failure is rightly notified again once confirmed.
+        // A new state makes a new alert: an unconfirmed failure is rightly notified again once confirmed.
         let content = (alert.end.is_some(), alert.state);
         let previous = last.insert(
             (request.sink, alert.alertname, &alert.name),
@@ -318,8 +315,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         let faults = changes.clone()
             | &truth.sink_faults(request.sink)
             | &target.map(|it| truth.removals_of(it)).unwrap_or_default();
-        // Both sides of a partition may have sent the alert, and each then sends its own recovery. For a
-        // duplicate recovery, therefore accept any fault since the alert was first sent.
+        // Both sides of a partition may have sent the alert, and each side then sends its own recovery. A
+        // duplicate recovery is therefore allowed if there was any fault since the alert was first sent.
         let since = alert.end.map_or(then, |_| opened[&alert.key]);
         if !faults.meets(since - LIMIT, request.at) {
             let sink = truth.sink_name(request.sink);

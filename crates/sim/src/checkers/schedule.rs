@@ -17,8 +17,8 @@ const JITTER: Duration = Duration::from_millis(240);
 const CATCH_UP: Duration = Duration::from_secs(4);
 
 impl Truth<'_> {
-    /// The scheduled checks of a target, without votes. They are keyed by zone if each zone checks the
-    /// target, and otherwise all have the key `""`.
+    /// Returns a target's scheduled checks, without the probes made for votes. If each zone checks the target
+    /// separately, the checks are grouped by zone. If not, they form one group with the key `""`.
     fn checks(&self, target: usize, edition: &Target) -> BTreeMap<&str, Vec<&Probe>> {
         let mut groups: BTreeMap<&str, Vec<&Probe>> = BTreeMap::new();
         for probe in self.record.probes[target].iter().filter(|it| !it.is_vote) {
@@ -63,7 +63,7 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
                 truth.lists(node, target, edition) & &is_eligible
             };
             let nodes = (0..truth.runs.len()).filter(|&node| truth.group(edition, node) == group);
-            // A node without a name server has no address to probe.
+            // An offline node cannot resolve host names, so a target with a host name needs no check then.
             let due = nodes.map(can_check).collect::<Spans>()
                 - &if edition.by_name {
                     blind.clone()
@@ -91,8 +91,8 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Finds the first gap between two checks that is too long, from `from` to `until`. Returns its start, and
-/// the time at which it became too long.
+/// Finds the first time between `from` and `until` at which a check is overdue. Returns the time of the
+/// previous check (or `from`), and the deadline that was missed.
 fn overdue(
     truth: &Truth<'_>,
     (edition, starts): (&Target, &[Time]),
@@ -112,7 +112,7 @@ fn overdue(
         .zip(bounds().skip(1))
         .enumerate()
         .find_map(|(nth, (last, next))| {
-            // Allow two intervals for the first two gaps, because a target's first check runs ahead of its
+            // Allow two intervals before each of the first two checks, because the very first runs ahead of
             // schedule. Also allow two if a check can last a whole interval and so delay the next check.
             let intervals = if nth < 2 || edition.timeout + JITTER > edition.interval {
                 2
@@ -149,8 +149,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
-    // A node takes back the targets that it has yielded a minute after its witnesses respond again. Two nodes
-    // may then check the same target, so add 60 to 85 s after each such return to `yields`.
+    // A node takes back its yielded targets a minute after its witnesses respond again. Two nodes may then
+    // check the same target, so add the period from 60 to 85 s after each such recovery to `yields`.
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
     let longer = lost.extended_by(&truth.disturbed);
@@ -178,16 +178,16 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // from `healthy`.
         let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
-        // Extra checks are expected around a yield. The old owner keeps retrying the target while the new
-        // owner checks it too. The old owner may also take the target back before it has recovered on the new
-        // owner, and then yields it again. Allow one more interval for that.
+        // A yield causes extra checks, because the old owner keeps retrying the target while the new owner
+        // checks it. The old owner may also take the target back before the new owner has seen a recovery,
+        // and then yield it again. Allow one more interval for that second yield.
         let unsettled = yields.recently(interval) | &unsettled;
         let steady = ((healthy.clone() & &truth.united) - &truth.imperfect() - &unsettled)
             .held(interval * 2 + CATCH_UP);
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
-        // If the interval is over 10 s, a node that is cut off may repeat a check without a result early.
+        // A node that is cut off may retry an inconclusive check early, if the interval is over 10 s.
         let repeats = match interval > SECOND * 10 {
             true => lost.recently(interval + SECOND * 10),
             false => Spans::default(),

@@ -15,7 +15,7 @@ const CLOCK_ERROR: Duration = Duration::from_millis(60);
 
 type Predicate = fn(&Status) -> bool;
 
-/// The uptime history counts in periods of five minutes. This is the end of the period in which a run starts.
+/// The end of the first five-minute period of the uptime history. That period begins before the run does.
 const FIRST_PERIOD_END: Time = Time((300_000 - world::EPOCH_MS % 300_000) * 1_000);
 
 impl Truth<'_> {
@@ -25,7 +25,6 @@ impl Truth<'_> {
         nodes.filter(|it| self.env.nodes[it.0].0.concurrency >= 100)
     }
 
-    /// The start times of a target's passed checks.
     pub(super) fn passes(&self, target: usize) -> impl Iterator<Item = Time> {
         let passed = self.record.probes[target]
             .iter()
@@ -33,13 +32,14 @@ impl Truth<'_> {
         passed.map(|it| it.at)
     }
 
-    /// When the nodes have the evidence to show a healthy target as up. A job needs a recent heartbeat that a
-    /// node has received. For any other target, this returns all times.
+    /// Returns the times when the nodes have the evidence to show a healthy target as up. A job needs a
+    /// recent heartbeat that a node has received. For any other target, returns all times.
     pub(super) fn has_reported(&self, target: usize, edition: &Target) -> Spans {
         if !edition.is_job() {
             return Spans::since(Time::ZERO);
         }
-        // Ignore a heartbeat if the process exits within a second, because it may not have responded.
+        // If the receiving process exits within a second, it may never have acknowledged the heartbeat.
+        // Ignore such a heartbeat.
         let is_received = |it: &&Probe| {
             let node = usize::from(it.node);
             let boot = self.record.nodes[node].boot(it.at);
@@ -62,8 +62,8 @@ impl Truth<'_> {
         received.map(valid).collect()
     }
 
-    /// When a node lacks results from some zones, having last seen the target fail from only some zones. The
-    /// node then cannot tell whether the target is down everywhere.
+    /// Returns the times when a node has lost the results of some zones, after seeing the target fail in only
+    /// part of its zones. The node then cannot tell whether the target is down everywhere.
     pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let verdicts = self.verdicts(target, edition);
         let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
@@ -71,13 +71,15 @@ impl Truth<'_> {
         partial.recently(SECOND).extended_by(&apart) & &apart
     }
 
-    /// When a node may lack results for a target, because a zone or a peer's network path is lost.
+    /// Returns the times when a node may lack results for a target, because a zone is unreachable or a peer
+    /// has no network path to the target.
     fn lacks_results(&self, node: usize, target: usize, edition: &Target) -> Spans {
         self.verdicts(target, edition)[node].when(|it| *it == Some(Verdict::Undefined))
             | &self.lacks_zone(node, edition)
     }
 
-    /// When a target may count as down: from a failure until the nodes can have seen its recovery.
+    /// Returns the times that may count as downtime: from a failure until the nodes can have seen the
+    /// recovery.
     fn downtime(&self, target: usize) -> Spans {
         let sees = |(node, _)| self.sees_pass(node, target);
         let sees: Vec<Spans> = self.nodes().map(sees).collect();
@@ -98,7 +100,8 @@ impl Truth<'_> {
         self.longest(target, of) + self.env.poll_period() + self.distance()
     }
 
-    /// The start of the last `wipe` or `restore` step after which no node had its data, or else zero.
+    /// Returns when a `wipe` or `restore` step last left no node with its data, or zero if that never
+    /// happened.
     fn last_total_loss(&self) -> Time {
         let wipes = |node| self.spans(Action::Wipe, node) | &self.spans(Action::Restore, node);
         let is_total = |at: &Time| {
@@ -111,7 +114,7 @@ impl Truth<'_> {
         total.max().unwrap_or_default()
     }
 
-    /// Every transition of every target, once, with the node that made it. That node is the first to show it.
+    /// Returns each state transition once, with the node that made it, which is the first node to show it.
     pub(crate) fn transitions(&self) -> Vec<(usize, Event)> {
         let events = self
             .nodes()
@@ -127,7 +130,8 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
     for target in 0..truth.env.targets.len() {
         let validity = truth.validity(target);
         let passed = Spans::after(truth.passes(target), validity);
-        // After a restart or a takeover, a target stays up while its first failures count towards `fall`.
+        // After a restart or a takeover, a failing target stays up until `fall` checks have failed. Allow it
+        // to be shown as up for a limited time after the first failure.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| it.response != Response::Good);
         let stale = truth.longest(target, stale_age);
@@ -138,8 +142,8 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
             // Ignore the first 100 ms after a stall, because a process that is short of CPU responds late.
             let responds = truth.runs[node].held(SECOND / 10);
-            // A node that starts with its clock behind cannot know the age of a stored heartbeat. It may then
-            // show the job as up for too long, so exclude these times.
+            // A node that starts while its clock is slow cannot know the age of a stored heartbeat, and may
+            // show the job as up for too long. Exclude those times (`undated`).
             let behind = truth.spans(Action::Behind, node);
             let is_job = truth.env.original(target).is_job();
             let boots = record.boots.iter().map(|it| it.from);
@@ -162,7 +166,7 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
 pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
     let clocks = truth.env.effects_of(&[Action::Ahead, Action::Behind]);
-    // A wall clock jumps by `delay` twice: when the step begins and when it ends.
+    // Each clock fault makes the wall clock jump by `delay` twice: when the fault begins and when it ends.
     let clock_error: Duration = clocks.map(|it| it.step.delay * 2).sum();
     for target in 0..truth.env.targets.len() {
         let Some((node, uptime)) = truth
@@ -173,9 +177,9 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
-        // Both sides of a partition count the same downtime. The history limits the sum to the time elapsed
-        // in each five-minute period. The first period began before the run, so that limit is too high to
-        // prevent double counting. Allow the downtime during partitions in that period twice.
+        // Both sides of a partition count the same downtime. The uptime history caps their sum at the time
+        // elapsed in each five-minute period. The first period began before the run, so its cap is too high
+        // to stop the double counting. In that period, allow twice the downtime during partitions.
         let down =
             down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
@@ -185,8 +189,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             );
             violations.add(Invariant::NoFalseDowntime, end, about, message);
         }
-        // A node that has lost its data, or has never reached a peer, has no history of earlier checks. Start
-        // at the first check that it can know of.
+        // A node has no history of the checks from before it lost its data, or of those made by a peer that
+        // it has never reached. Judge the uptime from the first check that the node can know of.
         let wiped = truth.spans(Action::Wipe, node).iter().last().map(|it| it.1);
         let has_met = |it: &Probe| {
             let met = truth.connected(node, it.node.into());
@@ -210,8 +214,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let unchecked = end
             .since(first.at)
             .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
-        // A crash loses the last minute of history, although the target was checked then. Do not blame the
-        // node for that: limit `unchecked` to the time in which the target really had no results.
+        // A crash loses the last minute of uptime history, although the target was checked then. That loss is
+        // allowed, so limit `unchecked` to the time in which the target really had no results.
         let stale = truth.longest(target, stale_age);
         let outages = truth.nodes().map(|(node, it)| {
             it.shows(target, |it| it.state.is_outage() && !it.is_stale) & &truth.runs[node]
@@ -265,7 +269,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
-        // If each zone checks the target, its overall state waits until every zone has a result or is stale.
+        // If each zone checks the target, allow extra time: the overall state changes only once every zone
+        // has a result or has become stale.
         let extra = if edition.each.is_some() {
             stale_age(edition)
         } else {
@@ -277,7 +282,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
         let mut held = Spans::after(failures.map(|it| it.at), SECOND * 20);
-        // A new process does not know how long the previous one has waited, so the 20 s start again.
+        // If a node restarts while a failed job is held down for its notification, the new process does not
+        // know how much of the 20 s has passed. It waits for 20 s again.
         let boots = truth.nodes().flat_map(|(_, it)| it.boots.windows(2));
         let mut restarts = Vec::from_iter(boots.map(|it| (it[0].until, it[1].from)));
         restarts.sort_unstable();
@@ -356,7 +362,7 @@ pub(super) fn edits(truth: &Truth<'_>) -> Vec<Time> {
     edits.map(|it| it.from).collect()
 }
 
-/// When a node is connected with most of the members that vote on a target, in each of its zones.
+/// Returns the times when a node is connected with most of a target's voters, in each of the target's zones.
 fn has_quorum(truth: &Truth<'_>, node: usize, edition: &Target) -> Spans {
     truth.when(None, |moment, at| {
         let voters = (0..truth.runs.len()).filter(|&it| truth.is_eligible(edition, it, at));
@@ -417,8 +423,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it: &Probe| it.node)
             .collect::<BTreeSet<_>>()
             .len();
-        // Find the possible voters. Assume none if a member was ever removed or just stopped, or if a node has
-        // lost its disk and may not know all members yet.
+        // Find the members that could have voted. Assume that there are none if a member was ever removed or
+        // has just stopped, or if a node has lost its disk and may not know all members yet.
         let members = truth.members(from - SECOND * 10).filter(|&it| {
             truth.is_eligible(edition, it, at)
                 && truth.record.nodes[it]
@@ -494,7 +500,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it| it.1)
             .max()
             .unwrap_or_default();
-        // With a relay, there are two hops.
+        // With three or more nodes, a message may pass through a relay, which doubles its delay.
         let transit = (CLOCK_ERROR + hop) * if truth.runs.len() > 2 { 2 } else { 1 };
         let slack =
             transit + truth.transfer_time() + stalls.length(age.checked - SECOND * 5, age.at);

@@ -18,7 +18,7 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     let resets = |target| truth.edits_of(target) | &truth.spans(Action::Pause, target) | &losses;
     let transitions = truth.transitions().into_iter();
     for (node, event) in transitions.filter(|it| it.1.to == Some(State::New)) {
-        // A job may return to `New` if its heartbeat is overdue, because it must not stay up.
+        // A job whose heartbeat is overdue must not stay up, so losing its state (`New`) is allowed then.
         let job = truth.env.original(event.target);
         // During a partition, the job's heartbeat may have gone to a node that this node cannot reach.
         let apart = truth.united.complement() | &truth.broken_links();
@@ -59,7 +59,8 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     }
 }
 
-/// On a standalone node, `fall` failures in a row make a target down, and `rise` passes make it up.
+/// Checks that a standalone node marks a target down after `fall` failures in a row, and up after `rise`
+/// passes in a row.
 fn follows_thresholds(
     truth: &Truth<'_>,
     (target, edition): (usize, &Target),
@@ -116,7 +117,8 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             let (number, then) = last
                 .insert(event.target, (event.number, event.at))
                 .unwrap_or_default();
-            // A restart may skip numbers: a transition that was saved just before it is never published.
+            // A restart may skip transition numbers, because a transition that was saved just before the exit
+            // is never published.
             let is_restarted = node.boot(then) != node.boot(event.at);
             let is_next = event.number == number + 1 || is_restarted && event.number > number;
             if !is_next && !truth.removals_of(event.target).meets(Time::ZERO, event.at) {
@@ -127,7 +129,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
                 violate(event.at, Some(event.target), message);
             }
         }
-        // A process that exited before it restored its events has no event stream.
+        // Skip processes that exited before they restored their events (cursor zero). They had no stream.
         let boots = Vec::from_iter(node.boots.iter().filter(|it| it.cursor != (0, 0)));
         for pair in boots.windows(2).filter(|it| it[1].from < until) {
             let sent = node

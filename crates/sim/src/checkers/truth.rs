@@ -1,7 +1,7 @@
 //! The ground truth of a run: which nodes ran and were connected, and which faults were in effect.
 //!
-//! The submodules derive further facts from this. Most methods return [`Spans`], the set of times at which a
-//! fact holds, and their comments begin with "When".
+//! The submodules derive further facts from this ground truth. Most methods return [`Spans`], the set of
+//! times at which a fact holds.
 
 mod deadlines;
 mod disks;
@@ -24,7 +24,7 @@ pub(super) use observations::Verdict;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 /// Faults that only make some packets between nodes late or lost.
 const LOSSY: [Action; 3] = [Action::Lose, Action::Delay, Action::Duplicate];
-/// Severe faults. During these, the manual still promises timely alerts, but waives its shorter time limits.
+/// Severe faults, during which alerts must be timely but the manual's shorter time limits do not apply.
 const ROUGH: [Action; 7] = [
     Action::Congest,
     Action::NoDns,
@@ -39,13 +39,12 @@ const ROUGH: [Action; 7] = [
 #[derive(Debug)]
 pub(crate) struct Moment {
     from: Time,
-    /// For each node, the group of mutually connected nodes that it is in, identified by the group's lowest
-    /// node index; `None` if the node does not run. There are several such sides only during a partition.
+    /// For each node, the side of a partition that it is on, or `None` if the node does not run. A side is
+    /// identified by its lowest node index. Without a partition, all running nodes are on one side.
     pub(crate) sides: Vec<Option<usize>>,
 }
 
 impl Moment {
-    /// The running nodes.
     pub(crate) fn running(&self) -> impl Iterator<Item = usize> + Clone {
         (0..self.sides.len()).filter(|&node| self.sides[node].is_some())
     }
@@ -71,17 +70,17 @@ pub(crate) struct Truth<'a> {
     pub(crate) runs: Vec<Spans>,
     /// The instants at which a process or an infrastructure fault began or ended.
     pub(crate) changes: Vec<Time>,
-    /// When some infrastructure fault is in effect, or some member does not run.
+    /// The times when some infrastructure fault is in effect, or some member does not run.
     pub(crate) disturbed: Spans,
-    /// When one of the [`LOSSY`] faults is in effect.
+    /// The times when one of the [`LOSSY`] faults is in effect.
     pub(super) lossy: Spans,
-    /// When one of the [`ROUGH`] faults is in effect.
+    /// The times when one of the [`ROUGH`] faults is in effect.
     pub(super) rough: Spans,
-    /// When all running nodes are connected.
+    /// The times when all running nodes are connected.
     pub(crate) united: Spans,
-    /// When all members run and are connected over good links.
+    /// The times when all members run and are connected over good links.
     pub(super) whole: Spans,
-    /// For each job: [when it may be reported as down, when it must be reported as down].
+    /// Maps each job to two sets of times: when it may be reported as down, and when it must be.
     late: BTreeMap<usize, [Spans; 2]>,
 }
 
@@ -126,7 +125,7 @@ impl<'a> Truth<'a> {
         let absent = self.when(None, is_absent);
         let lasts = |it: Action| !matches!(it, Action::Ahead | Action::Behind | Action::Filter);
         let faults = self.during(|it| it.is_infrastructure_fault() && lasts(it));
-        // A slow disk is still busy for a while after the fault.
+        // Extend each severe fault by twice its delay, because a slow disk stays busy after the fault ends.
         let rough = self.env.effects_of(&ROUGH);
         let rough = rough
             .map(|it| (it.from, it.until + it.step.delay * 2))
@@ -206,7 +205,7 @@ impl<'a> Truth<'a> {
         &self.env.scenario.sinks[sink].name
     }
 
-    /// Whether a node runs a release without zones and fallback routes at `at`.
+    /// Returns whether the node's release at time `at` is too old to support zones and fallback routes.
     pub(super) fn is_older(&self, node: usize, at: Time) -> bool {
         let boot = self.record.nodes[node].boot(at);
         boot.is_some_and(|it| it.is_older)
@@ -216,13 +215,13 @@ impl<'a> Truth<'a> {
         &self.env.nodes[node].0.zone
     }
 
-    /// When any step of the selected kinds is in effect.
+    /// Returns the times when a scenario step whose action satisfies `selects` is in effect.
     pub(super) fn during(&self, selects: impl Fn(Action) -> bool) -> Spans {
         let effects = self.env.effects.iter().filter(|it| selects(it.step.action));
         effects.map(extent).collect()
     }
 
-    /// When a step of this kind is in effect for the site, node, target or sink with this index.
+    /// Returns the times when a step with this action affects the site, node, target or sink `index`.
     pub(super) fn spans(&self, action: Action, index: usize) -> Spans {
         spans(self.env, action, index)
     }
@@ -247,8 +246,8 @@ impl<'a> Truth<'a> {
         instants
     }
 
-    /// When the condition `holds` is true. The condition is evaluated only when the nodes or `subject`
-    /// change, so it must not depend on anything else.
+    /// Returns the times when the condition `holds` is true. The condition is evaluated only when the nodes
+    /// or `subject` change, so it must not depend on anything else.
     pub(crate) fn when(
         &self,
         subject: Option<(Subject, usize)>,
@@ -261,38 +260,37 @@ impl<'a> Truth<'a> {
         series.when(|holds| *holds)
     }
 
-    /// When two nodes run and can exchange messages, directly or through other nodes.
+    /// Returns the times when two nodes run and can exchange messages, directly or through other nodes.
     pub(super) fn connected(&self, a: usize, b: usize) -> Spans {
         self.when(None, |moment, _| moment.connects(a, b))
     }
 
-    /// When at least one node runs.
     pub(crate) fn any_runs(&self) -> Spans {
         self.runs.iter().cloned().collect()
     }
 
-    /// When at least one node's API shows a status of `target` that satisfies `holds`.
+    /// Returns the times when at least one node's API shows a status of `target` that satisfies `holds`.
     pub(super) fn any_shows(&self, target: usize, holds: impl Fn(&Status) -> bool) -> Spans {
         self.nodes().map(|it| it.1.shows(target, &holds)).collect()
     }
 
-    /// When some node's wall clock is wrong.
     pub(super) fn wrong_clocks(&self) -> Spans {
         self.during(|it| matches!(it, Action::Ahead | Action::Behind))
     }
 
-    /// When an operator ends a node's membership: by forgetting it, renaming it or making it standalone.
+    /// Returns the times when an operator forgets the node, renames it or makes it standalone. Each of these
+    /// actions ends the node's membership.
     pub(super) fn retirements(&self, node: usize) -> Spans {
         let steps = [Action::Forget, Action::Rename, Action::Standalone];
         Spans::from_iter(steps.map(|it| self.spans(it, node)))
     }
 
-    /// When congestion or a one-way cut may block messages between nodes that count as connected.
+    /// Returns the times when congestion or a one-way cut may block messages even between connected nodes.
     pub(super) fn broken_links(&self) -> Spans {
         self.during(|it| matches!(it, Action::Congest | Action::Cut))
     }
 
-    /// When packets between nodes can be lost or late, however rarely.
+    /// Returns the times when packets between nodes can be lost or late, however rarely.
     pub(super) fn imperfect(&self) -> Spans {
         match self.env.sites.iter().any(|it| it.loss > 0) {
             true => Spans::since(Time::ZERO),

@@ -23,7 +23,7 @@ const AGES: usize = 320;
 #[derive(Debug, Default)]
 pub(super) struct Polls {
     statuses_at: Time,
-    /// The members as last read.
+    /// The node's member list at the last read, which is kept to detect changes.
     members: Arc<[health::MemberView]>,
     ages_at: Time,
     /// The last target in the previous sample of check times. The next sample continues after it.
@@ -261,8 +261,8 @@ impl Cluster {
         let record = &mut self.record.nodes[node];
         match status {
             Some(status) => record.statuses[target].set(self.now, status),
-            // With `Detail::Minimal` there is no API. Do not record transitions to `up` then, because every
-            // node has one for every target.
+            // With `Detail::Minimal`, the API is not read and `status` is `None`. Skip transitions to `up` in
+            // that mode, because every node has one for every target.
             None if to == Some(State::Up) => return,
             None => {}
         }
@@ -334,7 +334,7 @@ impl Cluster {
                 .links
                 .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
         }
-        // Skip the targets with only one transition, because that transition is just their first result.
+        // Record only targets that have changed state. Transition 1 is just a target's first result.
         for row in process
             .node
             .view()

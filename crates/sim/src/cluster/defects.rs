@@ -29,7 +29,7 @@ impl Defect {
 pub enum EdgeDefect {
     /// Probes do not report that the process was suspended.
     DropLate,
-    /// Every target is reported as being on the node's machine, so a timeout is never blamed on the uplink.
+    /// Probes report every target as local to the node's machine, so no timeout is blamed on the uplink.
     DropUplink,
     /// Writes are confirmed, and never reach the disk.
     ConfirmEarly,
@@ -41,7 +41,7 @@ pub enum EdgeDefect {
     ForgetCounters,
     /// Targets that were created through the API are lost in a restart.
     ForgetTargets,
-    /// The passes of one target are reported as failures.
+    /// Every check of one target is reported as failed, even if it passed.
     InventFailure,
     /// Changes are shown two seconds late.
     SlowView,
@@ -61,11 +61,11 @@ pub enum EdgeDefect {
     NoPadding,
     /// Once a route has fallen back from UDP, all datagrams that test a link are dropped.
     NoRecovery,
-    /// Every datagram is accompanied by another one that tests the link.
+    /// An extra datagram that tests the link is sent with every datagram.
     AlwaysProbe,
     /// Every frame on a two-way TCP connection is sent twice.
     DoubleFrames,
-    /// A node ignores that its address is taken.
+    /// A node keeps running although another node already has its address.
     NoRejection,
     /// Every change of the route to a peer is logged twice.
     LogTwice,

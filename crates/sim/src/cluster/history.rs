@@ -20,7 +20,7 @@ pub(super) const READ_TIME: Duration = Duration::from_millis(500);
 pub(super) struct HistoryFile(Arc<Mutex<Vec<u8>>>);
 
 impl HistoryFile {
-    /// Returns an independent copy. In contrast, `clone` shares the contents.
+    /// Returns a file with its own copy of the bytes, whereas `clone` shares the bytes.
     pub(super) fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.bytes().clone())))
     }

@@ -23,7 +23,7 @@ const DRAIN: Duration = Duration::from_secs(6);
 pub(super) struct Machine {
     pub(super) process: Option<Process>,
     pub(super) disk: Disk,
-    /// When the disk has written all the records that it was given.
+    /// The time at which the disk will have written all the records that it has been given.
     disk_idle_at: Time,
     pub(super) history_file: HistoryFile,
     pub(super) history_backup: HistoryFile,
@@ -85,11 +85,11 @@ pub(super) struct Commits {
     last: Batch,
     synced: Batch,
     unsynced_since: Option<Time>,
-    /// A [`Message::CheckDisk`] is scheduled.
+    /// Whether a [`Message::CheckDisk`] is scheduled to detect a hanging disk.
     is_watched: bool,
     /// The writes that a full disk has refused. The agent retries them with the next batch.
     pub(super) refused: Vec<world::Write>,
-    /// The API rejects writes while this is set.
+    /// Whether the disk has confirmed nothing for `DISK_TIMEOUT`. The API then rejects writes.
     pub(super) is_hung: bool,
 }
 
@@ -168,8 +168,8 @@ impl Cluster {
                 ..ClusterConfig::alone(seed)
             },
             in_flight_max: settings.concurrency,
-            // In half of the scenarios (odd seeds), use small slices. Reloads and similar work then take
-            // several ticks even with few targets.
+            // A node processes a reload in slices of this many targets. Use small slices for odd seeds, so
+            // that reloads and similar work take several ticks even with few targets.
             slice: match env.scenario.seed % 2 {
                 0 => Config::default().slice,
                 _ => Config::default().slice.min(env.targets.len() / 4),
@@ -181,7 +181,7 @@ impl Cluster {
         }
     }
 
-    /// Gives a new process its first inputs, in the agent's order.
+    /// Gives a new process its first inputs, in the same order as the real agent does.
     fn load(&mut self, node: usize) {
         let stored = self.machines[node].disk.read().into_iter();
         let inputs = [
@@ -198,7 +198,6 @@ impl Cluster {
         self.schedule_wake(node);
     }
 
-    /// Handles SIGTERM.
     pub(super) fn terminate(&mut self, node: usize) {
         match self.process(node).node.view().cluster_view() {
             Some(_) => self.submit(node, Input::Leave(DRAIN)),
@@ -230,8 +229,7 @@ impl Cluster {
         let delay = match exit {
             Exit::Killed | Exit::Stopped => Duration::from_millis(50),
             Exit::NameTaken => Duration::from_secs(3),
-            // Do not restart the node, because it would be rejected again until an operator fixes its
-            // address.
+            // Leave the node stopped. It would be rejected again until an operator fixes its address.
             Exit::AddressTaken => return,
         };
         self.agenda.push(self.now + delay, Event::Supervise(node));

@@ -26,8 +26,8 @@ const PACKET: usize = 1_400;
 /// The bytes that encryption and headers add to a message.
 const OVERHEAD: usize = 100;
 const LAN_KBITS: u64 = 1_000_000;
-/// The longest time that a single packet queues for a busy link. Bulk TCP transfers fill the router's buffer
-/// but no more, so the packet does not wait for the whole transfer.
+/// The longest time that a single packet waits for a busy link. The packet waits only for the router's buffer
+/// to drain, not for the whole of a bulk TCP transfer.
 const BUFFER: Duration = Duration::from_millis(200);
 
 /// Something that arrives at a node.
@@ -35,7 +35,7 @@ const BUFFER: Duration = Duration::from_millis(200);
 pub(super) enum Packet {
     /// An input for the node's [`links::Router`]: a control datagram, or an event of a TCP connection.
     Router(Input),
-    /// A message for the node. The flag is set if the sender runs an older release, which cannot fall back
+    /// A message for the node. The `bool` is set if the sender runs an older release, which cannot fall back
     /// from UDP to TCP or a relay.
     Message(SocketAddr, Way, Vec<u8>, bool),
 }
@@ -59,7 +59,6 @@ struct Host {
     mapped_port: u16,
 }
 
-/// A two-way connection.
 #[derive(Debug)]
 struct Duplex {
     /// For each end: the node, its handle for the connection, and the arrival time of the last frame to it.
@@ -67,7 +66,7 @@ struct Duplex {
     used: Time,
 }
 
-/// A link with a bandwidth.
+/// A part of a network path that has limited bandwidth, so that packets queue for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Pipe {
     OutOfNode(usize),
@@ -208,7 +207,7 @@ impl Network {
         permille > 0 && self.rng.below(1_000) < permille
     }
 
-    /// The share of the packets from `from` to `to` that active steps of this kind affect, in thousandths.
+    /// Returns how many packets in a thousand from `from` to `to` are affected by active `action` steps.
     fn share(&self, action: Action, now: Time, (from, to): (usize, usize)) -> u64 {
         let steps = self
             .env
@@ -348,8 +347,8 @@ impl Network {
         }
     }
 
-    /// Opens a connection. Returns the accepting node and the time of the accept, or else the time at which
-    /// the attempt fails.
+    /// Opens a TCP connection. Returns the accepting node and the time at which it accepts. On failure,
+    /// returns the time at which the attempt fails.
     fn connect(
         &mut self,
         now: Time,
@@ -450,7 +449,7 @@ impl Network {
             .insert(self.dialed, Duplex { ends, used: now });
     }
 
-    /// Sends a frame, or closes the connection for `None`.
+    /// Sends a frame on a two-way connection, or closes the connection if `bytes` is `None`.
     pub(super) fn frame(&mut self, now: Time, on: Connection, bytes: Option<Vec<u8>>) {
         let duplex = self.duplexes.remove(&on.number);
         let Some(mut duplex) = duplex.filter(|it| now.since(it.used) < FLOW_TIMEOUT) else {

@@ -97,8 +97,8 @@ impl Cluster {
             Action::Rename => machine.renames += 1,
             Action::Flush => self.network.flush(node),
             Action::Stall => self.stall(node, effect.until),
-            // If another `Starve` step is active, its timer is already running. A second timer would keep the
-            // node from running at all.
+            // `starve` suspends the node again and again. If another `Starve` step is already doing so, do
+            // not start a second cycle, because the node would then never run.
             Action::Starve if env.active(Action::Starve, node, now).count() > 1 => {}
             Action::Starve => self.starve(node),
             Action::Ping => self.send_at(now, node, Message::Ping(index, 0)),
@@ -135,7 +135,7 @@ impl Cluster {
             let Some((effect, target)) = process.requests.0.pop_front() else {
                 return;
             };
-            // The API responds with status 503 while the disk fails.
+            // Drop the request, because the real API returns status 503 while the disk is full or hangs.
             if is_full || process.commits.is_hung {
                 continue;
             }

@@ -21,11 +21,11 @@ use super::{Cluster, cost};
 use crate::record::Exit;
 use crate::scenario::{Action, Subject};
 
-/// The agent's shortest sleep.
+/// The shortest time for which the real agent's event loop sleeps.
 const TICK: Duration = Duration::from_millis(8);
 /// How long a stopping agent waits for the responses of sinks.
 const FLUSH: Duration = Duration::from_secs(2);
-/// If a turn is shorter than this, its outputs take effect at once. That saves a simulator event per input.
+/// The outputs of a turn that is shorter than this take effect at once, which saves a simulator event.
 const NOTICEABLE: Duration = Duration::from_millis(1);
 /// A node is in a busy loop after this many ticks in a row that neither produce output nor move its deadline.
 const SPINS: u32 = 250;
@@ -36,7 +36,7 @@ pub(super) enum Message {
     Input(Input),
     /// A timer of the node, the router or the uptime history may be due.
     Wake,
-    /// The event loop has finished a turn.
+    /// The event loop has finished handling an input.
     Idle,
     /// A second has passed.
     Second,
@@ -51,9 +51,9 @@ pub(super) enum Message {
     CheckDisk,
     /// The API requests of the scenario step with this index arrive.
     Requests(usize),
-    /// Send the test messages of [`Action::Ping`], given the step's index and the seconds since its start.
+    /// Send the test messages of [`Action::Ping`]. The fields are the step's index and its age in seconds.
     Ping(usize, u8),
-    /// SIGTERM.
+    /// The process receives SIGTERM.
     Terminate,
     Exit(Exit),
 }
@@ -63,9 +63,9 @@ pub(super) enum Message {
 pub(super) struct Check {
     pub(super) definition: Arc<Definition>,
     pub(super) target: usize,
-    /// The time at which its last check times out, on the process's clock.
+    /// The time at which the target's last check times out, on the process's clock.
     deadline: Time,
-    /// The time of its last conclusive result, on the process's clock.
+    /// The time of the target's last conclusive result, on the process's clock.
     pub(super) checked: Option<Time>,
     pub(super) passed: Option<Time>,
     pub(super) is_inconclusive: bool,
@@ -83,13 +83,13 @@ pub(super) struct Process {
     pub(super) alert_status: Arc<AlertStatus>,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
-    /// The notifications in flight, by id: when the sink's response arrives, and the response.
+    /// Maps the id of each notification in flight to the sink's response and the time of its arrival.
     pub(super) responses: BTreeMap<u64, (Time, Answer)>,
     /// Whether each subsystem was failing at the last report to the node.
     faults: BTreeMap<Fault, bool>,
     /// When the dead man's switch is called next.
     pub(super) alive_at: Time,
-    /// API requests: (a queue of (step index, target index), the number of requests in progress).
+    /// The queued API requests as (step index, target index), and the number of requests in progress.
     pub(super) requests: (VecDeque<(usize, usize)>, usize),
     pub(super) polls: super::api::Polls,
     pub(super) stalled_until: Time,
@@ -100,7 +100,8 @@ pub(super) struct Process {
     busy_until: Time,
     /// Acknowledges membership pings while the event loop is busy with the latest turn.
     responder: Option<Responder>,
-    /// The outputs of the turn in progress; `Some` while a [`Message::Idle`] is scheduled.
+    /// The outputs that take effect when the current turn ends; `Some` while a [`Message::Idle`] is
+    /// scheduled.
     turn: Option<Vec<Output>>,
     queue: VecDeque<Input>,
     /// The number of membership packets at the front of `queue`. These packets overtake all other inputs.
@@ -139,7 +140,7 @@ impl Process {
         }
     }
 
-    /// What `/readyz` reports.
+    /// Returns whether `/readyz` would report the node as ready.
     pub(super) fn is_ready(&self) -> bool {
         self.node
             .view()
@@ -232,7 +233,8 @@ impl Cluster {
     }
 
     fn finish_turn(&mut self, node: usize) {
-        // Keep `turn` set while the outputs are executed, so that any inputs which they cause are queued.
+        // Leave `turn` as `Some` while the outputs are executed, so that `submit` queues the inputs which
+        // those outputs cause.
         let outputs = self.process(node).turn.replace(Vec::new());
         self.execute_all(node, outputs.unwrap_or_default());
         let process = self.process(node);
@@ -371,7 +373,8 @@ impl Cluster {
                     (Fault::Disk, is_full || process.commits.is_hung)
                 }
                 Action::BadReload => (Fault::Reload, env.is(action, node, now)),
-                // Until the node is ready, it does not know which discovery lists and secret files it needs.
+                // Report the faults below only once the node is ready. Before that, the node does not know
+                // which discovery lists and secret files it needs.
                 _ if !process.is_ready() => continue,
                 Action::BadList => (Fault::Discovery, env.is(action, node, now)),
                 Action::LostSecret => (Fault::Secret, env.is(action, node, now)),

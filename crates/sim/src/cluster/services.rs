@@ -114,7 +114,7 @@ impl Cluster {
         })
     }
 
-    /// Runs the node's connection test against a sink's server. Here, `server` is the sink's name.
+    /// Simulates the connection to a sink with which a node tests its uplink. `server` is the sink's name.
     pub(super) fn test_connection(&mut self, node: usize, server: Arc<str>) {
         let (now, env) = (self.now, Rc::clone(&self.env));
         let sink = env.scenario.sinks.iter().position(|it| *it.name == *server);
@@ -213,8 +213,8 @@ impl Cluster {
         self.submit(node, Input::Probed(probed));
     }
 
-    /// A job is not probed: the node evaluates the check itself. This passes the outcome back as a probe
-    /// result.
+    /// Passes the outcome of a job's check back to the node as a probe result. The node has computed that
+    /// outcome itself, because jobs are not probed.
     pub(super) fn evaluate_job(&mut self, node: usize, check: Check, outcome: Outcome) {
         let probed = Probed {
             slot: check.slot,

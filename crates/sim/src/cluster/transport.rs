@@ -14,7 +14,7 @@ use crate::record::Exit;
 /// The prefix of the test messages that a scenario's `ping` step sends between nodes. It is followed by an
 /// index in [`PINGS`] and the number of seconds since the step began.
 const PING: &[u8] = b"test message";
-/// How each message of a `ping` step is sent, and its length.
+/// The test messages of a `ping` step, each as (datagram or stream, length in bytes).
 const PINGS: [(Way, usize); 3] = [
     (Way::Datagram, 40),
     (Way::Datagram, 1_300),

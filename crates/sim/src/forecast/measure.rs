@@ -13,7 +13,7 @@ use crate::{Invariant, NEVER, Notification, Probe, Run, Spans, State, Status};
 /// The distribution of some durations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Spread {
-    /// How many there were.
+    /// The number of durations.
     pub count: usize,
     /// The median.
     pub median: Duration,
@@ -78,7 +78,7 @@ pub struct Fate {
     pub kill: Kill,
     /// The number of targets whose last check before the kill was made by this node.
     pub targets: usize,
-    /// The time until every other running node had declared the node dead; `None` if it returned first.
+    /// The time until all other running nodes had declared the node dead; `None` if it restarted before that.
     pub dead: Option<Duration>,
     /// The times until the node's targets were checked again.
     pub taken_over: Spread,
@@ -104,11 +104,11 @@ pub struct Share {
     pub ran: Duration,
     /// Its scheduled checks.
     pub checks: u64,
-    /// The probes that it made to vote on failures that other nodes saw.
+    /// The number of probes that the node made to vote on failures that other nodes saw.
     pub votes: u64,
-    /// What it sent, without encryption and headers.
+    /// The traffic that the node sent, without encryption and headers.
     pub sent: Bytes,
-    /// What it received, without encryption and headers.
+    /// The traffic that the node received, without encryption and headers.
     pub received: Bytes,
 }
 
@@ -135,10 +135,10 @@ pub struct Forecast {
     /// The time limits that the measurements are compared with.
     pub bounds: Bounds,
     /// The times from the start of an outage until every node showed it. Index 0 is for outages with no
-    /// recent kill, restart or partition. Index 1 is for the others, measured from the last such event if
-    /// that is later.
+    /// recent kill, restart or partition. Index 1 is for the other outages, which are measured from the last
+    /// such event if that event came after the outage began.
     pub shown: [Spread; 2],
-    /// Like `shown`, for the ends of outages.
+    /// The times from the end of an outage until every node showed the recovery, indexed like `shown`.
     pub recovered: [Spread; 2],
     /// Outages that ended before every node showed them.
     pub unseen: usize,
@@ -250,13 +250,14 @@ fn bounds(simulation: &Simulation, truth: &Truth<'_>) -> Bounds {
     }
 }
 
-/// How long after `from` the condition `wrong` stops holding; `None` if it holds until `until`.
+/// Returns how long after `from` the first instant outside `wrong` comes. Returns `None` if `wrong` lasts
+/// until `until`.
 fn time_until_right(wrong: &Spans, from: Time, until: Time) -> Option<Duration> {
     let right = wrong.around(from).map_or(from, |it| it.1);
     (right < until).then(|| right.since(from))
 }
 
-/// The times until all running nodes showed the starts or the ends of the outages.
+/// Measures how long all running nodes took to show each outage, or each recovery if `of_starts` is false.
 fn delays(truth: &Truth<'_>, running: &Spans, bounds: Bounds, of_starts: bool) -> [Spread; 2] {
     let mut delays = [Vec::new(), Vec::new()];
     for outage in truth
@@ -308,8 +309,7 @@ fn longest_gap(truth: &Truth<'_>, running: &Spans) -> Option<Gap> {
         let starts = checks(probes)
             .map(|it| it.at)
             .filter(|at| (from..until).contains(at));
-        // Skip the first check. It runs ahead of the schedule, so the second may follow more than an interval
-        // later.
+        // Skip the first check. It runs ahead of schedule, so the second may be over an interval later.
         let starts = starts
             .skip(1)
             .chain((until == NEVER).then(|| truth.env.end()));

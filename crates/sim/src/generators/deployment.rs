@@ -8,7 +8,7 @@ use crate::scenario::{Access, Action, DownIf, Names, Node, Sink, Site, Target};
 const SITES: [&str; 3] = ["cloud", "office", "home"];
 
 impl Draw {
-    /// Nodes on one network.
+    /// Adds `count` nodes that share one network.
     pub(super) fn flat(&mut self, count: u64) {
         let node = |nth| Node {
             name: format!("n{nth}"),
@@ -17,7 +17,7 @@ impl Draw {
         self.scenario.nodes = (1..=count).map(node).collect();
     }
 
-    /// Nodes in up to three sites, and one more site with only targets.
+    /// Adds nodes in up to three sites, and one more site that has only targets.
     pub(super) fn sites(&mut self, nodes: u64) {
         let count = self.between(1, nodes.min(3)) as usize;
         for (nth, name) in SITES[..count].iter().chain(&["hosting"]).enumerate() {
@@ -30,8 +30,8 @@ impl Draw {
             ];
             let site = Site {
                 name: (*name).into(),
-                // The first site has no NAT or filter, because the nodes of other sites join through it.
-                // Neither has the last site, which contains only targets.
+                // Two sites never get a NAT or filter: the first, because the nodes of other sites join
+                // through it, and the last, which contains only targets.
                 access: if nth == 0 || nth == count {
                     Access::Open
                 } else {
@@ -52,7 +52,8 @@ impl Draw {
             self.scenario.nodes[nth].site = site.into();
             self.scenario.nodes[nth].zone = match naming {
                 0 => String::new(),
-                // The cloud site has several availability zones, which fail together.
+                // Give each cloud node its own availability zone. These zones share a site, so they fail
+                // together.
                 1 | 2 if site == SITES[0] => format!("{site}-{}", nth + 1),
                 _ => site.into(),
             };
@@ -72,7 +73,7 @@ impl Draw {
         zones
     }
 
-    /// Up to 40 targets in groups that share a site and their settings.
+    /// Adds up to four groups of up to 12 targets. The targets of a group share a site and their settings.
     pub(super) fn targets(&mut self, intervals_ms: &[u64]) {
         let has_locations = !self.zones().is_empty() && self.rng.chance(55);
         let [has_names, has_jobs, has_warnings, has_dependencies] =

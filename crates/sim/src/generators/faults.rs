@@ -11,7 +11,7 @@ pub(super) enum Family {
     Blackout,
     Uplink,
     Sleep,
-    /// The nodes of a site start before its name server.
+    /// After a power cut, the nodes of a site start before the site's name server does.
     PowerReturns,
     Congestion,
     NatFlush,
@@ -93,7 +93,7 @@ impl Draw {
         }
     }
 
-    /// A random site. Sites with nodes are more likely.
+    /// Picks a random site. Sites with nodes are more likely to be picked.
     fn site(&mut self) -> String {
         let of_nodes = self.scenario.nodes.iter().map(|it| &it.site);
         let sites: Vec<String> = of_nodes
@@ -201,8 +201,8 @@ impl Draw {
                 (step.permille, step.delay) =
                     (permille, delay * u32::from(action == Action::Delay));
             }
-            // The first node never moves, so that a node that has moved and lost its disk can still join
-            // through it.
+            // Never give the first node a new address. A node that has changed its address and lost its disk
+            // needs the first node to rejoin.
             Family::Move if node != "n1" => {
                 self.add(span, Action::Kill, &node);
                 self.add(instant, Action::Move, &node);

@@ -70,7 +70,7 @@ pub enum Action {
     Deploy,
     /// Like [`Self::Deploy`], followed by `roundsman reload`.
     Reload,
-    /// `roundsman drain`.
+    /// `roundsman drain` is run for a node.
     Drain,
     /// `roundsman forget` is run for the nodes in `on`, through the API of the nodes in `by`.
     Forget,
@@ -100,8 +100,8 @@ pub enum Action {
     /// A job reports a failure to a node in `by`.
     Fail,
 
-    /// Targets are created or replaced through the API of a node in `by`, as discovery does. `edition`
-    /// selects the version of their definitions.
+    /// Targets are created or replaced through the API of a node in `by`, as discovery does. The step's
+    /// `edition` field selects which version of each target's definition is written.
     Put,
     /// Targets are deleted through the API of a node in `by`.
     Delete,
@@ -141,8 +141,8 @@ pub enum Subject {
 }
 
 impl Action {
-    /// The kind of thing that a step's `on` names. This relies on the variants being declared in the order of
-    /// [`Subject`].
+    /// Returns whether this action applies to sites, nodes, targets or sinks. The code relies on the actions
+    /// being declared in groups, in that order.
     #[must_use]
     pub fn subject(self) -> Subject {
         match self {
@@ -153,7 +153,7 @@ impl Action {
         }
     }
 
-    /// Whether it is a fault of the machines or the network that the nodes run on.
+    /// Whether the action is a fault of the machines or the network that the nodes run on.
     #[must_use]
     pub fn is_infrastructure_fault(self) -> bool {
         self < Self::Standalone

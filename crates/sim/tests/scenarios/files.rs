@@ -16,7 +16,7 @@ fn names(letters: &str) -> String {
 }
 
 impl Rollout {
-    /// No node runs at first.
+    /// Creates a scenario with `hosts` nodes, all of which are stopped at first.
     fn new(seed: u64, hosts: u32) -> Self {
         let targets = ('a'..='z').map(|it| format!("target {it} interval=1s api={}\n", it == 'z'));
         let mut script = Script::new(&format!(
@@ -88,7 +88,7 @@ impl Rollout {
             .ok_or(lists)
     }
 
-    /// The numbers of live and of known members on a node.
+    /// Returns (live members, known members), as the node `host` counts them.
     fn seen_of_known(&self, host: u32) -> Option<(usize, usize)> {
         let cluster = self.0.cluster();
         let (_, view, _) = cluster.views().find(|it| it.0 == host as usize)?;
@@ -96,7 +96,7 @@ impl Rollout {
     }
 }
 
-/// The seconds to wait until a new cluster's config is settled. In the first minute, it is easily replaced.
+/// The seconds to run a new cluster, to get past the first minute, in which the majority's config file wins.
 const SETTLED: u64 = 75;
 
 /// Starts `hosts` nodes with the config `file`, and runs them for `SETTLED` seconds.
@@ -255,7 +255,7 @@ fn the_newest_file_wins_after_rollouts_on_both_sides_of_a_partition() {
     let mut rollout = cluster(50, 5, "a");
     rollout.cut(&[3, 4], 60);
     rollout.run(20);
-    // Node 3 reloads its unchanged file many times. This must not make its config count as newer.
+    // Reloading an unchanged file must not make node 3's config count as newer, however often it is reloaded.
     for _ in 0..10 {
         rollout.reload(3, "a");
         rollout.run(1);
@@ -310,7 +310,7 @@ fn the_larger_cluster_keeps_its_file_when_two_clusters_merge() {
     for (small, large) in [([0, 1], [2, 3, 4]), ([3, 4], [0, 1, 2])] {
         let mut rollout = Rollout::new(90, 5);
         rollout.cut(&small, 200);
-        // The smaller cluster is older, and is also the last to reload its file.
+        // The smaller cluster starts first and reloads its file last. Neither must make its file win.
         small.iter().for_each(|host| rollout.start(*host, "s"));
         rollout.run(20);
         large.iter().for_each(|host| rollout.start(*host, "lm"));
@@ -318,7 +318,7 @@ fn the_larger_cluster_keeps_its_file_when_two_clusters_merge() {
         small.iter().for_each(|host| rollout.reload(*host, "st"));
         rollout.run(5);
         assert_eq!(rollout.checked(small[0]), "st");
-        // The partition ends. Although it was long, the two clusters find each other and merge.
+        // The 200 s partition ends during this wait. The two clusters must then find each other and merge.
         all_check_after(&mut rollout, 100, "lm");
         assert_eq!(rollout.seen_of_known(0), Some((5, 5)));
     }

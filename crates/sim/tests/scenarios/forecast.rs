@@ -160,8 +160,8 @@ fn clusters_with_extreme_settings_can_be_simulated() {
     }
 }
 
-/// After a takeover, the new owner checks the target at once, ahead of its long interval. The `NoBurst`
-/// invariant must allow this early check.
+/// After a takeover, the new owner checks the target without waiting for its long interval. The `NoBurst`
+/// invariant, which requires checks to keep their schedule, must allow this early check.
 #[test]
 fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
     let simulation = Simulation {
@@ -194,7 +194,7 @@ fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
     }
 }
 
-/// A node that hands a target to another owner must keep the target's definition until its vote has ended.
+/// If a target changes owner during a vote, the old owner must keep its definition until the vote ends.
 #[test]
 fn a_vote_completes_after_its_target_is_handed_over() {
     for seed in 0..30 {
@@ -257,7 +257,7 @@ fn a_target_marked_down_by_a_minority_without_votes_is_reported_as_a_false_alarm
     );
 }
 
-/// The cluster in the README.
+/// Returns the simulation that the README uses as its example.
 fn of_the_readme(seed: u64, minutes: u64) -> Simulation {
     Simulation {
         targets: 1_000,

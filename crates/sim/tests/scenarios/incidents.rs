@@ -4,8 +4,8 @@ use sim::{Run, State};
 
 use crate::script::{holds, parse, received, simulate};
 
-/// The alerts whose name starts with `prefix`, as (second of arrival, `true` for a problem or `false` for a
-/// recovery).
+/// Returns (second of arrival, is_problem) for each alert whose name starts with `prefix`. `is_problem` is
+/// false for a recovery.
 fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
     let notifications = run.record.notifications.iter();
     let all = notifications.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
@@ -628,8 +628,8 @@ fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
 
 #[test]
 fn a_restart_of_all_nodes_that_saw_an_outage_does_not_end_it() {
-    // Each case is (nodes, `confirm`, the nodes that see the outage). In the last two cases the votes are
-    // tied, so the outage is unconfirmed.
+    // Each case is (cluster size, number of voters, nodes that see the outage). In the last two cases, one
+    // node sees the outage and one does not, so the vote is tied and the outage is unconfirmed.
     let cases = [(5, 2, "n1,n2,n3"), (3, 1, "n1"), (2, 2, "n1")];
     let steps = ["100s..110s stop", "100s..190s stop", "100s..190s kill"];
     for ((count, confirm, by), step) in cases.into_iter().flat_map(|it| steps.map(|s| (it, s))) {

@@ -15,7 +15,7 @@ fn script(nodes: u32, every: u64) -> Script {
     script
 }
 
-/// A standalone node and a cluster, each with a job that is due every 20 s and has just reported.
+/// Returns scripts for one node and for three. Each has a job that is due every 20 s and has just reported.
 fn scripts() -> [Script; 2] {
     [1, 3].map(|nodes| {
         let mut script = script(nodes, 20);
@@ -198,7 +198,7 @@ fn a_jobs_deadline_is_postponed_while_the_api_refuses_connections() {
         script.during(90, "overload *");
         expect(&mut script, 50, State::Unknown);
         assert_eq!(alerts(&script, "job"), [""; 0]);
-        // The API also refuses the job's next heartbeat, so the sink is notified that the job is unchecked.
+        // The API is overloaded for the next heartbeat too, so the sink learns that the job is unchecked.
         expect(&mut script, 40, State::Unknown);
         assert_eq!(notified_states(&script), [sim::State::Unchecked]);
         expect(&mut script, 30, State::Down);

@@ -11,8 +11,8 @@ fn sites(accesses: &str) -> String {
     (1..).zip(accesses.split(' ')).map(site).collect()
 }
 
-/// Runs a cluster for a minute with round trips of 2 to 300 ms and up to 2% loss. Test messages start only in
-/// the last seconds, so the nodes must detect broken links from their ordinary traffic.
+/// Runs a cluster with round trips of 2 to 300 ms and up to 2% loss. The scenario's `ping` step starts only
+/// after a minute. Until then, the nodes must detect broken links from their ordinary traffic.
 #[track_caller]
 fn links_work(declarations: &str, steps: &str) {
     for seed in world::seeds(3) {

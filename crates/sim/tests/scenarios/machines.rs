@@ -1,4 +1,4 @@
-//! A standalone node with clock jumps, stalls, crashes and overload, at the sizes that the manual gives.
+//! Tests a standalone node under clock jumps, stalls, crashes and overload, with the manual's target counts.
 
 use sim::{Invariant, Run, State};
 

@@ -42,7 +42,7 @@ fn a_new_state_appears_in_the_api_only_after_it_is_on_disk() {
     assert!(shown("0.001s") + Duration::from_millis(200) < shown("1s"));
 }
 
-/// `docs/internals/simulator.md` gives the measurement on real nodes: 10 µs per target.
+/// On real nodes, the longest turn takes 10 µs per target (see `docs/internals/simulator.md`).
 #[test]
 fn the_longest_event_loop_turn_is_within_a_factor_of_two_of_real_nodes() {
     for targets in [2_000, 8_000] {

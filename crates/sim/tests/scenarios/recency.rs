@@ -74,7 +74,7 @@ fn the_long_absence_of_one_node_leaves_no_gap() {
         let run = holds(&format!(
             "end 300s\nnode n count=3\n{TARGETS}\n140s..200s {step}"
         ));
-        // n1 (index 0) returns at 200 s. At 205 s it may still show stale targets, until a watermark arrives.
+        // n1 (index 0) returns at 200 s. At 205 s it may lack a watermark, so allow stale targets then.
         let is_excused = |(node, _, second): &(usize, usize, u64)| *node == 0 && *second == 205;
         assert!(not_up(&run, 205).iter().all(is_excused), "{step}");
         assert_eq!(not_up(&run, 265), [], "{step}");

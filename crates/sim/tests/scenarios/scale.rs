@@ -38,7 +38,7 @@ fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
 
 #[test]
 fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
-    // 60 checks of half a second are due per second, and there is capacity for 40.
+    // 60 checks are due per second. Each takes 0.5 s and 20 run at once, so the node can complete only 40.
     let run = simulate(
         "end 220s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
              target t count=300 interval=5s timeout=0.5s fall=1 local=true\n\

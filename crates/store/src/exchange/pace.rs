@@ -11,7 +11,7 @@ use super::CONFIRM_EVERY;
 const INITIAL: usize = 4 << 10;
 const MIN: usize = 1 << 10;
 const MAX: usize = 64 << 10;
-/// The part size doubles if a confirmation takes at most this much longer than the fastest one so far.
+/// Parts (sync messages) double in size if a confirmation is at most this much slower than the fastest one.
 const QUEUEING: Duration = Duration::from_millis(250);
 /// Parts do not grow if a confirmation takes longer than this. The value allows for satellite links.
 const SLOW: Duration = Duration::from_millis(1_200);
@@ -22,7 +22,7 @@ const CONGESTED: Duration = Duration::from_millis(1_600);
 pub(super) struct Pace {
     size: usize,
     fastest: Duration,
-    /// How many bytes over budget the current group of [`CONFIRM_EVERY`] parts is, at `size` bytes per part.
+    /// The bytes by which the parts in the current group of [`CONFIRM_EVERY`] have exceeded `size` so far.
     excess: usize,
 }
 
@@ -39,9 +39,9 @@ impl Pace {
         self.size
     }
 
-    /// The bytes available to the next part. An oversized entry uses up the budget of the following parts in
-    /// its group of [`CONFIRM_EVERY`], which may then be empty. This keeps the eight parts in flight from all
-    /// holding oversized entries.
+    /// Returns the size limit for the next part. If a large entry made a part exceed its limit, the excess is
+    /// deducted from the next parts in its group of [`CONFIRM_EVERY`], which may then be empty. This prevents
+    /// all eight unconfirmed parts from being oversized at once.
     pub(super) const fn budget(&self) -> usize {
         self.size.saturating_sub(self.excess)
     }
@@ -54,7 +54,7 @@ impl Pace {
         };
     }
 
-    /// Adjusts the part size after a confirmation that took `latency`. `size` was the confirmed part's limit.
+    /// Adjusts the part size after a part was confirmed in `latency`. `size` is the limit that this part had.
     pub(super) fn confirmed(&mut self, size: usize, latency: Duration) {
         self.fastest = self.fastest.min(latency);
         if latency > CONGESTED {

@@ -29,14 +29,15 @@ const PUSHED_MAX: usize = 64;
 /// The exchanges that this node has requested from one peer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Requests {
-    /// Oldest first.
+    /// The latest requests, oldest first.
     recent: VecDeque<Request>,
-    /// The peer may still respond to the latest request.
+    /// Whether this node is waiting for a response to the latest request.
     is_pending: bool,
     /// How long to wait for a response: about twice the measured time from a request to its first part.
     timeout: Duration,
     running: Option<Running>,
-    /// The disk transaction that stores the final entries of the most recent large exchange.
+    /// The disk transaction that stores the last entries of the latest large sync. No new sync is requested
+    /// until this transaction is on disk.
     completed_in: Option<FlushId>,
 }
 
@@ -53,11 +54,12 @@ struct Running {
     exchange: u32,
     next: u32,
     advanced_at: Time,
-    /// No part has arrived for [`STALL`], which was reported to the sender.
+    /// Whether no part has arrived for [`STALL`], and the sender has been told about the stall.
     is_stalled: bool,
     /// The entries of a reset (full resync), which are merged only when the last part arrives.
     buffered: Entries,
-    /// In a reset, the dots of the sender's entries received so far. Used if that list spans several parts.
+    /// In a full resync, the sender lists the dots of all its entries. If that list is split over several
+    /// parts, the pieces are collected here.
     live: Live,
 }
 
@@ -114,8 +116,9 @@ impl Requests {
         self.is_pending = true;
     }
 
-    /// Accepts part `number`: takes the exchange out of `self.running`, or starts one for part 0, and returns
-    /// it with `next` advanced. Returns `None` if the part is unexpected.
+    /// Records the arrival of part `number`, and returns the updated state of its exchange, or `None` if the
+    /// part is unexpected. Part 0 creates the state. For later parts, the state is moved out of
+    /// `self.running`.
     fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
         let (buffered, live) = if number == 0 {
             self.measure(now, exchange).then(Default::default)?
@@ -152,7 +155,7 @@ impl Requests {
         true
     }
 
-    /// Forgets the request for a completed exchange. Earlier requests are now redundant, so they go too.
+    /// Removes the request for a completed exchange, and all earlier requests, which are now redundant.
     fn finish(&mut self, exchange: u32) {
         let Some(at) = self.recent.iter().position(|it| it.exchange == exchange) else {
             return;
@@ -181,14 +184,14 @@ impl Requests {
 impl Store {
     /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is running.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        // A request lists only the dots that are on disk. While the entries of a large exchange still wait
-        // for the disk, do not send one: it would fetch the same entries again.
+        // Send no request while the entries of a large sync are waiting for the disk. A request lists only
+        // the dots on disk, so the peer would send those entries again.
         let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
         let is_writing = |it: &Peer| unwritten.is_some() && it.requests.completed_in >= unwritten;
         if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
             return;
         }
-        // Use a new random id. With a reused id, parts of two exchanges could pass for one complete exchange.
+        // Give each exchange a random id, so that parts of two exchanges cannot be mistaken for one exchange.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
         if !requests.is_idle(self.now, answer) {
@@ -205,8 +208,8 @@ impl Store {
         self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
-    /// Whether a node other than `peer` is sending a large reset (full resync) that is making progress and is
-    /// past part `number`. If so, callers avoid a second reset, because each one buffers the whole store.
+    /// Whether a node other than `peer` is sending a large full resync that is advancing and is past part
+    /// `number`. Callers use this to avoid two full resyncs at once, because each buffers the whole store.
     fn has_reset_beyond(&self, peer: NodeId, number: u32) -> bool {
         let others = self.peers.iter().filter(|(id, _)| **id != peer);
         let mut running = others.filter_map(|(_, it)| it.requests.running.as_ref());
@@ -237,9 +240,9 @@ impl Store {
             return;
         }
         let Some(mut running) = requests.advance(self.now, exchange, number) else {
-            // The part is out of order, so this exchange cannot be used to adopt the sender's version vector.
-            // Unless this is a full resync (`whole`), the entries are still safe to merge: the sender has
-            // checked that this node missed no garbage-collected write.
+            // The part is out of order, so the sync is incomplete and must not advance the version vector.
+            // Its entries can be merged anyway, except in a full resync (`whole`). In an ordinary sync, the
+            // sender has checked that this node missed no garbage-collected write.
             if !whole && requests.contains(exchange) {
                 self.merge_part(from, &entries, true);
             }
@@ -247,8 +250,8 @@ impl Store {
         };
         let next = running.next;
         if whole {
-            // In a full resync, garbage collection may have erased which writes these entries replaced.
-            // Buffer them until the last part, which lists the sender's entries and so shows what to drop.
+            // This is a full resync, whose entries may no longer name the writes that they replaced. Buffer
+            // the entries until the last part, which tells this node which of its own entries to drop.
             running.buffered.append(&mut entries);
         }
         if let Some(piece) = marker.take_if(|it| it.is_piece()) {

@@ -17,12 +17,13 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 /// The maximum number of unconfirmed parts.
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
-/// The maximum number of dots per part when a [`Live`] list is split. A dot takes one to eight bytes.
+/// A full resync lists the dots of all the sender's entries ([`Live`]). If that list must be split, each
+/// message holds at most this many dots. A dot takes one to eight bytes.
 const LIVE_DOTS_MAX: usize = 16 << 10;
 /// The maximum number of entries that one call of `queue_missing` queues for sending. Queueing millions at
 /// once would stall the caller.
 const SCAN_MAX: usize = 1 << 15;
-/// How many entries of one origin are sent in a row.
+/// The number of entries of one origin that are sent before the next origin's entries.
 const RUN: usize = 64;
 
 /// An outgoing exchange.
@@ -33,16 +34,16 @@ pub(super) struct Transfer {
     resets: bool,
     /// The entries that have not been sent yet.
     queue: VecDeque<(EntryId, Slot, u64)>,
-    /// The progress of `queue_missing`, per origin: the dots that need no further scan, and the entry at
-    /// which the last scan stopped. Entries that arrive after a scan are still queued before the last part.
+    /// For each origin, (the dots that are already queued or need not be sent, the entry at which
+    /// `queue_missing` resumes). `queue_missing` runs again before the last part, to pick up new entries.
     scanned: Vec<(Seen, Option<EntryId>)>,
-    /// If the [`Marker`] is too large for one part, the encoded parts that carry it, in the order of sending.
+    /// The encoded parts that remain to be sent, in order, if the final [`Marker`] had to be split.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
     confirmed: u32,
     /// The parts sent but not yet confirmed.
     unconfirmed: VecDeque<InFlight>,
-    /// The final part, which carries the [`Marker`], has been built.
+    /// Whether the final part, which carries the [`Marker`], has been built.
     has_marker: bool,
     /// The number of [`PROBE`]s sent to find out whether parts were lost.
     probes: u32,
@@ -56,7 +57,8 @@ struct InFlight {
     /// The size limit that applied when this part was built.
     size: usize,
     sent_at: Time,
-    /// The value of [`Transfer::probes`] when this part was last sent.
+    /// The value of [`Transfer::probes`] when this part was last sent. If the receiver echoes a later probe
+    /// without having confirmed this part, the part was lost.
     probes: u32,
 }
 
@@ -120,14 +122,15 @@ impl Store {
         });
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
-        // Keep the transfer for resends only if it has several parts. A receiver can ask for a resend only
-        // after it has received a part, and a one-part transfer is complete by then.
+        // A receiver can ask for a resend only after it has received a part. A transfer with a single part is
+        // complete by then, so keep only longer transfers.
         if transfer.next() > 1 {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
     }
 
-    /// Handles a confirmation of the parts below `next` or, if `next` is at least [`PROBE`], an echoed probe.
+    /// Handles the receiver's confirmation of all parts below `next`. If `next` is at least [`PROBE`], the
+    /// message is instead the echo of a probe, an empty part that tests whether earlier parts were lost.
     pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
         let running = &mut self.peers.entry(from).or_default().transfer;
         let Some(mut transfer) = running.take_if(|it| it.exchange == exchange) else {
@@ -167,14 +170,14 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Handles the echo of a [`PROBE`]. If the oldest unconfirmed part was sent before that probe, the part
-    /// was lost, because streams keep their order. The unconfirmed parts are then resent.
+    /// Handles the receiver's echo of a [`PROBE`]. Streams keep their order, so a part that was sent before
+    /// the probe and is unconfirmed has been lost. In that case, resends the unconfirmed parts.
     fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
         let first = transfer.unconfirmed.front();
         if first.is_none_or(|part| part.probes >= probe) {
             return;
         }
-        // `send_from_disk` may still be holding back the final part. That part is not lost, so skip it.
+        // The final part may not have been sent yet, because it waits for the disk. If so, do not resend it.
         let is_held = transfer.has_marker && self.deferred_markers.iter().any(|held| held.1 == to);
         let count = transfer.unconfirmed.len() - usize::from(is_held);
         for part in transfer.unconfirmed.iter_mut().take(count) {
@@ -291,8 +294,8 @@ impl Store {
         else {
             return (bytes, false);
         };
-        // Older releases read the `live` list only from the final part. Move the list into separate parts
-        // only if the final part would otherwise be too large.
+        // `live` lists the dots of all entries for a full resync. Older releases read it only from the final
+        // part, so split it into separate parts only if the final part exceeds `PART_MAX`.
         let Some(live) = marker.live.as_mut().filter(|_| bytes.len() > PART_MAX) else {
             return (bytes, true);
         };
@@ -316,8 +319,8 @@ impl Store {
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
-        // Hold at most two final parts per peer: the oldest and this one. The oldest must stay, or a peer
-        // that repeats its request faster than the disk writes would never get a response.
+        // Keep at most two waiting responses per peer: the oldest and this one. If the oldest were dropped
+        // too, a peer that repeats its request faster than the disk writes would never get a response.
         let mut is_oldest = true;
         self.deferred_markers
             .retain(|held| held.1 != to || std::mem::take(&mut is_oldest));

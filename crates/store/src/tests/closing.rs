@@ -6,7 +6,8 @@ use base::Version;
 use super::cluster::is_push;
 use super::*;
 
-/// Node 3 writes and goes offline, and the other two nodes close its origin.
+/// Node 3 writes and goes offline. The other two nodes then close its origin (mark it as finished). Returns
+/// the cluster, node 3's store and that origin.
 fn closed_while_away() -> (TestCluster, Store, Origin) {
     let mut cluster = TestCluster::new(3, 1);
     cluster.put(3, "k", "v");
@@ -37,8 +38,8 @@ fn the_origin_of_a_removed_node_is_closed_and_its_values_stay_readable() {
     }
 }
 
-/// Regression test: a write under a closed origin was ignored. A node then reported the write's dot as seen,
-/// but held neither that write nor one that replaced it.
+/// Regression test: a node ignored a write whose origin it had closed (marked as finished). It then reported
+/// the write's dot as seen, but held neither that write nor one that replaced it.
 #[test]
 fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     let (mut cluster, away, origin) = closed_while_away();
@@ -59,8 +60,8 @@ fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
     }
 }
 
-/// Regression test: a node had missed garbage-collected writes of a closed origin, but could not tell this
-/// from a push. It merged the pushed entry, and kept a stale entry next to it.
+/// Regression test: pushes did not reveal that the receiver had missed garbage-collected writes of a closed
+/// (finished) origin. The receiver merged the pushed entry, and kept a stale entry for the same key.
 #[test]
 fn a_node_that_missed_the_closing_of_an_origin_ignores_pushed_entries_until_it_has_synced() {
     let (mut cluster, away, _) = closed_while_away();
@@ -95,7 +96,7 @@ fn a_node_that_missed_the_closing_of_an_origin_ignores_pushed_entries_until_it_h
     assert_eq!(cluster.store(3).entries(b"k").len(), 1);
 }
 
-/// Regression test: an entry was overwritten, but its copy under a new origin survived next to the new value.
+/// Regression test: one node overwrote an entry while another moved it to a new origin. Both values survived.
 #[test]
 fn an_entry_moved_to_a_new_origin_is_dropped_if_the_original_was_overwritten_elsewhere() {
     for towards in [(1, 4), (4, 1)] {
@@ -135,7 +136,7 @@ fn an_entry_moved_to_a_new_origin_is_dropped_if_the_original_was_overwritten_els
 }
 
 /// Creates `size` stores. The last one writes a key, deletes it, and goes offline. Its peers receive only the
-/// delete, so they have a gap in that origin's sequence. Also returns the version of the delete.
+/// delete, so they have a gap in that origin's sequence. Returns the cluster and the version of the delete.
 fn delete_beyond_a_gap(size: u64) -> (TestCluster, Version) {
     let mut cluster = TestCluster::new(size, 1);
     cluster.set_loss(100);
@@ -151,8 +152,8 @@ fn delete_beyond_a_gap(size: u64) -> (TestCluster, Version) {
     (cluster, delete)
 }
 
-/// Regression test: a node that had a target owner's last write assumed that it had all earlier ones too. It
-/// then reported its responses as fresh, although a write was missing.
+/// Regression test: a node that had an origin's latest write assumed that it had all earlier ones too. It
+/// then marked its API responses as fresh, although a write was missing.
 #[test]
 fn having_a_write_does_not_imply_having_the_earlier_writes_of_its_origin() {
     let (cluster, last) = delete_beyond_a_gap(2);

@@ -8,7 +8,7 @@ use world::{Disk, Effect, Host, Link, Node, Packet, World};
 
 use crate::{Config, Defect, FlushId, Input, Message, Output, Record, Store};
 
-/// A store's id is its port.
+/// Returns the address of store `id`, which has the id as its port.
 fn address(id: u64) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], u16::try_from(id).expect("a few stores")))
 }
@@ -17,7 +17,7 @@ fn id_at(address: SocketAddr) -> u64 {
     address.port().into()
 }
 
-/// Store 1 outside a cluster, so that the test decides when its disk confirms a write.
+/// Creates a store outside any cluster, so that the test decides when its disk confirms a write.
 pub(super) fn lone_store() -> Store {
     Store::new(Config::lan(NodeId(1), Origin(1), 1), Vec::new()).expect("valid settings")
 }
@@ -90,7 +90,7 @@ impl Node for Store {
     }
 }
 
-/// Stores identified by ids from 1.
+/// A simulated cluster of stores, whose ids start at 1.
 pub(super) struct TestCluster {
     pub(super) world: World<Store>,
     pub(super) confirmed: Vec<Version>,
@@ -175,7 +175,7 @@ impl TestCluster {
         self.world.network.default.loss = percent * 10;
     }
 
-    /// The bytes that a store has sent so far.
+    /// Returns the number of bytes that a store has sent so far.
     pub(super) fn sent(&self, id: u64) -> u64 {
         self.world.network.sent(self.host(id)).total()
     }
@@ -224,7 +224,7 @@ impl TestCluster {
         self.world.intercept();
         let requester = self.world.node_mut(self.host(a)).expect("it runs");
         let pull = Message::Pull(requester.hash());
-        // Let earlier exchanges time out.
+        // A store requests no new sync while an earlier one is pending, so let earlier syncs time out.
         self.world.skip(Duration::from_secs(11));
         self.input(b, datagram(a, &pull));
         let takes_part = |address| [a, b].contains(&id_at(address));

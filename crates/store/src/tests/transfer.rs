@@ -17,8 +17,8 @@ fn link(delay_ms: u64, kbits: u64) -> Link {
     }
 }
 
-/// Two stores, of which the second has missed `count` values of `size` bytes. With `resets`, it has
-/// also missed a delete whose tombstone is gone, so it needs a full resync.
+/// Creates two stores, of which the second has missed `count` values of `size` bytes. If `resets` is true,
+/// that store has also missed a delete whose tombstone was garbage-collected, so it needs a full resync.
 fn backlog(link: Link, count: usize, size: usize, resets: bool) -> TestCluster {
     let mut cluster = TestCluster::new(2, 1);
     let away = cluster.take_offline(2);
@@ -99,7 +99,7 @@ fn a_large_backlog_is_queued_in_bounded_batches_and_arrives_completely() {
         let mut most = 0;
         converge(&mut cluster, |cluster, step| {
             let queued = cluster.store(1).queued_for_transfers();
-            // The sender queues at most 32,768 entries per scan. Overwrite those where the first one ends.
+            // The sender queues 32,768 entries at a time. Overwrite the entries around the first batch's end.
             if is_overwritten && most == 0 && queued > 0 {
                 (32_700..32_800)
                     .for_each(|n| cluster.put(1, &format!("{n:05}"), &step.to_string()));

@@ -48,7 +48,7 @@ impl<N: Node> World<N> {
             Fault::Move(moved) => return self.relocate(moved),
             Fault::Heal => {
                 self.network.heal();
-                // Messages in transit are lost with their connections.
+                // Healing resets the connections, so drop the stream messages that are in transit.
                 self.agenda
                     .take_if(|event| matches!(event, Event::Stream(..)));
             }

@@ -386,7 +386,7 @@ fn a_delivery_record_that_precedes_its_outage_causes_no_recovery_for_a_target_wi
     harness.run_minutes(1);
     assert_eq!(harness.received(), ["Begins 0 web"]);
 
-    // Another node has sent an outage, and its delivery record arrives before the status.
+    // Another node has sent an outage alert. Its delivery record arrives before the target's `Down` status.
     let outage = incident(Kind::Outage, harness.wall());
     let key = Key::Delivery("oncall".into(), "web".into());
     let mut records = DeliveryRecord::decode_all([harness.entries[&key].as_slice()]);

@@ -9,7 +9,7 @@ impl Harness {
         self.set_state_with(name, State::Down, |s| s.depends_on = [parent.into()].into());
     }
 
-    /// Makes `db` flap, with all of its changes at the current time.
+    /// Sets the state of the target `db`, and marks it as flapping with three outages at the current time.
     fn flap(&mut self, state: State) {
         self.set_state_with("db", state, |db| {
             let flapping = Incident {

@@ -87,8 +87,8 @@ fn an_event_that_was_not_emitted_before_a_crash_is_emitted_after_the_restart() {
     assert_eq!(third.events, [""; 0]);
 }
 
-/// Each restart gives the node a new origin in the store. Fails if every old origin leaves a record on disk
-/// forever. A node without peers does not need such records.
+/// Each restart gives the node a new origin in the store. A node without peers needs no record of its old
+/// origins, so such records must not pile up on disk.
 #[test]
 fn the_disk_does_not_grow_with_the_number_of_restarts() {
     let mut disk = BTreeMap::new();

@@ -57,8 +57,8 @@ fn nodes_that_swap_addresses_keep_their_identities() {
     }
 }
 
-/// Regression: peers kept pinging the node that had this address before, in that node's wire version. The new
-/// node dropped those packets, and did not add their senders as members.
+/// Regression: peers kept pinging the wiped node's address in the wire version of the node that was there
+/// before. The wiped node dropped those packets, and did not add their senders as members.
 #[test]
 fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
     for wire in [WIRE, WIRE_OLDEST] {
@@ -71,8 +71,8 @@ fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
     }
 }
 
-/// Regression: peers did not suspect the killed node yet, so they kept using its wire version for packets to
-/// its address.
+/// Regression: until peers suspected a killed node, they kept using its wire version for packets to its
+/// address, even if a node of an older release had taken that address.
 #[test]
 fn a_node_that_reuses_the_address_of_a_just_killed_node_gets_packets_in_its_own_wire_version() {
     let mut cluster = TestCluster::new(4, 8);

@@ -14,8 +14,8 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
     cluster.inject(requester, at, &Section::VoteRequest(request));
 }
 
-/// A node that hands a target over tells the agent to drop the target's definition. Fails if it does so while
-/// a probe for another node's vote still needs the definition.
+/// A node that hands a target over tells the agent to drop the target's definition. The node must delay that
+/// request while a probe for another node's vote still needs the definition.
 #[test]
 fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     let mut cluster = TestCluster::new(3, 1);

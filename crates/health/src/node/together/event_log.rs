@@ -19,7 +19,7 @@ fn summaries(events: &[Event], name: &str) -> Vec<(u64, String)> {
     of_name.map(summary).collect()
 }
 
-/// If the numbers restarted, a client would receive events twice or miss new ones.
+/// If sequence numbers began again after a restart, a client would receive events twice or miss new ones.
 #[test]
 fn events_keep_their_sequence_numbers_across_restarts_and_new_ones_follow() {
     let mut cluster = TestCluster::settled(3, 3);

@@ -5,7 +5,7 @@ use world::Link;
 use super::*;
 use crate::file::File;
 
-/// Too many targets to send to a new node in one burst, so that its store sync takes several steps.
+/// This many targets do not fit in one burst, so a new node's first store sync takes several steps.
 const TARGETS: usize = 300;
 
 fn real_file() -> Vec<Arc<Definition>> {
@@ -35,7 +35,7 @@ fn hosts(count: usize, defect: Option<Defect>) -> TestCluster {
 }
 
 /// A cluster whose last `old` hosts have run with `real_file` for over a minute. The first `new` hosts have
-/// not started. Their names sort first, so once they join, they delete the store's unused entries.
+/// not started. The node whose name sorts first deletes unused store entries, so a new host will do so.
 fn established(new: usize, old: usize, defect: Option<Defect>) -> TestCluster {
     let mut cluster = hosts(new + old, defect);
     (new..new + old).for_each(|at| boot_with(&mut cluster, at, real_file()));
@@ -47,7 +47,7 @@ fn set_link(cluster: &mut TestCluster, from: usize, to: usize, link: Option<Link
     cluster.world.network.set(host(from), host(to), link);
 }
 
-/// Boots the `new` new hosts, and runs until host 0 has part of the data of the first established host.
+/// Boots the first `new` hosts over slow links, and runs until host 0 has some of the cluster's targets.
 fn begin_sync(cluster: &mut TestCluster, new: usize) {
     let slow = Link {
         bytes_per_second: 150_000,
@@ -236,7 +236,7 @@ fn a_new_cluster_starts_although_some_peers_are_missing() {
 fn the_config_is_kept_when_new_nodes_replace_the_node_that_loaded_it() {
     for (new, old) in [(1, 2), (2, 2), (1, 3)] {
         let mut cluster = established(new, old, None);
-        // The other nodes have not read the edited file.
+        // Only host `new` reloads the edited file. The other running nodes keep the old file.
         cluster.file.push(target("added", 0));
         cluster.reload(new, Cause::Requested);
         cluster.run(5);

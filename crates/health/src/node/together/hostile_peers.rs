@@ -172,7 +172,7 @@ fn run_scenario(seed: u64) {
     }
 }
 
-/// Fails if arithmetic on a number from a peer can overflow.
+/// Peers send extreme numbers here, so this test fails if arithmetic on a peer's number can overflow.
 #[test]
 fn no_packet_or_write_from_an_authenticated_peer_crashes_a_node() {
     for seed in 0..60 {

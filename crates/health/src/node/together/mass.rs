@@ -14,8 +14,8 @@ fn fail_every(cluster: &mut TestCluster, nth: usize) {
     }
 }
 
-/// Fails if voters serve vote requests first in, first out. With a long queue, each request would time out
-/// and be repeated before its vote arrives, so only the first few outages would ever be confirmed.
+/// Voters must not serve vote requests first in, first out. In a long queue, each request would time out and
+/// be repeated before its vote arrives, so only the first few outages would ever be confirmed.
 #[test]
 fn half_of_all_targets_fail_at_once_and_all_go_down_and_recover() {
     let mut cluster = TestCluster::new(3, 1_200);

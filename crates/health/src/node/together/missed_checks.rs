@@ -52,7 +52,6 @@ fn a_nodes_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedul
             let name = &target.name;
             let most = usize::try_from(due).unwrap() + 1;
             assert!(starts.len() <= most, "{name}: {starts:?}");
-            // The last checks are on schedule again.
             let last: Vec<_> = starts.iter().rev().take(2).collect();
             let span = last[0].since(*last[1]);
             let is_on_schedule =

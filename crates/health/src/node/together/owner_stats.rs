@@ -124,11 +124,11 @@ fn a_node_that_does_not_own_the_target_responds_without_statistics() {
         cluster.inject(one, other, &request(7, target));
     }
     cluster.run_ms(5);
-    // No request on `one` is waiting for these responses.
+    // Node `one` never sent the injected requests, so it drops both responses.
     assert_eq!(cluster.node(one).dropped().all_stats, 2);
     let (_, stats) = cluster.owner_stats(one, "nowhere");
     assert_eq!(stats, Err(Missing::NoTarget));
-    // The owner has just handed the target over, and the requesting node does not know yet.
+    // Inject an empty response, as from an owner that has just handed the target over.
     let owner_name = format!("n{owner}");
     cluster.hosts[owner].ignores_stats_requests = true;
     cluster.handle(one, Input::StatsRequest(Request(9), "t0".into()));
@@ -181,7 +181,7 @@ fn stats_requests_over_the_limit_are_rejected_and_the_pending_ones_time_out() {
     assert_eq!(cluster.hosts[1].stats.len(), 1_500);
     let last = cluster.hosts[1].stats.last().expect("many").0;
     assert!(last.since(from) < Duration::from_millis(520));
-    // A new request is accepted again.
+    // The pending requests have timed out, so a new request is accepted instead of being rejected at once.
     cluster.handle(1, Input::StatsRequest(Request(9_999), name));
     assert_eq!(cluster.hosts[1].stats.len(), 1_500);
 }

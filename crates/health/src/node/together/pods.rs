@@ -3,7 +3,7 @@
 use super::*;
 
 const AFTER: Duration = Duration::from_secs(10);
-/// Enough seconds to detect dead nodes, to wait for `AFTER`, and to gossip that they are forgotten.
+/// The seconds needed to detect dead nodes, wait for `AFTER`, and gossip that those nodes are forgotten.
 const SETTLE: u64 = 40;
 
 /// Runs for `seconds`. Meanwhile, the hosts in `on` resolve the DNS name to the hosts in `listed`.

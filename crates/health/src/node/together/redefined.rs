@@ -79,8 +79,8 @@ fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded
     }
 }
 
-/// The second reload restores the original file. Fails if it reuses the first reload's revision number, and
-/// skips the entries that match the original file although the first reload has changed them.
+/// The second reload restores the original file. It must get its own revision number, and must rewrite the
+/// entries that the first reload changed, although those changes are not on disk yet.
 #[test]
 fn a_second_reload_takes_effect_everywhere_although_the_first_is_not_on_disk_yet() {
     for rise in 3..12 {
@@ -110,7 +110,7 @@ fn vote_rounds(cluster: &TestCluster, at: usize) -> Vec<u64> {
     requested.collect()
 }
 
-/// If a number were reused, a late vote for the previous process could count for a different target.
+/// If a vote round's number were reused, a late vote from before the restart could count for another target.
 #[test]
 fn vote_round_numbers_are_not_reused_after_a_restart() {
     let mut cluster = TestCluster::settled(3, 12);
@@ -144,7 +144,7 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
             cluster.run_ms(5);
         }
         cluster.handle(owner, Input::Drain(Request(1)));
-        // Delay the votes.
+        // Slow the probes down, so that the definition changes before the votes arrive.
         cluster.probe_ms = 200;
         let requesting =
             |cluster: &TestCluster| (0..3).find(|at| !vote_rounds(cluster, *at).is_empty());
@@ -169,7 +169,7 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
     }
 }
 
-/// Covers an owner that has not learned of the deletion, and writes the old target's status once more.
+/// The isolated owner does not learn that its target was deleted, and writes the target's status once more.
 #[test]
 fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
     let mut cluster = TestCluster::new(3, 0);

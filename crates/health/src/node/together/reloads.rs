@@ -94,8 +94,8 @@ fn a_second_reload_supersedes_a_running_one() {
             // Interrupt the reload in each phase: comparing the files, writing targets and deleting them.
             for ticks in [0, 25, 45] {
                 let mut cluster = new_cluster(hosts);
-                // Node `second` will load the last file, which may be the old one. Give that node a different
-                // file first, or it would not see the old file as a change.
+                // Node `second` loads `last` below, which may equal its current file. Load a different file
+                // first, so that the node sees `last` as a change.
                 if second != 0 {
                     cluster.load_file(second, file(0..61, 2));
                     cluster.run(5);

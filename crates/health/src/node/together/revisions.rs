@@ -3,12 +3,11 @@
 use super::*;
 use crate::cluster::{definition_key, sum_of};
 
-/// Definitions can arrive after the revision that they belong to. Fails if each one logs the revision again.
+/// Definitions can arrive after their revision. A late definition must not log the revision again.
 #[test]
 fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
     for split_ms in [200, 500, 900, 1_300, 2_000] {
         let mut cluster = TestCluster::new(4, 300);
-        // Both halves write the same file before the partition heals.
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
             cluster.partition(a, b);
         }
@@ -38,8 +37,8 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
     assert!(revisions.is_complete(), "n{at}");
 }
 
-/// A node that has received part of the losing file must roll that part back. Fails if the node did not
-/// record what each overwritten definition was before, or that the target did not exist.
+/// Only one of the two files wins, and a node that has received part of the other file must undo that part.
+/// To do so, the node must record each overwritten definition, and which targets did not exist before.
 #[test]
 fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     let mut winners = BTreeSet::new();
@@ -83,8 +82,9 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     assert_eq!(winners.len(), 2, "each side wins once");
 }
 
-/// The older file's entries leave the newest revision incomplete. Fails if only the node that loaded that
-/// revision can repair it, or if a target loses its status before its deletion takes effect.
+/// When the partition heals, entries from the older file make the newest revision incomplete. The node that
+/// loaded that revision is dead, so another node must repair it. Meanwhile `t1`, which the older file
+/// deletes, must keep its status.
 #[test]
 fn an_older_file_from_a_partition_removes_no_target_even_if_the_node_with_the_newest_file_is_dead()
 {

@@ -15,7 +15,7 @@ fn write(agent: &mut Agent, file: &str) {
     agent.file_sections = (file != "-").then_some(section).into_iter().collect();
 }
 
-/// A cluster that has run for over a minute. From that age on, joining nodes must adopt the cluster's config.
+/// A cluster that has run for over a minute, which is long enough that joining nodes must adopt its config.
 fn new_cluster(files: [&str; 3]) -> TestCluster {
     let mut cluster = TestCluster::with_agents(3, Vec::new(), |at, agent| write(agent, files[at]));
     cluster.run(70);
@@ -74,8 +74,8 @@ fn the_later_reload_applies_everywhere_and_an_old_file_changes_nothing() {
 #[test]
 fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
     let mut cluster = new_cluster(["a=0"; 3]);
-    // Each case: the node, the version of the file that it receives, whether it restarts, and the expected
-    // version in effect.
+    // Each case lists the node, the version of the file that the node receives, whether the node restarts,
+    // and the version that must then be in effect.
     for (at, version, restarts, expected) in [
         (0, 1, false, 1),
         (1, 0, true, 1),

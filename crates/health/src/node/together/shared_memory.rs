@@ -6,7 +6,7 @@ use crate::cluster::{definition_key, status_key};
 /// Lists what a node holds twice: row data that is copied from the store, or rows that the view has copied.
 fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
     let node = cluster.node(at);
-    // `share` needs a mutable store. A clone refers to the same allocations as the original.
+    // `Store::share` needs a mutable store, so use a clone. The clone points to the original's allocations.
     let mut store = cluster.store(at).clone();
     let mut duplicates = Vec::new();
     for (_, row) in node.shared.targets.rows().iter() {

@@ -193,7 +193,7 @@ impl TestCluster {
             seeks,
             forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
-            // The ID to use if the disk holds none. A host that has moved gets a different ID than at first.
+            // The node uses this ID if its disk holds none. A host at a new address gets a different ID.
             fresh_id: match self.world.address(host(at)) == address(at) {
                 true => NodeId(at as u64 + 1),
                 false => NodeId(at as u64 + 101),

@@ -64,14 +64,13 @@ fn a_new_node_that_reaches_none_of_its_configured_peers_confirms_no_outage() {
     let mut cluster = TestCluster::new(3, 3);
     cluster.run(5);
     cluster.isolate(0);
-    // A packet that is still in flight would count as contact with a peer.
+    // Let packets in flight arrive before the wipe. The new node would count one as contact with a peer.
     cluster.run(1);
     cluster.wipe(0);
     cluster.boot(0);
     cluster.sees(0, "t1", REFUSED);
     cluster.run(20);
     assert_eq!(cluster.state(0, "t1").0, State::Unknown);
-    // The same holds after a restart.
     cluster.boot(0);
     cluster.run(20);
     assert_eq!(cluster.state(0, "t1").0, State::Unknown);

@@ -106,7 +106,7 @@ fn a_node_that_reaches_neither_targets_nor_peers_changes_no_status() {
     cluster.assert_all_targets(0, (State::Up, 1));
 }
 
-/// If the node voted, it would confirm every failure, because all its probes time out.
+/// All probes of a node without an uplink time out, so its votes would confirm every failure.
 #[test]
 fn a_node_without_an_uplink_abstains_from_votes_on_timeouts() {
     let mut cluster = with_confirm(3, 60, |_| 2);
@@ -119,7 +119,8 @@ fn a_node_without_an_uplink_abstains_from_votes_on_timeouts() {
     assert_eq!(cluster.state(2, &name).0, State::Unknown, "one against one");
 }
 
-/// In a pair, the vote is one against one. That confirms no outage, but shows which node's uplink works.
+/// In a cluster of two, one node sees a timeout and the other sees the target pass. This tie confirms no
+/// outage, but shows which node's uplink works.
 #[test]
 fn in_a_pair_the_node_without_an_uplink_hands_its_targets_to_the_other() {
     let mut cluster = with_confirm(2, 60, |_| 2);
@@ -178,8 +179,8 @@ fn a_node_without_an_uplink_hands_its_targets_over_although_most_need_no_votes()
     assert_all_are(&cluster, 1, State::Up);
 }
 
-/// A node holds timeouts back while it doubts its uplink, and counts them later. Fails if it then also counts
-/// them against a local target, which does not depend on the uplink.
+/// A node holds timeouts back while it doubts its uplink, and counts them later. Those timeouts must not
+/// count against a local target, which does not depend on the uplink.
 #[test]
 fn timeouts_of_remote_targets_do_not_make_a_local_target_go_down_early() {
     let targets = 60;
@@ -241,8 +242,8 @@ fn two_of_five_nodes_that_lose_their_uplinks_at_once_cause_no_lasting_outage() {
     }
 }
 
-/// A node holds timeouts back while it doubts its uplink, and counts them later. Fails if it then also counts
-/// them against a target that was added after they happened.
+/// A node holds timeouts back while it doubts its uplink, and counts them later. Those timeouts must not
+/// count against a target that was added after they happened.
 #[test]
 fn a_target_added_during_a_mass_outage_does_not_go_down_after_one_check() {
     let mut cluster = with_confirm(3, 60, |_| 2);

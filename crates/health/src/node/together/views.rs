@@ -89,7 +89,8 @@ fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
         rows.filter(|row| view.is_stale_remotely(row, now, wall))
             .count()
     };
-    // A watermark lists the new targets that it does not cover yet. 9 fit in that list, and 150 do not.
+    // A watermark lists the new targets that it does not cover yet. Test 9 targets, which fit in that list,
+    // and 150 targets, which do not.
     for (interval, count) in [(20, 9), (30, 150)] {
         let mut cluster = TestCluster::with_file(3, vec![every(20, "old")]);
         cluster.run(70);

@@ -5,8 +5,8 @@ use super::*;
 use crate::cluster::{NodeOrigins, origins_key, status_key};
 use crate::status_entry::StatusEntry;
 
-/// Runs for `ms`. The target has been failing since `failed`, so asserts throughout that no node shows it as
-/// up with a check time later than `failed`.
+/// Runs for `ms`, and asserts throughout that no node shows the target as up with a check time later than
+/// `failed`, the time at which the target began to fail.
 fn run_asserting_freshness(
     cluster: &mut TestCluster,
     ms: u64,
@@ -60,8 +60,8 @@ fn found(cluster: &TestCluster, (of, at): (usize, usize)) -> Vec<Version> {
         .found
 }
 
-/// Fails if a node does not publish which statuses it wrote in earlier boots. That includes statuses written
-/// before it lost its disk, which it gets back from a peer.
+/// A node must publish which statuses it wrote in earlier boots. This includes the statuses that the node
+/// wrote before it lost its disk, and then got back from a peer.
 #[test]
 fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boots() {
     let (mut cluster, name) = without_votes(2);
@@ -79,7 +79,6 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
         assert!(cluster.store(1).claims_all_up_to(version));
         assert!(!cluster.is_stale(1, &name));
     }
-    // The node loses its disk, and gets its earlier statuses back from its peer.
     cluster.wipe(0);
     cluster.boot(0);
     cluster.run(9);
@@ -91,7 +90,8 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
     assert!(!cluster.is_stale(1, &name));
 }
 
-/// An owner's watermark vouches for statuses that it wrote before a restart, so peers need those first.
+/// A watermark also covers the statuses that its owner wrote before a restart. A peer must therefore receive
+/// those statuses before it trusts the watermark.
 #[test]
 fn a_watermark_is_not_trusted_until_the_statuses_from_its_owners_earlier_boots_have_arrived() {
     let (mut cluster, name) = without_votes(2);
@@ -121,7 +121,7 @@ fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_t
         cluster.all_see(&name, REFUSED);
         cluster.disk(0).latency = Some(Duration::from_secs(3));
         cluster.run_ms(ms);
-        // Two nodes that briefly act as the owner have reached the same verdict.
+        // Make n1 and n2 each write a `down` status, as if both had briefly acted as the owner.
         cluster.partition(1, 2);
         for at in 1..3 {
             let status = cluster.row(at, &name).status();
@@ -142,11 +142,10 @@ fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_t
     }
 }
 
-/// Fails if a watermark's age is measured from when the node read it, ignoring its time in the socket buffer.
+/// A watermark's age must include the time that its packet waited in the socket buffer of a stalled node.
 #[test]
 fn a_watermark_that_was_buffered_during_a_stall_includes_the_stall_in_its_age() {
     let (mut cluster, name) = without_votes(2);
-    // Stall the node. Its packets are buffered, and arrive all at once.
     cluster
         .world
         .inflict(world::Fault::Pause(host(1), Duration::from_secs(20)));

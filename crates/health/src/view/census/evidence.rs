@@ -60,7 +60,7 @@ fn second_of(time: Time) -> u32 {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// The row is recent until this second of the monotonic clock, judging by its status or a local check.
+    /// Until this second of the monotonic clock, the row's status or a local check proves the row recent.
     until: u32,
     class: u16,
     /// The low 16 bits of the target's name hash. Watermarks list the targets that they exclude by hash.
@@ -71,8 +71,8 @@ struct Entry {
 #[derive(Debug)]
 struct Class {
     pace: Pace,
-    /// How long a result certainly stays recent. The full limit also adds the time between watermarks, but
-    /// that time can shrink, so it is left out here.
+    /// A lower bound on how long a result stays recent. The exact limit also includes the time between two
+    /// watermarks, which is left out here because it can shrink.
     recent_for: Duration,
     is_last_run_recent: bool,
     /// Each owner's watermark if it is recent, by the owner's index in the list of node names.
@@ -120,7 +120,8 @@ impl Evidence {
             State::Unknown if is_unchecked() => (0, NO_CLASS),
             State::Unknown | State::Up | State::Down => {
                 let pace = row.pace();
-                // Overestimate the age: two `DRIFT`s for clock movement either way, and one for rounding.
+                // Overestimate the status's age to be safe. Add two `DRIFT`s because the wall clock may move
+                // in either direction, and one for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;
                 let left = cluster_view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))
@@ -147,7 +148,7 @@ impl Evidence {
         class
     }
 
-    /// Updates which watermarks are recent for each [`Class`]. In each census update, this must precede
+    /// Finds the recent watermarks for each [`Class`]. Call it in every census update, before any call to
     /// [`Self::is_recent`].
     pub(super) fn prepare(&mut self, context: &UpdateContext<'_>) {
         self.start.get_or_insert_with(|| context.start());

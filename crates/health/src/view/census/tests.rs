@@ -91,7 +91,7 @@ impl TestNode {
         self.view = Arc::new(View::clone(&self.view).with_cluster(Arc::new(cluster_view)));
     }
 
-    /// Three live nodes whose watermarks cover all their targets now.
+    /// Returns a cluster of three live nodes, whose watermarks are current and cover all their targets.
     fn cluster_view(&self) -> ClusterView {
         let member = |name: &str| MemberView {
             release: "".into(),
@@ -145,7 +145,7 @@ fn pick<T: Copy>(rng: &mut Rng, from: &[T]) -> T {
     from[rng.below(from.len() as u64) as usize]
 }
 
-/// A random slot among twelve: few enough for changes to collide, but spread over several chunks.
+/// Picks one of twelve slots. They are few enough for changes to collide, but span several chunks.
 fn any_slot(rng: &mut Rng) -> Slot {
     Slot(rng.below(12) as u32 * 13)
 }

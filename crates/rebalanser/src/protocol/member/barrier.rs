@@ -84,7 +84,8 @@ impl Member {
         }
         let round = self.view.round.as_ref().map_or(0, |seen| seen.value.number);
         let before = (self.stage.round, self.stage.step);
-        // Follow a lower round number too, because the registry may have been restored from a backup.
+        // Any change of the round number starts a new round. The number can also decrease, if the registry
+        // was restored from a backup.
         if round != self.stage.round {
             self.stage = Stage {
                 round,

@@ -3,9 +3,9 @@
 //! A lock holds its resource's last fencing token, and tokens must never decrease. A write that deletes locks
 //! therefore saves their largest token as the group's *floor*, and a new lock starts above the floor.
 //!
-//! A member cannot create a lock from an outdated floor. A lock is deleted only while its resource is absent.
-//! Adding the resource again changes its record, and only a member that has seen that record can create a
-//! lock.
+//! A member never creates a lock with an outdated floor, for this reason: a lock is deleted only while its
+//! resource is absent, and adding the resource again writes a new resource record. A member can create the
+//! lock only after it has seen that record, and by then it has also seen the new floor.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -53,7 +53,7 @@ impl Member {
         if collector.queue.is_empty() && collector.scan.take_if(|at| *at <= now).is_some() {
             self.coordinator.collector.queue = self.garbage();
         }
-        // The batch size assumes two comparisons per key, but deleting a lock takes three.
+        // The batch size assumes two comparisons per key. Deleting a lock takes three, so shrink the batch.
         let mut budget = BatchBudget::new((self.rejections.batch(now) * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut floor = 0;
@@ -114,8 +114,8 @@ impl Member {
                         .holder
                         .is_none_or(|session| !view.has_session(session))
                 };
-                // Keep all locks while a member of version 0.1.0 is present. That version ignores `Floor`, so
-                // it could recreate a deleted lock with an old token.
+                // Delete no lock while a member of version 0.1.0 is present. That version ignores the `Floor`
+                // record of deleted tokens, so it could recreate a deleted lock with an old token.
                 view.all_read_floor()
                     && !view.resources.contains_key(name)
                     && view.locks.get(name).is_some_and(is_free)

@@ -24,7 +24,7 @@ const STAGGER: Duration = Duration::from_millis(50);
 pub(super) struct Coordinator {
     /// When the next plan is due.
     due: Option<Duration>,
-    /// Since when there has been no coordinator.
+    /// The time at which this member noticed that the group has no coordinator.
     vacant: Option<Duration>,
     /// The assignments of the last plan that are not yet written.
     unwritten: VecDeque<(Name, Option<Name>)>,
@@ -32,9 +32,9 @@ pub(super) struct Coordinator {
     waits: bool,
     /// When the last write of the coordinator record was sent.
     renewed: Duration,
-    /// Since when each member has been absent.
+    /// For each absent member, the revision of its record and the time at which that revision was first seen.
     absent: BTreeMap<Name, (Revision, Duration)>,
-    /// During a new group's startup delay: the revision of the group settings, and when it was first seen.
+    /// The revision of the group settings, and when it was first seen. Set only during the startup delay.
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
@@ -110,9 +110,10 @@ impl Member {
         due.into_iter().flatten().chain(absent).min()
     }
 
-    /// Tries to become coordinator if there is none, after waiting [`STAGGER`] per member that ranks earlier.
-    /// Also replaces an unresponsive coordinator that cannot be evicted (`Silence::Wait`), so that planning
-    /// continues. The new epoch makes the old coordinator's writes fail.
+    /// Tries to become coordinator if there is none. The member first waits [`STAGGER`] for each member that
+    /// ranks before it. It also replaces an unresponsive coordinator that cannot be evicted
+    /// (`Silence::Wait`), so that planning continues. The write increments the epoch, which makes the old
+    /// coordinator's writes fail.
     fn candidacy(&mut self) -> Option<WriteRequest> {
         let lead = self.view.lead.clone();
         let holder = lead.as_ref().map(|lead| lead.value.life);

@@ -22,8 +22,8 @@ pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
 /// If work ran this long before it failed, the count of consecutive failures restarts. The value exceeds
 /// Linux's TCP timeouts: 2 minutes for a connection attempt, and about 15 for an unresponsive connection.
 const LONG_RUN: Duration = Duration::from_secs(20 * 60);
-/// A failing resource that moved away may return `BACKOFF_TTLS` TTLs after its last failure on this member.
-/// The wait doubles each time that the new work fails too, at most `DOUBLINGS` times.
+/// After a resource has moved away because it kept failing, this member waits `BACKOFF_TTLS` TTLs from the
+/// last failure before it is tried again. The wait doubles after each failed try, at most `DOUBLINGS` times.
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;
 
@@ -47,7 +47,8 @@ pub(super) struct Failures {
     marks: BTreeMap<Name, Mark>,
     /// The resources whose entry in `marks` has changed and must still be written or deleted.
     unwritten: BTreeSet<Name>,
-    /// How often the backoff has doubled. Not kept per resource, because a retry may bring any resource here.
+    /// How many times the backoff has doubled. All resources share this count, because the coordinator may
+    /// assign a different resource when it tries this member again.
     doublings: u32,
     /// The entry of `marks` whose backoff ended most recently. If work fails again soon, the backoff doubles.
     retried: Option<Mark>,
@@ -111,8 +112,9 @@ impl Member {
         if count < FAILURES {
             return;
         }
-        // Ask to move the resource after `FAILURES` failures, plus two for each member that already gave it
-        // up. Restarts back off, so a resource that fails everywhere moves less and less often.
+        // Ask the coordinator to move the resource after `FAILURES` failures, plus two for each other member
+        // that has already given the resource up. The delay between restarts grows, so a resource that fails
+        // on every member moves less and less often.
         let others = self.view.released_by(name);
         let others = others.into_iter().filter(|member| **member != self.name);
         let release = (count - FAILURES) as usize >= 2 * others.count();
@@ -150,7 +152,7 @@ impl Member {
         if self.failures.mark(name).is_none() {
             return;
         }
-        // A resource that moved away and back still has its `Failing` record, but no entry in `streaks`.
+        // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
         if self.now.long < healthy {

@@ -14,7 +14,8 @@ use super::{Member, Phase};
 use crate::protocol::record::SessionId;
 use crate::protocol::{Defect, LogEvent, Output, Response, Ticket};
 
-/// The number of members that read heartbeats, so that the failure of one causes no delay.
+/// The number of members that read heartbeats. There are several, so that if one fails, the others detect
+/// that without extra delay.
 pub(super) const WATCHERS: usize = 3;
 /// How often the coordinator rewrites its record if the group has more than [`WATCHERS`] members.
 pub(super) const LEAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -108,8 +109,9 @@ impl Member {
         let Some(last) = last.filter(|last| *last >= late) else {
             return Some(late);
         };
-        // The coordinator record is late, so all members read. Those further down the ranking read less
-        // often. Otherwise, after a registry outage, each of n members would read n heartbeats every second.
+        // The coordinator has not rewritten its record in time, so all members read the heartbeats.
+        // Lower-ranked members read less often. If they did not, each of n members would read n heartbeats
+        // every second after a registry outage.
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
         let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
         Some(last + (self.read_interval() * tier).min(longest))

@@ -28,8 +28,8 @@ impl Member {
             Outcome::SessionEnded { went_back } => self.end_session(went_back),
             Outcome::Failed(purpose, why) => {
                 self.retry_at = self.now.long + self.timing.retry_delay;
-                // The batch size is already 1, so the write failed for this one lock. Postpone the lock for a
-                // TTL, so that other locks can be acquired.
+                // If the batch size is already 1, the failed write acquired a single lock. Postpone that lock
+                // for a TTL, so that it does not keep other locks from being acquired.
                 if let Purpose::Acquire(names) = &purpose
                     && self.rejections.batch(self.now.long) == 1
                 {
@@ -59,7 +59,8 @@ impl Member {
     }
 
     fn renewed(&mut self) {
-        // Extend the deadline only after joining. Work from an earlier session must stop by its old deadline.
+        // Extend the deadline of running work only if this session has joined. Until then, any running work
+        // belongs to an earlier session, and must stop by that session's deadline.
         if self.phase == Phase::Present && !self.work.is_idle() {
             self.outputs
                 .push_back(Output::Until(self.sequencer.until()));

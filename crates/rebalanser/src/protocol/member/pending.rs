@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::protocol::Ticket;
 
-/// How many attempts are remembered. A new attempt starts every fifth of a TTL, so a response that is more
-/// than a TTL late is still accepted.
+/// How many attempts of a read are remembered. A new attempt starts every fifth of a TTL, so eight attempts
+/// are enough to accept a response that is more than a TTL late.
 const REMEMBERED: usize = 8;
 
 /// The outstanding requests for one registry read. A timeout starts another attempt, but a late response
@@ -40,7 +40,7 @@ impl<T> Pending<T> {
         self.timeout = Some(timeout);
     }
 
-    /// Ends one attempt and returns the data stored with it. A success ends all others too.
+    /// Ends one attempt and returns the data stored with it. If it succeeded, all other attempts end too.
     pub(super) fn finish(&mut self, ticket: Ticket, succeeded: bool) -> Option<T> {
         let at = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
         let (_, note) = self.attempts.remove(at)?;

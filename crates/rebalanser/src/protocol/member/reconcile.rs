@@ -27,11 +27,12 @@ pub(super) enum End {
 /// The state of the application's work on a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Run {
-    /// Preparing to take over, or done if `ready`. `target` is the revision of the resource's assignment.
+    /// The application is preparing to take over the resource, or has finished preparing if `ready` is set.
+    /// `target` is the revision of the record that assigns the resource to this member.
     Preparing { target: Revision, ready: bool },
-    /// Running since the given time.
+    /// The work has been running since `since`.
     Running { token: u64, since: Duration },
-    /// Asked to stop at the given time.
+    /// The work was asked to stop at `since`, and has not ended yet.
     Stopping { token: u64, since: Duration },
 }
 
@@ -46,7 +47,7 @@ pub(super) enum PendingWrite {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlannedOwner {
     ThisMember,
-    /// No eligible member is assigned, so the current holder continues.
+    /// The plan assigns the resource to no member that is present, so the current holder keeps it.
     Unassigned,
     /// Another session is assigned, or the resource must be released without a next owner.
     Other(Option<SessionId>),
@@ -62,7 +63,7 @@ pub(super) struct Work {
     held_back: BTreeMap<Name, Duration>,
     /// For each resource, how many times in a row its work ended without being asked to stop.
     ended: BTreeMap<Name, u32>,
-    /// Since when each held resource has been assigned to another member.
+    /// For each resource to hand over, when this member began to wait for the next owner to prepare.
     moves: BTreeMap<Name, Duration>,
     /// Resources to re-evaluate now.
     dirty: BTreeSet<Name>,
@@ -228,8 +229,8 @@ impl Member {
             self.work.ended.remove(name);
             self.work.held_back.remove(name);
         }
-        // Detect whether the resource has left this member. Use the plan instead of `planned_owner`, because
-        // with a barrier strategy `planned_owner` is briefly `Other` even for resources that stay here.
+        // Check whether the resource has left this member. Read the plan directly, because with a barrier
+        // strategy `planned_owner` is briefly `Other` even for resources that stay here.
         let target = self.view.targets.get(name).map(|seen| &seen.value.to);
         if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
             self.review_departed(name);
@@ -294,9 +295,9 @@ impl Member {
         }
     }
 
-    /// Whether a fencing token is more than a TTL old, which is rare: work normally starts right after the
-    /// lock is acquired. Such a token is unsafe, because the registry may have been restored from a backup,
-    /// and other members may have used newer tokens.
+    /// Whether a fencing token was issued more than a TTL ago. This is rare, because work normally starts
+    /// right after the lock is acquired. Starting work with an old token is unsafe: the registry may have
+    /// been restored from a backup, and other members may already have used newer tokens.
     fn is_stale_token(&self, token: u64) -> bool {
         let age = self.next_token(token) - token;
         Duration::from_micros(age) > self.config.ttl
@@ -309,8 +310,9 @@ impl Member {
         self.config.most.and_then(beyond).is_some()
     }
 
-    /// Whether the view may lack the latest `Floor`: the largest token of any deleted lock, which a new lock
-    /// must exceed. This is possible if the resource's record is newer than the last event from the watch.
+    /// Whether this member may not know the latest `Floor`, the largest token of any deleted lock. A new
+    /// lock's token must exceed the floor. The floor may be outdated if the resource's record is newer than
+    /// the last event from the watch.
     fn may_miss_floor(&self, name: &Name) -> bool {
         let resource = self.view.resources.get(name);
         resource.is_none_or(|resource| resource.revision > self.view.synced_revision())

@@ -72,8 +72,8 @@ impl Rejections {
     pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
         let sent = self.sent;
         if is_heartbeat {
-            // If `sent` is still set, that write timed out and can no longer be applied. Count the timeout as
-            // an error, because the write may be too large for the registry to apply in time.
+            // If `sent` is set, the write before this heartbeat timed out and can no longer be applied. Count
+            // that as an error, because the write may be too large for the registry to apply in time.
             self.rejected(Rejection::Error, now, ttl);
         } else if let Some(kind) = self.sent.take() {
             self.delays.remove(&kind);
@@ -89,7 +89,7 @@ impl Rejections {
             return;
         };
         // Halve the batch size after an error. A registry outage halves it only once: after the first error
-        // the member sends only heartbeats, and their errors return above.
+        // the member sends only heartbeats, and for those `sent` is `None`, so this line is not reached.
         if rejection == Rejection::Error {
             self.batch = Some(((self.batch(now) / 2).max(1), now + ttl * 3));
         }

@@ -24,11 +24,11 @@ struct TestMember {
     /// Whether the member's requests reach the registry.
     sends: bool,
     works: BTreeMap<String, u64>,
-    /// Whether its work ends after a stop request.
+    /// Whether the member's work ends after a stop request.
     stops: bool,
-    /// Selects the resources on which its work fails immediately.
+    /// Selects the resources on which the member's work fails immediately.
     fails: fn(&str) -> bool,
-    /// How often it has started work.
+    /// How many times the member has started work.
     starts: usize,
     logged: Vec<LogEvent>,
     ended: Option<Ending>,
@@ -472,7 +472,8 @@ fn a_leaving_member_first_hands_over_all_resources_in_one_write() {
         let mut writes: Vec<_> = locks.collect();
         writes.sort_unstable();
         writes.dedup();
-        // Expect two writes: ann's handover of all her locks, and ben's earlier acquisition of his own.
+        // The locks were last changed by two writes: one in which ann handed over all her locks, and an
+        // earlier one in which ben acquired his own.
         assert_eq!(writes.len(), 2, "{writes:?}");
     }
 }
@@ -538,11 +539,13 @@ fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
     }
 }
 
-/// Regression: a member that had stopped reading heartbeats tried to evict all others one TTL later.
+/// This is a regression test. A member that had stopped reading heartbeats once tried to evict all other
+/// members one TTL later.
 #[test]
 fn a_member_that_stopped_reading_heartbeats_does_not_try_to_evict_others() {
     let mut cluster = Cluster::new(&["a"], &[]);
-    // Only the three first-ranked members read heartbeats. Some new members displace one of those three.
+    // Only the three highest-ranked members read heartbeats. Some of the joining members rank higher than one
+    // of those three, which then stops reading.
     for nth in 0..20 {
         cluster.join(config(&format!("m{nth}")));
         cluster.advance(Duration::from_secs(2));

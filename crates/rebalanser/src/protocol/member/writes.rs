@@ -75,8 +75,8 @@ impl Member {
             return None;
         }
         let now = self.now.long;
-        // Before its first heartbeat, a joining member needs a timer only to retry a failed write. Otherwise
-        // it is waiting for the response to a read.
+        // A joining member without a heartbeat is waiting either to retry a failed write or for the response
+        // to a read. Only the retry needs a timer.
         if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
             return Some(self.retry_at).filter(|at| *at > now);
         }
@@ -169,8 +169,8 @@ impl Member {
     }
 
     /// The next write of a session that has not joined yet. The first write creates the heartbeat, and the
-    /// join requires that heartbeat to be unchanged. Otherwise a delayed join could be applied after its
-    /// session has ended, because the name and the heartbeat key are then both free again.
+    /// join then requires that heartbeat to be unchanged. If the join only required the name and the
+    /// heartbeat key to be free, a delayed join could be applied after its session had ended.
     fn joining_write(&mut self, after: Duration) -> Option<WriteRequest> {
         if self.config.defect == Some(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
             self.renew_session_id();
@@ -431,12 +431,12 @@ impl Member {
         if !self.is_watcher() {
             return None;
         }
-        // The batch size assumes two operations per item, but an eviction needs up to three.
+        // The batch size assumes two operations per item. An eviction needs up to three, so halve the batch.
         let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
         let (mut sessions, mut write) = (Vec::new(), WriteRequest::new(Purpose::Heartbeat));
         for (session, last) in self.heartbeats.silent(self.now.short) {
-            // Members with the `Wait` policy are not evicted. A heartbeat without a member record is deleted
-            // anyway, because its session does no work: it never joined, or its first write was applied late.
+            // Do not evict a member with the `Wait` policy, unless its heartbeat has no member record. Such a
+            // session does no work: it never joined, or its first write was applied late.
             if session == self.session
                 || (last.silence == Silence::Wait && self.view.has_session(session))
             {

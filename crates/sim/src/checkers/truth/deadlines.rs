@@ -6,7 +6,7 @@ use super::{Moment, SECOND, Truth};
 use crate::scenario::{Action, Target};
 use crate::spans::Spans;
 
-/// The bytes of a target's definition, apart from its URL's path.
+/// The assumed size of a target's definition in bytes, without the path of its URL.
 const TARGET_BYTES: u64 = 128;
 /// The traffic that each node may receive, as a multiple of the size of the changed data.
 pub(crate) const AMPLIFICATION: u64 = 4;
@@ -21,7 +21,7 @@ pub(crate) fn recovery_time(target: &Target) -> Duration {
     target.interval * (u32::from(target.rise) + 1) + target.timeout * 2 + SECOND * 2
 }
 
-/// The age at which the manual calls a result stale.
+/// Returns the age at which a check result becomes stale, according to the manual.
 pub(crate) fn stale_age(target: &Target) -> Duration {
     target.interval * 2 + target.timeout + SECOND * 5
 }
@@ -59,7 +59,7 @@ impl Truth<'_> {
         sites.map(|it| it.delay).max().unwrap_or_default() * hops
     }
 
-    /// When the nodes may still be adapting to the latest start, exit or fault.
+    /// Returns the times when the nodes may still be adapting to the latest start, exit or fault.
     pub(crate) fn unsettled(&self) -> Spans {
         let [usual, lossy, lonely] = self.detection_times();
         let is_split = |moment: &Moment, at| {
@@ -78,7 +78,7 @@ impl Truth<'_> {
         changes.collect::<Spans>() | &self.rough.recently(lossy)
     }
 
-    /// When an uplink has returned, but the nodes' connection tests may not have detected that yet.
+    /// Returns the times when an uplink is back, but the nodes' connection tests may not have noticed yet.
     pub(crate) fn reconnecting(&self) -> Spans {
         let times = [
             (Action::Offline, SECOND * 12),

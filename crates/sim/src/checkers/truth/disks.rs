@@ -15,7 +15,8 @@ const DISK_FAULTS: [Action; 4] = [
 ];
 
 impl Truth<'_> {
-    /// When data may have been lost: a disk was wiped or restored, or it refused writes before an exit.
+    /// Returns the times when data may have been lost, because a disk was wiped or restored, or refused
+    /// writes before its process exited.
     pub(crate) fn data_losses(&self) -> Spans {
         let exits_after = |it: &Effect| {
             let mut boots = it.on.iter().flat_map(|&it| &self.record.nodes[it].boots);
@@ -33,8 +34,8 @@ impl Truth<'_> {
             .collect()
     }
 
-    /// Whether data written at `at` must still exist at the end of the run. It must if all members had time
-    /// to copy it before each loss of a disk.
+    /// Returns whether data written at `at` must exist at the end of the run. That is required if all members
+    /// had time to copy the data before each loss of a disk.
     pub(crate) fn survives(&self, at: Time) -> bool {
         let losses = self.data_losses();
         let copied = (self.whole.clone() - &losses).held(SECOND * 10 + self.transfer_time());

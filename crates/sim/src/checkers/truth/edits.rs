@@ -8,19 +8,20 @@ use crate::scenario::{Action, Names, Target};
 use crate::spans::Spans;
 
 impl Truth<'_> {
-    /// When an operator added, removed or changed this target.
+    /// Returns the times when an operator added, removed or changed this target.
     pub(crate) fn edits_of(&self, target: usize) -> Spans {
         self.edits_by(target, |edition| edition)
     }
 
-    /// When an operator added or removed this target.
+    /// Returns the times when an operator added or removed this target.
     pub(crate) fn removals_of(&self, target: usize) -> Spans {
         self.edits_by(target, |_| 0)
     }
 
-    /// When a step changes this target, through the API or in a config file. Once two config files have
-    /// disagreed about the target, every later reload or deployment counts as a change. `version` maps an
-    /// edition (a version of the definition) to the value to compare, so a constant ignores mere edits.
+    /// Returns the times when a step changes this target, through the API or in a config file. Once two
+    /// config files have disagreed about the target, every later reload or deployment counts as a change.
+    /// Files are compared by `version(edition)`, so with a constant function only additions and removals
+    /// count.
     fn edits_by(&self, target: usize, version: fn(u32) -> u32) -> Spans {
         let env = self.env;
         let in_file = |(names, edition): (&Names, u32)| {
@@ -40,7 +41,7 @@ impl Truth<'_> {
         env.effects.iter().filter(is_edit).map(extent).collect()
     }
 
-    /// When a node lists this edition of a target, and no operator has paused it.
+    /// Returns the times when a node lists this version of a target, and no operator has paused it.
     pub(crate) fn lists(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let is_it = |shown| {
             self.env

@@ -7,8 +7,9 @@ use crate::scenario::{Action, Target};
 use crate::spans::{NEVER, Spans};
 
 impl Truth<'_> {
-    /// When no node has received a job's heartbeat for a whole period, during which no process or fault began
-    /// or ended. The job is then either late or impossible to check, so an alert is due even during a fault.
+    /// Returns the times when a job has gone a whole period without a received heartbeat, and no process or
+    /// fault began or ended in that period. The job is then late or cannot be checked, so an alert is due
+    /// either way, even during a fault.
     pub(crate) fn without_heartbeat(&self, job: usize, edition: &Target) -> Spans {
         if !edition.is_job() {
             return Spans::default();
@@ -20,7 +21,7 @@ impl Truth<'_> {
             .held(edition.every + Target::GRACE)
     }
 
-    /// Returns [when the job may be reported as down, when it must be reported as down].
+    /// Returns two sets of times: when the job may be reported as down, and when it must be.
     pub(super) fn lateness(&self, job: usize) -> [Spans; 2] {
         let (settings, runs) = (self.env.original(job), &self.record.runs[job]);
         let listings = self
@@ -42,7 +43,7 @@ impl Truth<'_> {
             .iter()
             .filter(|it| !it.1)
             .map(|it| (it.0, next_success(it.0 - Duration::from_micros(1))));
-        // A heartbeat within the grace period is punctual.
+        // A heartbeat that arrives within the grace period does not make the job late.
         let allowed = settings.every + Target::GRACE - SECOND * 3;
         let overdue = successes
             .clone()
@@ -59,8 +60,8 @@ impl Truth<'_> {
         let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
         let late = |at: Time| {
             let (every, grace) = (settings.every, Target::GRACE);
-            // After a run, the next heartbeat is due at a multiple of the period (`has_rhythm`). The job's
-            // first heartbeat, and the first after a reset, may come at any time within a period.
+            // After a job has run, its next heartbeat is due a whole number of periods later (`has_rhythm`).
+            // Its first heartbeat, and the first after `resets`, may come at any time within a period.
             let is_run = at != created;
             let lost_until = unreachable
                 .around(at)
@@ -93,8 +94,7 @@ impl Truth<'_> {
             }
         };
         let is_late: Spans = successes.chain([created]).map(late).collect();
-        // Nodes that have lost their data no longer know that a job was late, and wait for a whole period
-        // again.
+        // Nodes that have lost their data forget that a job was late, and wait for another whole period.
         let losses = self.data_losses();
         let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
         let forgotten = losses.map(|it| (it.0, it.1 + settings.every + Target::GRACE));

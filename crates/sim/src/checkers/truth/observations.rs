@@ -18,7 +18,7 @@ pub(crate) struct Sight {
     pub(crate) can_pass: bool,
     /// The probe may fail because of the target. A failure that the node's own uplink causes does not count.
     pub(crate) can_fail: bool,
-    /// The result is certain, as the node's network works: exactly one of `can_pass` and `can_fail` is set.
+    /// The node's network works, so the result is certain: exactly one of `can_pass` and `can_fail` is set.
     pub(crate) is_clear: bool,
 }
 
@@ -36,7 +36,7 @@ pub(crate) enum Verdict {
 }
 
 impl<'a> Truth<'a> {
-    /// When a target really fails for some node that may check it, whether or not that node runs.
+    /// Returns the times when a target fails for some node that may check it, even if that node is stopped.
     pub(crate) fn failing(&self, target: usize) -> Spans {
         self.when(Some((Subject::Target, target)), |_, at| {
             let mut nodes = (0..self.runs.len()).filter(|&node| self.may_check(target, node, at));
@@ -49,7 +49,7 @@ impl<'a> Truth<'a> {
         editions.any(|it| self.is_eligible(it, node, at))
     }
 
-    /// When every running node sees a target pass.
+    /// Returns the times when every running node sees a target pass.
     pub(crate) fn healthy(&self, target: usize) -> Spans {
         self.when(Some((Subject::Target, target)), |moment, at| {
             let mut sights = moment.running().map(|node| self.sight(target, node, at));
@@ -57,7 +57,7 @@ impl<'a> Truth<'a> {
         })
     }
 
-    /// When a node and its connected peers see a target pass, in all of the target's zones.
+    /// Returns the times when a node and its connected peers see a target pass in all of the target's zones.
     pub(crate) fn sees_pass(&self, node: usize, target: usize) -> Spans {
         let without_pass = self.env.editions(target).map(|edition| {
             let verdicts = self.verdicts(target, edition);
@@ -66,7 +66,7 @@ impl<'a> Truth<'a> {
         without_pass.collect::<Spans>().complement() - &self.lacks_witness(node, target)
     }
 
-    /// For a target that each zone checks separately: when `node` may lack the results of one of those zones.
+    /// If each zone checks the target separately, returns the times when `node` may lack some zone's results.
     pub(crate) fn lacks_zone(&self, node: usize, edition: &Target) -> Spans {
         if edition.each.is_none() {
             return Spans::default();
@@ -94,7 +94,7 @@ impl<'a> Truth<'a> {
         }
         let is_broken = env.meets(&OUTAGES, target, node, at).is_some();
         let has_dns = !env.original(target).by_name || env.has_dns(node, at);
-        // The resolver keeps the addresses that it has looked up since the process started.
+        // The resolver caches addresses, so it is enough that DNS worked when the process started.
         let boot = self.record.nodes[node].boot(at);
         let has_address = has_dns || boot.is_some_and(|it| env.has_dns(node, it.from));
         let path = env.path_to_target(node, target, at);
@@ -125,9 +125,9 @@ impl<'a> Truth<'a> {
         }
     }
 
-    /// Whether the node's uplink is lost at `at`, but returns before the node tests it. The node then blames
-    /// a timeout on the target, which takes a target with `fall: 1` down. The test is due one second into the
-    /// check, or at the timeout if the timeout is below 2 s. It may start up to a second late.
+    /// Returns whether the node's uplink is down at `at`, but is back before the node tests it. The node then
+    /// blames the timeout on the target, so a target with `fall: 1` goes down. The uplink test is due 1 s
+    /// into the check, or at the check's timeout if that is below 2 s. The test may start up to 1 s late.
     fn is_blip(&self, target: usize, node: usize, at: Time) -> bool {
         if self.env.editions(target).all(|it| it.fall > 1) {
             return false;

@@ -1,4 +1,4 @@
-//! Resources whose work keeps failing.
+//! Tests of resources whose work keeps failing.
 
 use super::*;
 

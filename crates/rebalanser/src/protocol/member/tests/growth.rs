@@ -1,4 +1,4 @@
-//! The registry and the members keep nothing about resources and members that are gone.
+//! Tests that the registry and the members keep no state about removed resources and departed members.
 
 use super::*;
 
@@ -34,7 +34,7 @@ fn removed_resources_leave_no_keys_or_state_behind() {
     }
 }
 
-/// The assertion is in `Cluster`, which checks that the token has increased whenever work starts.
+/// The tokens are checked in `Cluster::perform`, which asserts that each start of work has a higher token.
 #[test]
 fn fencing_tokens_increase_after_a_lock_is_deleted_even_if_the_next_holders_clock_is_far_behind() {
     let mut cluster = Cluster::of(1, 1, |config| config);
@@ -55,8 +55,8 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
     cluster.rejects = |op| format!("{op:?}").contains("/lock/");
     cluster.add(&["a"]);
     cluster.advance(SECOND);
-    // Without notifying the member, write the state that results if another member uses the resource, it is
-    // removed together with its lock, and it is added again.
+    // Simulate three changes that the member misses: another member uses the resource with a high token, the
+    // resource and its lock are deleted, and the resource is added again.
     let keys = Keys::new("g");
     cluster.tokens.insert("a".to_owned(), 9_000_000_000);
     let floor = Change::Put(
@@ -67,8 +67,8 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
     let compares = Vec::new();
     cluster.state.apply(&Op::Write { compares, changes });
     cluster.rejects = |_| false;
-    // The member has missed that write, so later watch events would be out of order. Advance time without
-    // delivering any. The member learns of the change from its next read.
+    // The member has missed the write above, so later watch events would arrive out of order. This closure
+    // therefore advances time without delivering events. The member sees the change on its next read.
     let ticks = |cluster: &mut Cluster| {
         cluster.now += SECOND;
         cluster.members[0].core.handle(cluster.now, Input::Tick);

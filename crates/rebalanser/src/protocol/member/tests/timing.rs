@@ -1,4 +1,4 @@
-//! Failovers, takeovers and rejected writes.
+//! Tests of registry failovers, takeovers and rejected writes.
 
 use super::*;
 
@@ -13,7 +13,7 @@ fn a_registry_failover_stops_no_work_whenever_it_starts_between_two_heartbeats()
         cluster.fill(2, 2, |config| config.with_ttl(ttl));
         for phase in 0..100 {
             cluster.advance(ttl + ttl / 300 * phase);
-            // Requests get no response, and the client needs another second to reconnect.
+            // The outage lasts for the failover, plus the second that the client needs to reconnect.
             let outage = failover + Duration::from_millis(999);
             for (connected, span) in [(false, outage), (true, Duration::ZERO)] {
                 cluster.connect(0, connected);
