@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn similar_names_spread_evenly() {
+    fn the_hashes_of_similar_names_are_evenly_distributed() {
         let mut tenths = [0_u32; 10];
         for i in 0..10_000 {
             let h = hash64(format!("t{i}").as_bytes());

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn below_yields_every_number_under_the_bound_and_no_other() {
+    fn bounded_random_numbers_take_exactly_the_values_below_the_bound() {
         let mut rng = Rng::new(1);
         let mut seen = [false; 6];
         for _ in 0..1_000 {

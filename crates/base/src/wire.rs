@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_beyond_the_end_is_refused_before_anything_is_allocated() {
+    fn a_length_that_exceeds_the_input_is_reported_as_truncated_data() {
         let mut w = Writer::new();
         w.number(u64::MAX / 2);
         let bytes = w.finish();

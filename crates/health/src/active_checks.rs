@@ -38,7 +38,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) dirty: bool,
     /// This node has handed the target over, and has yet to send its final streak to the new owner.
     pub(crate) owes_streak: bool,
-    /// The last check was conclusive and left no verdict pending.
+    /// The last check confirmed the current status: it was conclusive and left no verdict pending.
     pub(crate) has_result: bool,
     /// A check has failed on this node. Reset when a check passes while the target is already up.
     pub(crate) has_failed: bool,
@@ -48,8 +48,8 @@ pub(crate) struct ActiveCheck {
     /// The last check went to a private address outside the node's subnet.
     pub(crate) is_routed: bool,
     pub(crate) role: Role,
-    /// The owner checks its targets in rounds, from which `cluster/rounds.rs` derives watermarks. This is the
-    /// last round in which a check of this target left no verdict pending.
+    /// The last round in which a check of this target left no verdict pending. A round is one pass over an
+    /// owner's targets of one interval, from which `cluster/rounds.rs` derives a watermark.
     pub(crate) stamp: Stamp,
     /// The start time of the last check that had a result.
     pub(crate) checked: Carried,
@@ -58,8 +58,8 @@ pub(crate) struct ActiveCheck {
 }
 
 impl ActiveCheck {
-    /// Whether the last check had a result and began at most two intervals ago. A target is checked once per
-    /// interval, so an older result means that this process has stalled since.
+    /// Whether the last check confirmed the target's status and began at most two intervals ago. A target is
+    /// checked once per interval, so an older result means that this process has stalled.
     pub(crate) fn has_recent_result(&self, now: Time) -> bool {
         self.has_result && now.since(self.last_start) <= self.interval * 2
     }
@@ -91,8 +91,8 @@ pub(crate) struct ActiveChecks {
     /// For unchecked slots, reads return `empty` and writes go to `discarded`.
     empty: ActiveCheck,
     discarded: ActiveCheck,
-    /// The `Ticket` (check number) at which a new entry starts. It is higher than the tickets of all removed
-    /// entries. If a slot is reused, a late result for the old target thus cannot match the new target.
+    /// The first `Ticket` (check number) for a new entry. It is higher than the tickets of all removed
+    /// entries, so that a late result for a removed target cannot match a new target in the same slot.
     last: u32,
     /// The most entries that one call of `part` has covered. Tests use it to verify that work is sliced.
     #[cfg(test)]
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn new_targets_reuse_the_entries_of_deactivated_ones_without_inheriting_their_counters() {
+    fn a_reused_entry_does_not_inherit_the_counters_of_its_previous_target() {
         let mut active_checks = ActiveChecks::default();
         (0..10).for_each(|n| active_checks.activate(Slot(n), active()));
         (0..10).for_each(|n| active_checks[n].counters.failures = n as u16);

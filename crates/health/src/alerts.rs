@@ -58,12 +58,12 @@ const CATCH_UP: Duration = Duration::from_secs(4);
 const MERGE: Duration = Duration::from_secs(2);
 /// The time that a newly started node needs to learn which alerts its peers have not delivered yet.
 const FIRST_SYNC: Duration = Duration::from_secs(5);
-/// A peer's record of a sent alert may arrive before the incident itself, so that the incident seems to have
-/// ended. This node then withholds the recovery for up to this long. A lossy link can take that long to
-/// deliver the incident, or the deletion of the record if the peer failed to send the alert.
+/// The longest time that a recovery is withheld when a peer's record of a sent alert arrives before the
+/// incident itself. The incident then only seems to have ended. A lossy link can take this long to deliver
+/// the incident, or to deliver the deletion of the record if the peer failed to send the alert.
 const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
-/// Searches for due alerts are at least `EVALUATE_EVERY` apart. They are also at least `EVALUATE_PER_SUBJECT`
-/// times the number of tracked targets and nodes apart.
+/// The minimum time between two searches for due alerts. If many targets and nodes are tracked, the minimum
+/// rises to `EVALUATE_PER_SUBJECT` times their number.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
 const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// Finding due alerts and matching silences are done in slices. This pause between them lets checks run.
@@ -82,7 +82,8 @@ pub(crate) enum Input {
     /// The current state of the target or node with this id; `None` if it was removed. The state is kept only
     /// while the target or node has an incident or a delivery record.
     Subject(Arc<str>, Option<Arc<Subject>>),
-    /// Every target and node with an incident has now been passed in as [`Input::Subject`].
+    /// All targets and nodes that have an incident have been passed in as [`Input::Subject`]. Until then, no
+    /// alerts are evaluated, because a missing incident would look like a recovery.
     Complete,
     /// The current values of a store key. There are several if they were written concurrently.
     Stored(Key, Vec<Vec<u8>>),
@@ -144,7 +145,8 @@ pub struct Standing {
     pub failure: Option<Failure>,
     /// The latest error of a pending message that the sink does not accept.
     pub rejected: Option<Failure>,
-    /// This node cannot reach the sink, or has just reconnected and does not know yet which alerts are due.
+    /// This node should not report to the sink that alerting works. Either this node cannot reach the sink,
+    /// or it has just started or reconnected and does not know yet which alerts are due.
     pub is_avoided: bool,
 }
 
@@ -167,25 +169,26 @@ pub(crate) struct Alerts {
     deliveries: BTreeMap<Arc<str>, Delivery>,
     avoided: Avoided,
     is_complete: bool,
-    /// A config revision is waiting to be applied, and may define targets that are unknown so far.
+    /// A config revision is waiting to be applied, and may define targets that this node does not know yet.
     awaits_targets: bool,
     is_stopping: bool,
     /// Contact with a peer is intermittent, so its changes to delivery records may take minutes to arrive.
     pub(crate) has_lossy_peer: bool,
-    /// Some target is restricted to zones with `from`. Nodes whose release lacks zones must not send alerts.
+    /// Some target's `from` setting limits the zones that check it. Nodes that run a release without support
+    /// for zones must then not send alerts.
     pub(crate) needs_zones: bool,
     hold_until: Time,
     /// An input has arrived since the last search for due alerts began.
     is_dirty: bool,
     evaluated_at: Time,
     wake: Option<Time>,
-    /// The most targets and nodes that one turn searches for due alerts, per sink. The search continues at
-    /// `next_slice`.
+    /// The maximum number of targets and nodes that one turn searches for due alerts, per sink. If more
+    /// remain, the search continues at the time `next_slice`.
     slice: usize,
     next_slice: Option<Time>,
     /// When `dispatch` must next run, to send the queued messages or to time out those in flight.
     next_dispatch: Option<Time>,
-    /// When one of the node's targets was last seen to be failing without a verdict.
+    /// When this node last saw a target whose checks were failing but that was not marked as down yet.
     failing: Option<Time>,
     last: u64,
     status: Arc<AlertStatus>,
@@ -267,7 +270,7 @@ impl Alerts {
         Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
     }
 
-    /// Whether the subject's outage is a gap, which means that no node can check the target.
+    /// Whether the outage of `id` is a gap, which means that no node can check the target.
     pub(crate) fn has_gap(&self, id: &str) -> bool {
         self.subjects.get(id).is_some_and(|it| it.is_unchecked)
     }
@@ -300,8 +303,8 @@ impl Alerts {
         outages.map(|record| record.began).max()
     }
 
-    /// The ids of the nodes and zones that have an incident. A node or zone that this process knows only from
-    /// a delivery record is included, because its recovery has not been sent.
+    /// The ids of the nodes and zones that have an incident. This includes any node or zone that appears only
+    /// in a delivery record, because the sink has not been sent its recovery yet.
     pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
         let nodes = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
         let records = self.deliveries.values();
@@ -468,8 +471,8 @@ impl Alerts {
 
     fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
-            // Reset each `Delivery` instead of removing it. Its delivery records must keep matching the
-            // store, even if the new config no longer has the sink.
+            // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
+            // must keep matching the store. Reset only the sink's config and the pending work.
             (delivery.sink, delivery.is_elsewhere) = (None, false);
             delivery.queue.clear();
             delivery.evaluation = None;
@@ -522,7 +525,7 @@ impl Alerts {
         self.deliveries = deliveries;
     }
 
-    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing with `of` as the key.
+    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of the string `of`.
     fn order(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
@@ -532,7 +535,7 @@ impl Alerts {
         sender::order(of, &able)
     }
 
-    /// For each sink, the first three nodes in line to send to it. They are in different zones if possible.
+    /// For each sink, its preferred sender and the next two, which are in different zones if possible.
     pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
         self.deliveries
             .values()
@@ -675,8 +678,8 @@ impl Alerts {
         }
     }
 
-    /// Works out which alerts are due, if it is time to, and sends them. `fails` returns whether any target
-    /// is failing but has no verdict yet.
+    /// Finds the alerts that are due and sends them. Does nothing before the time that `deadline` returns.
+    /// The callback `fails` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
         if self.deadline().is_none_or(|due| due > now) {
             return;

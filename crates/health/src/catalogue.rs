@@ -138,8 +138,8 @@ impl Catalogue {
         let mut bucket = (gap + 1) & mask;
         while let Some(slot) = self.slot_at(bucket) {
             let wanted = self.hashes[slot.index()] as usize & mask;
-            // A lookup of this entry starts at bucket `wanted` and stops at the first empty bucket. If the
-            // empty bucket `gap` is on that path, move the entry there so that the lookup still finds it.
+            // A lookup of the entry in `bucket` starts at `wanted` and stops at the first empty bucket. If
+            // the empty bucket `gap` is on that path, move the entry to `gap` to keep it reachable.
             if (bucket.wrapping_sub(wanted) & mask) >= (bucket.wrapping_sub(gap) & mask) {
                 self.index[gap] = self.index[bucket].take();
                 gap = bucket;
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_found_after_any_insertions_and_removals() {
+    fn lookups_stay_correct_after_random_insertions_and_removals() {
         for seed in 0..50 {
             let mut rng = Rng::new(seed);
             let mut fixture = Fixture::default();

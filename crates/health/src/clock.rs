@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_difference_steps_the_clock_and_is_reported() {
+    fn a_large_difference_from_the_wall_clock_makes_the_node_clock_jump() {
         let mut clock = started();
         assert!(clock.record(Time(SECOND), Wall(1_001_000 + 3_600_000)));
         assert_eq!(clock.node(Time(SECOND)).0, (1_001_000 + 3_600_000) * 1_000);

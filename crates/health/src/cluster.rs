@@ -116,8 +116,8 @@ pub(crate) struct Cluster {
     now: Time,
     began: Option<Time>,
     is_ready: bool,
-    /// While this is set, no member of a new cluster is preferred as an owner for being ready first. It is
-    /// cleared once all members are ready, or at this time at the latest.
+    /// The deadline until which a new cluster waits for all members to be ready, so that the first ready
+    /// member does not take all targets. `None` if the cluster is not waiting.
     start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
@@ -137,7 +137,7 @@ pub(crate) struct Cluster {
     roster: Roster,
     live_addresses: BTreeMap<SocketAddr, NodeId>,
     /// The source address of the datagram that is being handled, and the address that its sender advertises.
-    /// NAT may make them differ. A datagram can go back to the source, but TCP needs the advertised address.
+    /// They differ if NAT has rewritten the source. A reply over TCP must go to the advertised address.
     rewritten: Option<(SocketAddr, SocketAddr)>,
     /// Addresses at which a different cluster has responded, so that each is logged only once.
     foreign_addresses: BTreeSet<SocketAddr>,
@@ -145,8 +145,8 @@ pub(crate) struct Cluster {
     housekeeping_at: Time,
     /// The time of the last tick or packet.
     last_active: Time,
-    /// Packets may have waited in the socket while this process was stalled. A packet that is read before
-    /// this time is assumed to have waited for this duration, which is the length of the last stall.
+    /// The last stall of this process, as `(until, length)`. A packet that is read before `until` is assumed
+    /// to have waited in the socket for `length`.
     last_stall: (Time, Duration),
     /// When this process last resumed after a long stall. Time before that does not count when this node
     /// measures how long a peer has sent nothing.
@@ -161,9 +161,9 @@ pub(crate) struct Cluster {
     needs_recount: bool,
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
-    /// [`Effect::Suspect`]s that wait until all ownership changes have been emitted. A standby checks an
-    /// owner's targets while the owner is suspected. If the owner dies, the standby must become the owner
-    /// before the suspicion ends, or it would briefly stop checking.
+    /// [`Effect::Suspect`]s that are held back until all ownership changes have been emitted. A standby
+    /// checks an owner's targets while the owner is suspected. If the owner dies, the standby must be told
+    /// that it is the new owner before the suspicion ends, or it would briefly stop checking.
     suspicions: VecDeque<Effect>,
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
@@ -364,8 +364,8 @@ impl Cluster {
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
-        // The sender probably chose this wire version because a newer release once ran at this address. If
-        // this node is alone, send a join request, from which the sender learns our wire versions.
+        // The sender probably uses this wire version because a newer release once ran at this node's address.
+        // If this node is alone, send a join request, which tells the sender this node's wire versions.
         if self.expects_peers && self.membership.living() == 1 {
             self.add_join_address(from);
         }
@@ -396,7 +396,7 @@ impl Cluster {
             }
             Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
             Section::Ping => self.send_section(sender, &Section::Pong),
-            // `Self::received` has already checked any greeting, and counted the sender towards the quorum.
+            // `Self::received` has already checked any greeting and recorded that the sender is reachable.
             Section::Pong | Section::Greeting(_) => {}
             Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
             Section::StatsRequest(stats_request) => {
@@ -450,7 +450,7 @@ impl Cluster {
     /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
         let mut first = self.housekeeping_at;
-        // This function runs after every input, so it uses a closure, which is faster than an iterator chain.
+        // `deadline` is called after every input, and this closure is faster than an iterator chain.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
         or(self.membership.deadline());
         or(self.store.deadline());
@@ -568,8 +568,8 @@ impl Cluster {
         self.peers.living(name)
     }
 
-    /// Whether a member is likely to answer a vote request. It must be alive and not suspected. If it failed
-    /// to answer in the previous round (`last`), it must also have sent a packet since that round began.
+    /// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it
+    /// did not answer in the previous round (`last`), it must also have sent a packet since `last` began.
     pub(crate) fn may_answer(&self, id: NodeId, last: Option<&VoteRound>) -> bool {
         let member = self.membership.member(id);
         let is_alive = member.is_some_and(|member| member.state == State::Alive);
@@ -603,6 +603,7 @@ impl Cluster {
     }
 
     /// In a cluster of exactly two members, the name of the other member if it has stopped sending packets.
+    /// If `zones` is given, only the members in those zones count.
     pub(crate) fn lost_partner(&self, zones: Option<&Zones>) -> Option<Arc<str>> {
         let other = self.quorum_in(zones).lost(self.now, self.stall_ended_at)?;
         Some(self.name_of(other))
@@ -673,7 +674,8 @@ impl Cluster {
         older.map(|m| Arc::clone(&m.name)).collect()
     }
 
-    /// Whether this node is first by name among the live members that support this wire version.
+    /// Whether this node is ready and its name sorts first among the live members that support version
+    /// `wire`.
     pub(crate) fn is_first_since(&self, wire: u8) -> bool {
         let mut newer = self.living_members().filter(|m| m.meta.wire.1 >= wire);
         self.is_ready && self.peer_versions.newest() >= wire && newer.all(|m| m.name >= self.name)
@@ -801,7 +803,7 @@ const RANKING_COST: usize = 500;
 /// Capacity that the effect queue keeps once it is drained.
 const EFFECTS_CAPACITY: usize = 64;
 
-/// With up to this many peers, an owner sends its watermarks to each peer. With more, peers relay them.
+/// With up to this many peers, an owner sends its watermarks directly to each. Larger clusters relay them.
 const DIRECT_MAX: usize = 12;
 /// The minimum time between two transmissions of watermarks. It is short because every node that forwards a
 /// watermark may delay it by this much.

@@ -19,7 +19,7 @@ pub struct MemberView {
     pub name: Arc<str>,
     /// The address of the member's cluster port.
     pub address: SocketAddr,
-    /// Alive, suspect, dead or left.
+    /// The member's state: `alive`, `suspect`, `dead` or `left`.
     pub state: &'static str,
     /// The member's highest known incarnation number.
     pub incarnation: u64,
@@ -97,7 +97,7 @@ impl Carried {
         (self != Self::NONE).then(|| Dated(i64::from(self.0) * TENTH.cast_signed()))
     }
 
-    /// Keeps the later of the two times.
+    /// Sets the time to `to`, unless the stored time is later.
     pub(crate) fn raise(&mut self, to: Dated) {
         let tenths = i32::try_from(to.0.div_euclid(TENTH.cast_signed()));
         self.0 = tenths.map_or(self.0, |tenths| tenths.max(self.0));
@@ -109,8 +109,8 @@ impl Carried {
 pub(crate) enum Basis {
     /// The checks left no verdict pending. The ages in API responses come from such watermarks.
     Settled,
-    /// The checks produced results, but verdicts may be pending if they are not overdue. Such a watermark
-    /// only keeps targets from being shown as stale.
+    /// The checks produced results. A verdict may be pending, but none is overdue. The only effect of such a
+    /// watermark is that its targets are not shown as stale.
     Progress,
 }
 
@@ -129,9 +129,9 @@ pub(crate) struct Owned {
     pub(crate) three: [u16; 3],
     /// No eligible node can probe the target. The owner keeps trying, but its watermarks exclude the target.
     pub(crate) is_fallback: bool,
-    /// The value of this node's counter of ownership changes when the target last changed its owner or
-    /// interval, or got a status written by another node. Watermarks with a lower `epoch` do not cover the
-    /// target.
+    /// This node counts its ownership changes. `epoch` is the count at which the target last changed its
+    /// owner or interval, or got a status written by another node. Watermarks with a lower `epoch` do not
+    /// cover the target.
     pub(crate) epoch: u32,
     /// When this node last received a status that the target's owner wrote before a restart. The time is in
     /// tenths of a second on this node's clock, rounded up.
@@ -212,7 +212,7 @@ pub struct Vote {
 pub struct Votes {
     /// All voters, the owner first.
     pub votes: Vec<Vote>,
-    /// The owner was outvoted.
+    /// Whether the other voters contested the owner's result and outvoted the owner.
     pub contested: bool,
 }
 

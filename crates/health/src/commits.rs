@@ -15,7 +15,7 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// A component's response to a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reply {
-    /// Respond when the next view is published.
+    /// Respond as soon as the next view is published, without waiting for a peer's confirmation.
     Now(Answer),
     /// Respond once this write is on a second disk, or after [`CONFIRM_TIMEOUT`].
     WhenDurable(Version, Answer),

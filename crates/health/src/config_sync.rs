@@ -52,7 +52,7 @@ pub(crate) enum Effect {
     Reply(Request, Reply),
     /// A member's config file or the revision in effect may have changed, so refresh the view of the members.
     FilesChanged,
-    /// An operator has reloaded the file of a cluster member.
+    /// An operator has reloaded this node's file. Emitted only if the node is or has been in a cluster.
     Reloaded,
     /// A node that never had peers has applied its file. `has_targets` is false if the file has no `targets` key.
     Applied { has_targets: bool },

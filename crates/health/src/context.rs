@@ -76,7 +76,7 @@ pub(crate) struct Context<'a> {
     pub(crate) staging: &'a Staging,
     /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
-    /// Whether the config file has yet to be loaded. The file may override targets defined through the API.
+    /// Whether the config file has yet to be loaded, and so may still override targets from the API.
     pub(crate) is_booting: bool,
     pub(crate) defect: Option<Defect>,
 }

@@ -16,11 +16,11 @@ pub enum Defect {
     BurstAfterPause,
     /// A pending verdict does not hold the watermark back.
     WatermarkIgnoresPending,
-    /// A new owner starts its own schedule instead of continuing the previous one.
+    /// A new owner starts its own check schedule instead of keeping the phase of the previous owner's checks.
     TakeoverWithoutPhase,
     /// Every boot publishes the node's config as a new revision, whatever revision the cluster has.
     BootOverrules,
-    /// A write counts as applied once a later write by the same process has arrived.
+    /// A write that is still missing counts as applied once a later write by the same process has arrived.
     TokenSkipsGaps,
     /// A write counts as applied before it is on disk and in the view.
     SeenBeforeShown,
@@ -44,7 +44,7 @@ pub enum Defect {
     FormerAddress,
     /// The age of a heartbeat counts from when a process first reads it.
     RestartResetsDeadline,
-    /// The age of a heartbeat is computed from the receiver's wall clock.
+    /// A heartbeat's age is always computed from its wall-clock timestamp, even if this node saw it arrive.
     StampsAreTrusted,
     /// A missed heartbeat is not remembered, but recomputed from the current definition and clock.
     MissIsForgotten,
@@ -104,7 +104,7 @@ pub enum Defect {
     IncidentsNeedNoEvidence,
     /// An alert stays recorded as sent, although the sink has certainly not received it.
     UnsentAlertsRecover,
-    /// When a target's zones have no live node, other nodes store `unknown` instead of only displaying it.
+    /// When a target's zones have no live node, other nodes overwrite its status instead of masking it.
     MaskIsStored,
     /// A target that every node has yielded has no owner until a yield expires.
     EveryNodeYields,

@@ -25,7 +25,7 @@ const KEPT: u64 = 8_192;
 /// start together then miss no events, but a node that joins later does not report old changes as new.
 const BEFORE_BOOT_MS: i64 = 60_000;
 
-/// The disk key of an event, which wraps around after [`KEPT`] events.
+/// The disk key of the event with the number `seq`. Keys are reused after [`KEPT`] events.
 const fn place(seq: u64) -> Key {
     Key::Event(seq % KEPT)
 }
@@ -46,7 +46,7 @@ fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this to the agent.
+    /// Pass this output to the agent.
     Output(Output),
     /// Add this write to the next disk batch.
     Write(Write),
@@ -278,7 +278,7 @@ fn targets_with_status(cx: &Context<'_>) -> impl Iterator<Item = Arc<str>> {
     names.filter(|name| !is_zone_check(name))
 }
 
-/// The newest `limit` transitions in statuses that are not in `stored`, oldest first.
+/// Collects the statuses' transitions that `stored` lacks, and returns the newest `limit`, oldest first.
 fn older_transitions<'a>(
     cx: &Context<'_>,
     stored: impl Iterator<Item = &'a Event>,

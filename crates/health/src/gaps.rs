@@ -21,9 +21,10 @@ use crate::outcome::{InconclusiveReason, Reason};
 const GRACE: Duration = Duration::from_secs(25);
 /// The shorter [`GRACE`] for `push` targets, whose own grace period has already passed when the gap opens.
 const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
-/// The shortest wait before a gap becomes an incident, in case a restarted node is still connecting.
+/// Even a gap that is resumed after a restart waits at least this long before it becomes an incident, because
+/// the restarted node may still be connecting. No other gap has a shorter wait.
 pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
-/// After a restart, a stored gap that is not an incident yet is discarded if it is overdue by this much.
+/// After a restart, a stored gap is discarded if it should have become an incident this long ago but did not.
 const OVERDUE_MAX: Duration = Duration::from_mins(1);
 /// The longest time that a restarted node needs to notice again that its peers are absent.
 const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
@@ -131,7 +132,7 @@ pub(crate) struct Gaps {
 
 impl Gaps {
     /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an incident.
-    /// `floor` is the last time at which the target is known to have had a result.
+    /// `floor` is the last time at which the target is known to have had a result, so no gap starts earlier.
     pub(crate) fn open(
         &mut self,
         (now, wall): (Time, Wall),
@@ -162,9 +163,9 @@ impl Gaps {
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match definition.probe.is_push() {
                 true => now + GRACE_OF_JOBS / 2,
-                // From `joins_at` on, this gap may share another gap's notification. The wait is shorter for
-                // a lost uplink than for a lost zone, because all targets become reachable at the same time
-                // when an uplink returns.
+                // From `joins_at` on, this gap may share another gap's notification. A lost uplink gets the
+                // same short wait as a job, instead of the `GRACE` of a lost zone, because all targets become
+                // reachable at the same time when an uplink returns.
                 false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
                 false => now + GRACE,
             };

@@ -23,6 +23,6 @@ pub struct Heartbeat {
     pub is_well: bool,
     /// How long the run took.
     pub took: Option<Duration>,
-    /// A one-line summary. For a failure, the last lines of the output follow.
+    /// The text of the report: a one-line summary and, for a failure, the last lines of the job's output.
     pub words: Box<str>,
 }

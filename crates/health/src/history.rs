@@ -88,7 +88,7 @@ pub enum Input {
 pub enum Output {
     /// Send a message to the peer with this name. It may be lost.
     Send(Arc<str>, Vec<u8>),
-    /// The result of a query, in the order of its targets, and the peers that did not respond.
+    /// A query's number, its targets' histories in the requested order, and the peers that did not respond.
     Response(u64, Vec<TargetHistory>, Vec<Arc<str>>),
 }
 
@@ -131,7 +131,7 @@ pub enum Defect {
     CheckpointsAddUp,
     /// Periods are deleted by their age on the wall clock.
     ExpiresByClock,
-    /// A node records by its own clock, even if most nodes disagree with that clock.
+    /// A node dates its history by its own clock, even if most nodes disagree with that clock.
     TrustsLocalClock,
     /// A block is discarded when its write fails.
     FailedWriteIsDropped,
@@ -178,7 +178,8 @@ pub struct History {
     checkpoint_at: Time,
     flush_at: Time,
     cleanup_at: Option<Time>,
-    /// The number of damaged blocks plus changes lost to a full disk, as counted at the file's last repair.
+    /// The number of losses (damaged blocks, and changes dropped because the disk was full) at the file's
+    /// last repair. A higher count triggers the next repair.
     losses: u64,
     pending_queries: BTreeMap<u64, PendingQuery>,
     last_number: u64,
@@ -244,7 +245,7 @@ impl History {
             .then(|| Wall(self.wall.0 + now.since(self.now).as_millis() as i64));
         if self.clock.read(now, wall) {
             self.jumped_at = Some(now);
-            // Restarting replication also exchanges new clock readings with all peers.
+            // The wall clock has jumped. Restart replication, which gives all peers new clock readings.
             self.resync();
         }
         let silence = now.since(self.now);
@@ -342,7 +343,8 @@ impl History {
     fn work(&mut self) {
         let now = self.now;
         if now >= self.checkpoint_at {
-            // All nodes save on the full minute, so that a standby can write all owners' updates at once.
+            // Schedule the next save for `NOTES_LAG` after the full minute. All nodes save at that time, so
+            // that a standby can write all owners' updates at once.
             let periods = (self.wall.0 - NOTES_LAG).rem_euclid(CHECKPOINT_EVERY.as_millis() as i64);
             self.checkpoint_at =
                 now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));

@@ -40,10 +40,10 @@ const FIRST_RESULTS: Duration = Duration::from_secs(10);
 /// among many targets, some check is always failing.
 const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
 
-/// What the rest of the node must do.
+/// An action that the `incidents` component requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this to the agent.
+    /// Pass this output to the agent.
     Output(Output),
     /// A delivery record for this subject (a target or node) has been stored.
     Notified(Arc<str>),
@@ -51,8 +51,8 @@ pub(crate) enum Effect {
     Warnings(Arc<str>),
     /// Check this target ahead of its schedule, because an alert is waiting for the result.
     CheckSoon(Slot),
-    /// The stored state shows that the uplink's witness servers responded before this node restarted. The
-    /// value is a hash of the server list.
+    /// The servers that are used to test the uplink responded before this node restarted, according to the
+    /// store. The value is a hash of the server list.
     ServersResponded(u64),
 }
 
@@ -75,17 +75,17 @@ pub(crate) struct Incidents {
     pending: BTreeMap<Slot, Option<Time>>,
     /// The targets in `pending` that are down, but have passed a check on this node.
     recovering: BTreeSet<Slot>,
-    /// Down targets to check again because a peer has returned, each with the time of that return.
+    /// Down targets that need an early check after a partition, each with the time at which a peer returned.
     rechecks: BTreeMap<Slot, Time>,
-    /// Multi-zone targets that are down in one zone, each with the time by which its owner must report that.
+    /// Targets that are down in one of their zones, each with the deadline for the owner's report of that.
     reports_due: BTreeMap<Slot, Time>,
-    /// For each target that has results again after a gap, the earliest time at which the gap's incident may
-    /// end. The incident waits for this time only while the uplink loses packets.
+    /// Targets that have results again after a gap, each with the time from which the results count as
+    /// steady. While the uplink loses packets, the gap's incident stays open until that time.
     steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
     pending_writes: PendingWrites<Vec<u8>>,
-    /// The writes that have not reached a second disk yet. Maps each store version to `core`'s write number.
+    /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
@@ -101,7 +101,8 @@ pub(crate) struct Incidents {
     dropped: BTreeSet<Arc<str>>,
     /// Members that have recently been suspected or dead.
     unsteady: BTreeMap<Arc<str>, nodes::Unsteady>,
-    /// Recently suspected or dead members, which may not send alerts while this node's uplink is lossy.
+    /// Members that are passed over as senders of alerts, because they were recently suspected or dead. Empty
+    /// unless this node's uplink loses packets.
     passed_over: Vec<Arc<str>>,
     /// Members that report that they cannot reach any target.
     isolated: BTreeSet<Arc<str>>,
@@ -200,7 +201,8 @@ impl Incidents {
         self.core.is_sending()
     }
 
-    /// Whether a peer could take over as sender without sending a duplicate or a false notification.
+    /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
+    /// take over as sender without sending a duplicate or a false notification.
     pub(crate) fn is_settled(&self) -> bool {
         !self.is_sending() && self.unconfirmed.is_empty()
     }
@@ -226,7 +228,7 @@ impl Incidents {
     }
 }
 
-/// Keeps `nodes` in step with the store: `node` is in the set exactly if its key has values (`live`).
+/// Adds `node` to `nodes` if its store entry has values (`live`), and removes `node` if it has none.
 fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
     if live.is_empty() {
         nodes.remove(node);
@@ -371,7 +373,7 @@ impl Incidents {
             .collect();
         let members = cluster.ownership.members().filter_map(|member| {
             let able = self.able.get(&member.name)?;
-            // Ignore a sink list from the member's previous process, because those sinks may no longer exist.
+            // Ignore a sink list that the member published before its restart. Those sinks may be gone.
             let is_now = able.is_of(*incarnations.get(&*member.name)?);
             is_now.then(|| (member.clone(), able.clone()))
         });

@@ -101,7 +101,7 @@ pub enum Input {
 }
 
 impl Input {
-    /// Whether an operator or a client waits for a response.
+    /// Whether this input is a request, which means that an operator or a client waits for a response.
     pub(crate) const fn is_request(&self) -> bool {
         matches!(
             self,
@@ -179,7 +179,7 @@ pub enum Output {
     Warned(Arc<str>, Arc<[Warning]>),
     /// The silences, maintenance windows and delivery status of the sinks.
     AlertStatus(Arc<AlertStatus>),
-    /// Another live node has this node's name; this process must end.
+    /// The cluster refuses this node, because another live node has the same name. This process must end.
     Refused {
         /// The name that both nodes use.
         name: Arc<str>,

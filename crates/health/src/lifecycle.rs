@@ -25,7 +25,7 @@ impl Lifecycle {
         self.housekeeping_at
     }
 
-    /// Whether a housekeeping run is due. If so, schedules the next run.
+    /// Returns whether housekeeping should start now. If so, also schedules the next run.
     pub(crate) fn start_housekeeping(&mut self, now: Time) -> bool {
         let is_due = now >= self.housekeeping_at;
         if is_due {
@@ -48,7 +48,8 @@ impl Lifecycle {
         };
         self.housekeeping_at = cx.now + LEAVING_EVERY;
         let is_alone = cx.cluster.membership.living() <= 1;
-        // If all nodes stop together, no node can take over. Wait briefly in case one is just starting.
+        // If all nodes stop together, no node can take over the targets. Wait `SUCCESSOR_TIMEOUT` in case a
+        // node is just starting, and then stop waiting for a handover.
         let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
         let mut roles = cx.active.iter().map(|(_, it)| it.role);
         let is_handed_over =

@@ -64,7 +64,7 @@ pub struct Node {
     log_limiter: LogLimiter,
     lifecycle: Lifecycle,
 
-    /// [`Input::Restored`] has arrived. Until then the node is idle.
+    /// Whether [`Input::Restored`] has arrived. The node is idle until it does.
     is_restored: bool,
     /// The number of stored records that could not be read.
     unreadable: u64,
@@ -122,7 +122,7 @@ impl Node {
             // `size` limits how many targets this input may process. There is no limit during the boot,
             // because no checks run yet and the boot cannot finish without all targets.
             _ if self.shared.is_booting => usize::MAX,
-            // Only ticks continue bulk work such as a reload, or every check result would run a slice of it.
+            // Only a tick continues bulk work, such as a reload, so that a check result runs no slice.
             Input::Tick => self.config.slice.max(1),
             _ if self.has_bulk_work() => 0,
             _ => self.config.slice.max(1),
@@ -408,9 +408,9 @@ impl Node {
         self.shared.cluster.dropped()
     }
 
-    /// The targets whose status has concurrent versions in the store, which their owner has not merged yet. A
-    /// tombstone counts as a version only if this node is the owner. Other nodes may keep a tombstone that
-    /// the owner has already garbage-collected, and so can no longer overwrite.
+    /// Returns the targets whose status has siblings: concurrent versions that the owner has not merged yet.
+    /// A tombstone counts as a version only on the owner. Other nodes may keep a tombstone that the owner has
+    /// already garbage-collected, and that the owner therefore cannot overwrite.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let split = self.shared.targets.rows().iter().filter(|(slot, row)| {

@@ -52,7 +52,7 @@ impl Progress {
 pub struct Update {
     /// [`Self::FIRST`], or a random number.
     pub id: u64,
-    /// The key that orders a notice's updates. The posting node picks a time after every key it has seen.
+    /// The sort key of a notice's updates. The posting node picks a time later than every key it has seen.
     pub order: Wall,
     /// The time of posting, on the posting node's wall clock. Set by the node.
     pub at: Wall,

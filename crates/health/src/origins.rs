@@ -32,7 +32,7 @@ pub(crate) struct Origins {
     found: BTreeMap<Origin, (u64, bool)>,
     /// This node's list in the store differs from `written`, and must be rewritten.
     is_lost: bool,
-    /// The permanently removed nodes that have an origin with a writer or with entries in the store.
+    /// The permanently removed nodes whose origins are not closed (unused and empty) in the store yet.
     gone: BTreeSet<NodeId>,
 }
 
@@ -47,8 +47,8 @@ impl Origins {
         }
     }
 
-    /// Returns the unpublished writes in `found` for which this node has all earlier writes of the same
-    /// origin. Peers wait for all writes up to a published one, and a missing write may never arrive.
+    /// Returns the writes in `found` that are due for publishing. A write is due only once this node has all
+    /// earlier writes of its origin, because peers wait for those, and a missing write may never arrive.
     fn due(&self, store: &store::Store) -> Vec<Version> {
         let unpublished = self
             .found
@@ -73,9 +73,9 @@ impl Origins {
             .collect()
     }
 
-    /// Writes this node's list of origins to the store, once this process has made another write. After the
-    /// node has caught up with its peers, the list also includes the last status write of each earlier
-    /// origin. Call this before publishing watermarks, so that a peer accepts them only once it has the list.
+    /// Writes this node's list of origins to the store, but not before this process has written something
+    /// else. After the node has caught up with its peers, the list includes the last status write of each
+    /// earlier origin. Call this before publishing watermarks, so that peers get the list first.
     pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
         let now = cx.now;
         let store = &cx.cluster.store;
@@ -103,8 +103,8 @@ impl Origins {
         }
     }
 
-    /// Takes origins beyond [`EARLIER_MAX`] out of use if the node never had peers. Other nodes use
-    /// `publish`.
+    /// On a node that never had peers, retires the origins of earlier runs that exceed [`EARLIER_MAX`]. On a
+    /// node with peers, `publish` retires those origins.
     pub(crate) fn retire_earlier(&mut self, cx: &mut Context<'_>) {
         let origin = cx.cluster.store.origin();
         if cx.cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {

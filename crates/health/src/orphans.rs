@@ -17,7 +17,7 @@ use crate::incidents::Incidents;
 use crate::push_targets::PushTargets;
 use crate::status::Status;
 
-/// How long store entries are kept for an undefined target, because its definition may be replicated later.
+/// How long the store entries of an undefined target are kept, in case a peer sends its definition later.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 
 /// Tracks the store entries that belong to no target, until they are deleted.
@@ -29,7 +29,8 @@ pub(crate) struct Orphans {
     entries: BTreeMap<Arc<str>, Time>,
     /// Statuses in an older release's format, kept during the boot until their targets are defined.
     migrated: BTreeMap<Arc<str>, Status>,
-    /// The number of statuses kept because the config has no targets. It is 0 if the node ever had peers.
+    /// The number of targets that have a status, but are missing because the config file has no targets at
+    /// all. Their statuses are kept. The number is always 0 on a node that has ever had peers.
     missing: usize,
 }
 
@@ -174,7 +175,7 @@ pub(crate) fn has_stored_definition(cx: &Context<'_>, name: &str) -> bool {
     is_stored(Source::File) || is_stored(Source::Api)
 }
 
-/// Deletes a removed target's status, which the owner may have written concurrently with the removal.
+/// Deletes a removed target's status. The owner may have written a status while the target was being removed.
 pub(crate) fn delete_status(cx: &mut Context<'_>, name: &str) {
     if !has_stored_definition(cx, name) && cx.cluster.store.get(&status_key(name)).is_some() {
         cx.cluster.write(cx.now, status_key(name), None);

@@ -65,7 +65,7 @@ pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> 
     by_fresh(down_if, zones).filter(|state| Some(*state) == by_last(down_if, zones))
 }
 
-/// Whether an outage continues although a zone has lost its data. This is true if a zone without data last
+/// Whether an outage lasts although a zone has lost its data. The outage lasts if a zone without data last
 /// saw the target down, and `down_if` gives `Down` when such zones count as down.
 pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_zones_with_fresh_data_decide_the_overall_state() {
+    fn zones_with_fresh_data_decide_the_overall_state_unless_awaited_zones_would_change_it() {
         let (up, down) = (Some(State::Up), Some(State::Down));
         for (letters, any_majority_all) in [
             ("uuu", [up, up, up]),

@@ -47,7 +47,7 @@ pub struct CheckRecord {
     pub at: Wall,
     /// Whether the check passed, failed or was inconclusive.
     pub result: CheckResult,
-    /// The total duration of all phases.
+    /// How long the check took, summed over all its phases.
     pub latency: Duration,
 }
 
@@ -79,8 +79,8 @@ pub struct OwnerStats {
     pub explanation: Explanation,
     /// The owner's recent results.
     pub results: RecentResults,
-    /// Nodes that are temporarily skipped as owners, because they cannot probe the target or other nodes have
-    /// voted against their result. At most 64.
+    /// Up to 64 nodes that are unable to own the target for now, because they cannot probe the target or
+    /// other nodes have voted against their result.
     pub unable: Vec<Arc<str>>,
 }
 
@@ -280,7 +280,6 @@ pub(crate) mod tests {
     use crate::outcome::Phase;
     use crate::status::State;
 
-    /// Owner statistics with every field set.
     pub(crate) fn owner_stats() -> OwnerStats {
         let record = |at, result| CheckRecord {
             at: Wall(at),
@@ -347,7 +346,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn oversized_fields_are_truncated_on_encoding_and_rejected_on_decoding() {
+    fn encoded_stats_are_limited_in_result_count_and_detail_length() {
         let mut sent = owner_stats();
         sent.results.detail = Some("é".repeat(5_000).into());
         let one = sent.results.recent[0];

@@ -131,7 +131,7 @@ impl Pause {
         Ok(pause)
     }
 
-    /// Whether both pauses come from the same request, and so differ at most in their exceptions.
+    /// Whether both pauses are versions of the same request, and so differ at most in their exceptions.
     pub(crate) fn is_version_of(&self, other: &Self) -> bool {
         (self.since, self.until, &self.node) == (other.since, other.until, &other.node)
     }

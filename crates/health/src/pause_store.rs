@@ -198,9 +198,9 @@ impl PauseStore {
         }
     }
 
-    /// Whether a pause has expired by either clock. The monotonic clock is always used, but it counts the
-    /// pause's full duration again after each boot. The wall clock is used only if this node set the pause,
-    /// or if the node that set the pause is gone, because one wrong clock would end the pause on all nodes.
+    /// Whether a pause has expired by the monotonic clock or by the wall clock. The monotonic clock always
+    /// applies, but restarts the pause's full duration at each boot. One wrong wall clock would end the pause
+    /// on all nodes, so the wall clock applies only if this node set the pause or the node that did is gone.
     fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
         let Some(received) = self.received.get(selector) else {
             return false;

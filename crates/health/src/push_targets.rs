@@ -24,7 +24,7 @@ use contact::Missing;
 /// For this long after a peer becomes reachable again, heartbeats replicated from that peer may be old.
 const REJOIN: Duration = Duration::from_secs(10);
 
-/// What the rest of the node must do.
+/// An action that `PushTargets` requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Check the target at once, if this node owns it.
@@ -46,7 +46,7 @@ pub(crate) enum Effect {
 pub(crate) struct PushTargets {
     calendar: Calendar,
     jobs: BTreeMap<Arc<str>, Job>,
-    /// The slots of `push` targets, so that other checks need not decode their definitions.
+    /// The slots of `push` targets. This set identifies a `push` target without decoding any definition.
     slots: BTreeSet<Slot>,
     /// Jobs whose timestamps have not been compared with this node's clock yet.
     unstamped: BTreeSet<Arc<str>>,

@@ -99,14 +99,14 @@ mod tests {
     }
 
     #[test]
-    fn a_view_includes_a_received_write_even_if_it_is_out_of_order_or_its_origin_is_gone() {
+    fn a_view_includes_every_received_write() {
         for (origin, seq) in [(ANN, 0), (ANN, 1), (ANN, 4), (ANN, 7), (BOB, 5), (EVE, 0)] {
             assert_eq!(view().reach(write(origin, seq)), Reach::Shown, "{seq}");
         }
     }
 
     #[test]
-    fn a_view_does_not_include_a_missing_write_even_if_it_has_a_later_one_of_the_same_origin() {
+    fn a_view_lacks_a_missing_write_even_if_a_later_write_of_that_origin_has_arrived() {
         let behind = Reach::Behind { upto: 4, last: 7 };
         for seq in [5, 6, 8, u64::MAX] {
             assert_eq!(view().reach(write(ANN, seq)), behind, "{seq}");
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_view_does_not_include_writes_beyond_an_origins_final_one_or_from_an_unknown_origin() {
+    fn a_view_includes_no_unseen_write_of_a_retired_or_unknown_origin() {
         let behind = Reach::Behind { upto: 5, last: 5 };
         assert_eq!(view().reach(write(BOB, 6)), behind);
         assert_eq!(view().reach(write(EVE, 1)), Reach::Unknown);

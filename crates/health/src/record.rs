@@ -85,7 +85,7 @@ pub(crate) fn decode_event(bytes: &[u8]) -> Result<Event, DecodeError> {
     })
 }
 
-/// Encodes a status as the fields 1 to 6. Callers may add their own from 7 on.
+/// Encodes a status as the fields with tags 1 to 6. Callers may append fields with tags of 7 and above.
 pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     w.field_number(1, state_number(status.state));
     w.field(2, |w| w.signed(status.since.0));

@@ -11,7 +11,7 @@ use crate::history::{Note, Seen, Terms, name_of};
 use crate::{CheckResult, Definition, Event, MemberView, Node, Reason, Row, State};
 
 const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
-/// If a check result is later than this, the time since the previous result counts as unobserved.
+/// A margin for late results, added to a result's validity. Time without a valid result counts as unobserved.
 const LATE: Duration = Duration::from_secs(5);
 
 /// Collects [`Note`]s until [`Recorder::take`] is called.
@@ -28,7 +28,7 @@ pub struct Recorder {
     moved: BTreeSet<Slot>,
 }
 
-/// The state for uptime purposes. An unconfirmed outage counts as down, because users experience it.
+/// The state that is counted for uptime. An unconfirmed outage counts as down, because users experience it.
 const fn counted(state: State, is_outage: bool) -> State {
     match is_outage {
         true => State::Down,
@@ -43,7 +43,7 @@ impl Recorder {
         let until_next = definition.interval + definition.timeout + LATE;
         let terms = Terms {
             name: name_of(&definition.name),
-            // A result is valid until it would be reported as stale.
+            // A check result counts for uptime until the target would be reported as stale.
             good_for: definition.interval + until_next,
             content: match definition.is_overall() {
                 true => Duration::ZERO,
@@ -89,7 +89,7 @@ impl Recorder {
         if self.moved.remove(&slot) || self.owned.get(&slot).is_some_and(|(was, _)| !was) {
             self.follow_owner(node, slot, at, &is_maintained);
         }
-        // The view may still show a deleted target in this slot.
+        // Slots are reused, so drop the result if the view still shows a deleted target in this slot.
         let is_same = |row: &&Row| {
             node.latest_row(slot)
                 .is_some_and(|it| it.name() == row.name())

@@ -168,7 +168,7 @@ impl Row {
         self.keeps(&other.definition) && self.keeps_entry(&other.status) && self.at == other.at
     }
 
-    /// Whether the API also defines this name, so that the config file's definition hides the API's.
+    /// Whether the config file's definition shadows (hides) a definition of the same name from the API.
     #[must_use]
     pub const fn shadowed(&self) -> bool {
         self.at & SHADOWED != 0
@@ -183,9 +183,9 @@ impl Row {
         &self.status[usize::from(self.at & !FLAGS)..]
     }
 
-    /// Returns a hash of the status if `owner` may not know the status, because another node wrote it or it
-    /// was chosen among concurrent writes. Returns 0 if `owner` wrote the status or no node did. The result
-    /// goes into the checksum that identifies the targets of a watermark.
+    /// Returns a hash of the status if the status is foreign to `owner`: another node wrote it, or it was
+    /// chosen among concurrent writes, so `owner` may not know it. Returns 0 if `owner` wrote the status or
+    /// no node did. The result goes into the checksum that identifies the targets of a watermark.
     pub(crate) fn foreign_to(&self, owner: &str) -> u64 {
         let entry = self.status_bytes();
         match StatusEntry::observer_in(entry) {
@@ -206,7 +206,7 @@ impl Row {
         definition::split_zone(self.name()).1
     }
 
-    /// Whether the target is not probed itself, but combines the checks from several zones.
+    /// Whether the target has an overall state, combined from per-zone checks, and is not probed itself.
     #[must_use]
     pub fn is_overall(&self) -> bool {
         definition::is_overall_in(&self.definition)
@@ -253,7 +253,7 @@ impl Row {
         definition::probe_tag_in(&self.definition)
     }
 
-    /// The target's check interval and timeout.
+    /// The pace of the target's checks, as `(interval, timeout)`.
     #[must_use]
     pub fn pace(&self) -> (Duration, Duration) {
         definition::pace_in(&self.definition)
@@ -364,7 +364,7 @@ mod tests {
     use crate::definition::{ProbeSpec, encode};
     use crate::testing::definition;
 
-    /// Definitions that differ in every field that a row reads without decoding.
+    /// Returns definitions with varied values in the fields that a row reads without decoding.
     fn definitions() -> Vec<Arc<Definition>> {
         let long = "é".repeat(200);
         let mut all = Vec::new();

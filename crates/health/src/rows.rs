@@ -9,7 +9,6 @@ use base::Slot;
 
 use crate::row::Row;
 
-/// The number of rows in a chunk.
 pub(crate) const CHUNK: usize = 32;
 
 type Chunk = Arc<[Option<Row>; CHUNK]>;
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn two_copies_share_a_chunk_of_rows_until_one_of_them_changes_it() {
+    fn two_sets_of_rows_share_a_chunk_until_a_row_in_that_chunk_changes() {
         let (mut mine, mut theirs) = (Rows::default(), Rows::default());
         mine.set(Slot(0), row(0, "a"));
         mine.set(Slot(40), row(40, "b"));

@@ -23,7 +23,7 @@ pub(crate) struct Saved {
     store: Vec<store::Record>,
     pub(crate) event_counter: Option<Version>,
     pub(crate) events: Vec<Event>,
-    /// Whether `events` holds all recent events. Older releases kept some only in the statuses.
+    /// Whether the disk's ring buffer of events is complete. Older releases kept some only in the statuses.
     pub(crate) is_ring_whole: bool,
     /// Each target's status and streak counters, and when they were saved. Older releases kept no other copy
     /// of the status.

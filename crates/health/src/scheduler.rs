@@ -55,7 +55,7 @@ const SLICES_PER_SCAN: usize = 32;
 /// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
 type Timing = (Slot, Duration, u64);
 
-/// What the rest of the node must do.
+/// An action that the scheduler requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Pass this output to the agent.
@@ -142,8 +142,8 @@ impl Scheduler {
         crate::context::pop(&mut self.effects)
     }
 
-    /// Continues the work that did not fit into earlier turns. Call this on ticks only, because calling it on
-    /// every input would delay a batch of check results by one slice of work per result.
+    /// Continues the work that did not fit into earlier turns. Call this on ticks only. If it ran on every
+    /// input, each result in a batch of check results would wait for another slice of work.
     pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.drops.renew(self.scan_max);
         self.continue_flush(cx, verdicts);
@@ -214,7 +214,7 @@ impl Scheduler {
     }
 }
 
-/// A target's counters and next due time.
+/// Explains a target's progress towards its next verdict, with its counters and its next due time.
 pub(crate) fn explain(
     now: Time,
     clock: &NodeClock,

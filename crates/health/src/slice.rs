@@ -3,7 +3,7 @@
 //! A revision or a change of members can concern a million targets. A turn handles one slice of
 //! them, and the rest waits for later ticks, so that checks and packets are served in between.
 
-/// Reading this many targets costs as much as changing one.
+/// Reading this many targets uses as much of a turn's budget as changing one target.
 const READS_PER_TARGET: usize = 10;
 
 /// How many more targets the current turn may handle.

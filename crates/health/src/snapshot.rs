@@ -31,9 +31,9 @@ pub(crate) struct Snapshot {
     due: Time,
     members: Arc<[MemberView]>,
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
-    /// The store's change counter when it was last polled.
+    /// The value of `Store::growths` at the last `update`. That counter rises as the store sees new writes.
     growths: u64,
-    /// The cached result of `seen`, with the store's change counter at the time it was built.
+    /// The cached result of `seen`, with the value of `Store::growths` at the time it was built.
     shown: (u64, Arc<store::Vector>),
 }
 
@@ -131,7 +131,7 @@ impl Snapshot {
         self.are_members_old = true;
     }
 
-    /// Builds a new [`ClusterView`], if one is due. `own` is the number of this node's latest event.
+    /// Builds a new [`ClusterView`], if one is due. `own` is the version of this node's own latest event.
     pub(crate) fn update(
         &mut self,
         cx: &mut Context<'_>,

@@ -89,7 +89,7 @@ pub(crate) struct Staging {
     ready_version: Version,
     last_batch: Batch,
     view: Arc<View>,
-    /// Maps each slot whose owners the view does not show yet to its latest owners and pending change count.
+    /// For each slot with unpublished changes of owners, the latest owners and the number of those changes.
     pending_owners: BTreeMap<Slot, (Owned, u32)>,
     /// The number of pending changes in each chunk of rows.
     pending_by_chunk: BTreeMap<usize, u32>,
@@ -247,7 +247,6 @@ impl Staging {
         );
     }
 
-    /// The view that was last published.
     pub(crate) const fn view(&self) -> &Arc<View> {
         &self.view
     }

@@ -19,8 +19,8 @@ pub(crate) struct StatusEntry {
     pub(crate) by: Arc<str>,
     /// The votes on the last verdict.
     pub(crate) votes: Option<Arc<Votes>>,
-    /// Whether the entry was rewritten to resolve concurrent writes. If so, `by` may not have observed the
-    /// status.
+    /// Whether the status was chosen among concurrent writes and then written again. If so, the node in `by`
+    /// may not have observed the status.
     pub(crate) is_chosen: bool,
 }
 

@@ -29,7 +29,8 @@ const STEADY: Duration = Duration::from_secs(2);
 /// A requested uplink test starts within this time. If the first passing test started later than this after
 /// the request, an earlier test must have failed.
 const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
-/// A target that responds this many times in a row while the witnesses are silent needs no witness.
+/// If a target responds this many times in a row while the uplink's witnesses are silent, the target does not
+/// depend on the uplink, and its timeouts count without a test.
 const RESPONSES_MIN: i8 = 4;
 /// How long the witnesses must be silent before a responding target counts as independent of the uplink. A
 /// shorter silence may mean that the link is only lossy. The longer `AFTER_SLOW` applies if a witness server
@@ -51,18 +52,19 @@ pub(crate) enum Input {
     Configured(Vec<Arc<str>>),
     /// The servers of all sinks.
     Sinks(Vec<Arc<str>>),
-    /// Whether the cluster has other members, and whether it has some in other zones.
+    /// The cluster's members: whether this node has `any` peers, and whether it has peers in `other_zones`.
     Peers { any: bool, other_zones: bool },
     /// The value of [`Uplink::responded_servers`] before the restart. If the same servers responded before
     /// the restart, their silence now means that the uplink is lost, and not that a firewall blocks them.
     Inherited(u64),
     /// The uplink may be lost, so test it.
     Suspicion,
-    /// Test the uplink. If the next test fails, the timeouts of the checks that are running now do not count.
+    /// Like `Suspicion`, but if the next test fails, timeouts of the checks running now do not count.
     StrongSuspicion,
     /// Test the uplink as soon as possible, because the verdict on a failure other than a timeout is waiting.
     Urgent,
-    /// Peers have reached a target that timed out here.
+    /// A target timed out here, but peers reached it and outvoted this node. `is_routed` is whether the
+    /// target has a private address outside this node's subnet, to which this node may have no route.
     Outvoted { is_routed: bool },
     /// The result of an [`Output::Test`].
     Tested(Witness, Connection),
@@ -102,7 +104,7 @@ pub(crate) struct Attempt {
     pub(crate) failing_since: Time,
 }
 
-/// How often a target has responded while the witnesses have been silent. Stored with each target.
+/// How often (`count`) one target has responded during the uplink outage whose sequence number is `silence`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Responses {
     silence: u16,
@@ -123,7 +125,7 @@ pub(crate) enum Proof {
 /// The state of the network path to the targets of one [`Location`].
 #[derive(Debug, Default)]
 struct Path {
-    /// The last test of every witness failed or was slow.
+    /// Whether the path counts as lost, because the last test of every witness failed or was slow.
     is_lost: bool,
     /// Since when no witness has responded, not even slowly.
     silent_since: Option<Time>,
@@ -329,7 +331,8 @@ impl Uplink {
             public.silence = public.silence.max(1);
         }
         if self.is_lost() && !was_lost && !self.configured.is_empty() {
-            // Timeouts trigger no tests while the uplink is lost, so test now to find the unreachable sinks.
+            // The servers of `node.uplink` have just stopped responding. Test the sinks now to find the
+            // unreachable ones, because timeouts trigger no tests while the uplink is lost.
             self.witnesses.request();
         }
         self.report();
@@ -359,7 +362,7 @@ impl Uplink {
         self.is_disconnected() && now < self.public().lossy_until
     }
 
-    /// Whether the uplink loses most packets, but not all, so that a response may be luck.
+    /// Whether the uplink loses most packets, but not all. A target may then respond only by chance.
     pub(crate) fn is_lossy(&self) -> bool {
         let mut tests = self.witnesses.of(Location::Public);
         self.is_disconnected() && tests.any(|it| it.is_server() && it.is_lossy())
@@ -370,8 +373,8 @@ impl Uplink {
         self.public().silence > 0 && self.public().has_servers
     }
 
-    /// Whether the witnesses for public targets are nodes. Unlike `has_servers`, this needs no test for an
-    /// earlier response, because every node responded when it joined.
+    /// Whether the witnesses for public targets are nodes. Unlike `has_servers`, this does not require an
+    /// earlier passed test, because every node responded when it joined the cluster.
     pub(crate) const fn has_nodes(&self) -> bool {
         matches!(self.public().needed, Some(Rank::OtherZone | Rank::Quorum))
     }
@@ -386,8 +389,8 @@ impl Uplink {
         self.outvoted >= OUTVOTED_MAX
     }
 
-    /// Whether `location` is [`Location::Routed`], and only peers have ever reached an address in that
-    /// location.
+    /// Whether this node lacks a route to `location`. That is the case only for [`Location::Routed`], if
+    /// peers have reached an address there and this node never has.
     pub(crate) fn lacks_route(&self, location: Location) -> bool {
         location == Location::Routed && self.route == Route::Missing
     }

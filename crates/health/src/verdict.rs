@@ -13,7 +13,7 @@ use crate::definition::Rule;
 use crate::outcome::{CheckResult, InconclusiveReason, Probed};
 use crate::status::State;
 
-/// The state and the streak from which the next verdict is computed. They survive a restart.
+/// The state and the streak from which a target's next verdict is computed. Both survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
     pub(crate) state: State,
@@ -48,7 +48,8 @@ impl Counters {
         next
     }
 
-    /// Counts the failure that would make the target down, but keeps the state until peers confirm it.
+    /// Returns the counters for a `down` verdict that is held back until peers confirm it. The deciding
+    /// failure is counted, but the state stays unchanged.
     pub(crate) fn held(mut self, rule: Rule) -> Self {
         self.failures = self.failures.saturating_add(1).max(rule.fall);
         self.window = window(self.window, rule, false);
@@ -233,7 +234,7 @@ mod tests {
     const SILENT: CheckResult = CheckResult::Failed(Reason::Timeout(Phase::Connect));
 
     #[test]
-    fn a_stall_of_the_checker_makes_a_failure_inconclusive_but_not_a_pass() {
+    fn only_a_failed_check_becomes_inconclusive_when_the_checker_stalls() {
         assert_eq!(
             evaluate(&probed(SILENT, 501, true)),
             CheckResult::Inconclusive(InconclusiveReason::Late)

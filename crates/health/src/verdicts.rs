@@ -55,7 +55,7 @@ pub(crate) enum Effect {
     ProbeDelayed,
     /// Check the target ahead of its schedule.
     CheckSoon(Slot),
-    /// Check the failing targets ahead of schedule, so that this node yields them to a peer sooner.
+    /// Check the failing targets ahead of schedule, because the uplink is lost and they should be yielded.
     CheckFailing,
     /// The target's streak counters have changed and must be stored.
     CountersChanged(Slot),
@@ -84,15 +84,16 @@ pub(crate) struct Verdicts {
     decisive: VecDeque<(Time, Slot, Ticket)>,
     /// Whether this node receives too few packets from its peers, although it considers them alive.
     is_cut_off: bool,
-    /// The peers whose watermarks are long overdue, and when all targets were last reviewed for gaps.
+    /// The names of the peers whose watermarks are long overdue, and the time of the last review for gaps.
     late: (Vec<Arc<str>>, Time),
-    /// Since when each peer's watermarks have been overdue, however briefly.
+    /// Maps each peer whose watermarks are overdue, even briefly, to the time at which they became overdue.
     late_since: BTreeMap<Arc<str>, Time>,
-    /// The failing targets that peers own. The value is (arrival of the owner's report, age of the failure).
+    /// Maps each failing target that a peer owns to (when the owner's report arrived, failure duration then).
     failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
     /// The late watermarks, as (owner, check interval).
     late_watermarks: BTreeSet<(NodeId, Duration)>,
-    /// For each owner and interval, the last time at which no watermark was expected from that owner.
+    /// For each (owner, check interval), the last time at which the owner was not expected to send a
+    /// watermark. Lateness is measured from that time at the earliest.
     excused_watermarks: BTreeMap<(NodeId, Duration), Time>,
     watermarks_reviewed: Time,
     /// The next slot in the scan for targets that members on older releases cannot probe.

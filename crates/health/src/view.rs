@@ -241,7 +241,7 @@ impl View {
                 is_owned,
             });
         }
-        // A target without a status has not been checked, even if its owner's watermark covers it.
+        // A target without a transition has never been checked, even if its owner's watermark covers it.
         let is_known = row.transition() > 0;
         let mut checked = cluster_view
             .checked(owned, row.name(), interval)
@@ -272,7 +272,7 @@ impl View {
     /// therefore not stale either, because it has just been checked or defined.
     #[must_use]
     pub fn is_stale_remotely(&self, row: &Row, now: Time, wall: impl FnOnce() -> Wall) -> bool {
-        // The status's writer may have a fast clock. `abs_diff` makes a time far in the future count as old.
+        // The clock of the status's writer may run ahead. `abs_diff` makes a far future time count as old.
         let status_age = || Duration::from_millis(wall().0.abs_diff(row.since().0));
         self.freshness(row, now)
             .is_none_or(|freshness| freshness.is_stale)
@@ -315,7 +315,7 @@ impl View {
         self
     }
 
-    /// A token that changes with the definitions, owners or members. These decide which nodes keep history.
+    /// A token that changes with the definitions, owners or members, which determine where history is stored.
     #[must_use]
     pub const fn placement(&self) -> &Placement {
         &self.placement
@@ -451,7 +451,8 @@ impl View {
         self.rows.shared_with(rows)
     }
 
-    /// The name index, updated for the `renamed` slots. O(n + r log r) for n targets and r renamed slots.
+    /// Returns the sorted name index of `before`, updated for the `renamed` slots. `of_zones` selects the
+    /// index of per-zone checks instead of targets. Takes O(n + r log r) for n rows and r renamed slots.
     fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
         // Service discovery makes many small changes to a large index. To keep them cheap, search for the
         // position of each edit, and copy the entries between edits without reading their names.
@@ -473,8 +474,8 @@ impl View {
         }
         let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
-        // The loop below finds each edit's position by exponential search. Every name that it reads costs a
-        // cache miss, so its first step is the mean distance between edits, which needs few reads.
+        // The loop below finds each edit's position by exponential search. Reading a name costs a cache miss,
+        // so start with the mean distance between edits as the step size, which keeps the reads few.
         let distance = (rest.len() / edits.len()).max(1);
         for (name, added) in edits {
             let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
@@ -532,7 +533,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_copies_only_the_affected_chunk_and_leaves_the_old_view_unchanged() {
+    fn changing_a_row_copies_only_its_chunk() {
         let old = View::empty().with(
             Version::default(),
             [row(0, "a", State::Up), row(64, "b", State::Up)],
@@ -546,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn the_counts_and_the_name_index_are_updated_when_chunks_are_shared_instead_of_copied() {
+    fn a_view_that_shares_the_nodes_chunks_has_correct_counts_and_names() {
         let mut rows = Rows::default();
         let old = View::empty().with(Version::default(), [row(0, "a", State::Up)]);
         rows.set(Slot(0), row(0, "b", State::Down).1);

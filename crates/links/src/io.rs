@@ -28,7 +28,7 @@ pub enum Input {
     },
     /// A datagram with a [`Message`](crate::Message) from another router arrived from this source address.
     Control(SocketAddr, Vec<u8>),
-    /// The connection for an [`Output::Stream`] could not be opened; the message is returned.
+    /// The connection to this peer for an [`Output::Stream`] could not be opened. Holds the unsent message.
     StreamFailed(SocketAddr, Vec<u8>),
     /// Both ends of a connection have authenticated.
     Opened {
@@ -45,7 +45,7 @@ pub enum Input {
     DialFailed(SocketAddr),
     /// A frame arrived.
     Frame(Connection, Vec<u8>),
-    /// A part of a long frame arrived.
+    /// A part of a long frame arrived, which shows that the connection is alive.
     Progress(Connection),
     /// The peer closed the connection, or it failed.
     Closed(Connection),

@@ -28,7 +28,7 @@ pub const CONNECTIONS_MAX: usize = 192;
 const HELD_MAX: usize = 256;
 const HELD_BYTES: usize = 8 << 20;
 const HELD_TIMEOUT: Duration = Duration::from_secs(3);
-/// The resolution of all timers. There are no ticks while UDP works.
+/// The resolution of all timers. The router needs no ticks while UDP works for all peers.
 const TICK: Duration = Duration::from_millis(50);
 
 /// Chooses the route (UDP, TCP or a relay) from this node to each of its peers.
@@ -203,7 +203,8 @@ impl Router {
                 }
                 Way::Datagram => {
                     // If a different node (`listener`) answers at the peer's address, prefer TCP or a relay.
-                    // Keep probing UDP in that case too, to detect when the peer itself answers there.
+                    // Fall back to a datagram if neither exists. `datagram_sent` probes UDP either way, to
+                    // detect when the peer itself answers at that address.
                     if peer.listener.is_none() || !router.divert(to, peer, way, &bytes) {
                         router.outputs.push_back(Output::Datagram(to, bytes));
                     }
@@ -230,8 +231,8 @@ impl Router {
     /// Sends a message on a connection or through a relay. Returns `false` if there is neither.
     fn divert(&mut self, to: SocketAddr, peer: &mut Peer, way: Way, bytes: &[u8]) -> bool {
         let data = || Message::Data(way, bytes).encode();
-        // If there is neither a working connection to the peer nor a relay, use any open connection. A silent
-        // connection may only be slow. The connection may even lead to another node at the peer's address.
+        // Prefer a working connection to the peer, then a relay. As a last resort, use any open connection: a
+        // silent one, which may only be slow, or one that leads to another node at the peer's address.
         let is_usable = peer.needs_fallback(self.now) || peer.tcp.healthy().is_some();
         let last_resort = peer.tcp.any().filter(|_| is_usable);
         match (peer.tcp.verified(), peer.next_relay(self.now), last_resort) {

@@ -51,7 +51,7 @@ pub enum Message<'a> {
     Forward(SocketAddr, &'a [u8]),
     /// An encoded message that is relayed from this address.
     Forwarded(SocketAddr, &'a [u8]),
-    /// The sender closes the connection, because another running node has the receiver's cluster address.
+    /// The sender is closing the connection, because another running node has the receiver's cluster address.
     Reject,
 }
 

@@ -19,7 +19,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
 #[derive(Debug, Default)]
 pub(crate) struct Peer {
-    /// When the node last sent the peer a message.
+    /// When this node last sent a message to the peer.
     pub(crate) used: Time,
     /// Whether the peer's last datagram came from an older release, without two-way connections or relays.
     pub(crate) is_legacy: bool,
@@ -31,11 +31,11 @@ pub(crate) struct Peer {
     pub(crate) udp: Udp,
     pub(crate) tcp: Tcp,
     pub(crate) relay: Relay,
-    /// Since when messages have taken a route other than UDP.
+    /// The time at which messages to the peer started to use TCP or a relay instead of UDP.
     fallback_since: Option<Time>,
     /// The last logged route was TCP or a relay, so a return to UDP must be logged too.
     is_logged: bool,
-    /// Suppresses repeated log messages until these times: [fallback to TCP, fallback to a relay].
+    /// The earliest times at which a switch to TCP (index 0) or to a relay (index 1) may be logged again.
     quiet_until: [Time; 2],
 }
 
@@ -70,7 +70,7 @@ impl Peer {
         })
     }
 
-    /// Whether this node has recently sent the peer messages that UDP or one-way streams cannot deliver.
+    /// Whether this node has recently sent to the peer, and cannot reach it by UDP or by one-way connections.
     pub(crate) fn needs_fallback(&self, now: Time) -> bool {
         let limit = match self.tcp.healthy() {
             Some(_) => RETENTION,
@@ -91,7 +91,7 @@ impl Peer {
         !self.udp.has_failed && !self.tcp.is_undialable && self.listener.is_none()
     }
 
-    /// Whether TCP or a relay has been in use too long for a restart or stall of the peer to be the cause.
+    /// Whether the fallback to TCP or a relay has lasted longer than a restart or stall of the peer would.
     pub(crate) fn is_settled(&self, now: Time) -> bool {
         self.fallback_since
             .is_some_and(|since| now.since(since) >= LOG_AFTER)

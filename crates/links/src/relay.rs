@@ -35,9 +35,10 @@ pub(crate) struct Relay {
     expires: Option<Time>,
     searches: u8,
     searched: Time,
-    /// The value of [`Router::topology`] at the last search.
+    /// How many connections had been opened at the last search. See [`Router::topology`].
     topology: u64,
-    /// The last peers that were asked to relay: [connected, unconnected]. The next search starts after them.
+    /// The connected peer (index 0) and the unconnected peer (index 1) that were last asked to relay. The
+    /// next search continues after them.
     cursors: [Option<SocketAddr>; 2],
 }
 
@@ -65,14 +66,14 @@ impl Router {
             match peer.tcp.any() {
                 Some(connection) => router.write(peer, connection, frame),
                 // No connection is open yet. Drop a relayed datagram instead of queueing it, because some
-                // datagrams state an age, which would be wrong after a delay.
+                // datagrams contain a time relative to their sending, which a delay would make wrong.
                 None if carries_datagram(&frame) => {}
                 None => router.hold(to, crate::Held::Frame(frame)),
             }
         });
     }
 
-    /// Sends a message about relays on the connection if there is one, or else as a datagram.
+    /// Sends a `Find` or `Offer` message on a working connection to `to`, or as a datagram if there is none.
     fn signal(&mut self, to: SocketAddr, message: Message<'_>) {
         let connection = self.peers.get(&to).and_then(|peer| peer.tcp.healthy());
         self.outputs.push_back(match connection {

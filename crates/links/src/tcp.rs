@@ -23,12 +23,12 @@ const DEAD: Duration = Duration::from_secs(10);
 const LINGER: Duration = Duration::from_secs(10);
 /// The delay after a failed dial doubles from the first value to the second.
 const BACKOFF: [Duration; 2] = [Duration::from_millis(125), Duration::from_secs(2)];
-/// The interval between attempts to dial a peer that has connected to this node instead.
+/// The interval between attempts to dial a peer that is already reachable by another route.
 const REDIAL: Duration = Duration::from_secs(60);
 /// The interval between datagrams that ask a peer to connect to this node, when dialing it fails.
 const REQUEST: Duration = Duration::from_secs(1);
-/// If a process responds this long after a newer process appeared at the same cluster address, both are
-/// running. The address is then a duplicate, and the newer process is not a restart.
+/// If the old process at a cluster address responds this long after a new one appeared there, both are
+/// running. The two then share the address by mistake, and the new process is not a restart of the old one.
 const OVERLAP: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -41,8 +41,8 @@ pub(crate) struct Tcp {
     /// Until when a connection is wanted, because the peer has asked for one or a relayed message needs it.
     wanted_until: Time,
     relaying_until: Time,
-    /// Whether the last stalled connection stalled soon after opening, a sign that the path drops large
-    /// packets.
+    /// Whether the last connection that went silent did so soon after it opened. That suggests a path that
+    /// drops large packets.
     has_stalled_early: bool,
     is_dialing: bool,
     dial_at: Time,
@@ -57,7 +57,7 @@ pub(crate) struct Open {
     connection: Connection,
     instance: u64,
     is_dialed: bool,
-    /// The other end's cluster address is not the address that was dialed.
+    /// Whether the node at the other end advertises a different address than the one that was dialed.
     is_alias: bool,
     is_stale: bool,
     opened: Time,
@@ -67,8 +67,8 @@ pub(crate) struct Open {
 }
 
 impl Tcp {
-    /// The oldest working connection to a node that advertises the peer's address. If a second node claims
-    /// that address, the second node receives nothing, because its connection is newer.
+    /// Returns the oldest working connection to a node that advertises the peer's address. Choosing the
+    /// oldest ensures that a second node which later claims the same address receives no messages.
     pub(crate) fn verified(&self) -> Option<Connection> {
         let open = self.open.iter().find(|it| !it.is_stale && !it.is_alias);
         open.map(|open| open.connection)
@@ -168,7 +168,7 @@ impl Router {
         if connection.peer == self.address && !is_dialed {
             return self.reject(peer, connection);
         }
-        // A node dials a second time only to replace a connection, so close the dialer's earlier connection.
+        // A node dials again only to replace its connection, so close any older one that the same end dialed.
         self.close_if(peer, |open| {
             open.is_dialed == is_dialed && (is_dialed || open.instance == instance)
         });
@@ -208,7 +208,7 @@ impl Router {
         }
     }
 
-    /// Records that bytes arrived.
+    /// Records that bytes arrived on `connection`, which shows that the connection is alive.
     pub(crate) fn progressed(&mut self, peer: &mut Peer, connection: Connection) {
         let now = self.now;
         let Some(open) = peer.tcp.find(connection) else {

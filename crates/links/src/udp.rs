@@ -43,15 +43,16 @@ pub(crate) struct Udp {
     pub(crate) last_received: Option<Time>,
     /// Whether a datagram was sent to the peer after `last_received`.
     is_unanswered: bool,
-    /// When a probe last succeeded, and when a large one did.
+    /// When a UDP probe of any size last succeeded. `large_confirmed` is the same for large probes.
     confirmed: Option<Time>,
     large_confirmed: Option<Time>,
     /// The size of the largest datagram to the peer so far. After a failure, probes are padded to this size.
     largest: u16,
     test: Test,
     retry_at: Time,
-    /// After a UDP failure, these count the successful probes in a row and mark an unanswered probe.
+    /// The number of probes in a row that have succeeded since UDP failed.
     successes: u8,
+    /// Whether the last probe since UDP failed is unanswered.
     is_awaited: bool,
 }
 
@@ -158,7 +159,7 @@ impl Router {
         }
     }
 
-    /// Probes the path now, because there is a sign that its state has changed.
+    /// Starts a UDP test, unless the peer is already being probed. Call it when the path may have changed.
     pub(crate) fn verify_udp(&mut self, to: SocketAddr, peer: &mut Peer) {
         if !peer.udp.is_probing() {
             self.start_test(to, peer, 0);

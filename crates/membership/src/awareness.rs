@@ -14,12 +14,12 @@ pub(crate) struct Awareness {
 }
 
 impl Awareness {
-    /// Starts at 0. If `off` is set, the score never changes.
+    /// Creates a health score of 0. If `off` is set, the score stays at 0.
     pub(crate) const fn new(off: bool) -> Self {
         Self { score: 0, off }
     }
 
-    /// Records a failure that this node may have caused itself.
+    /// Raises the score by `by` after a failure that this node may have caused itself.
     pub(crate) fn worse(&mut self, by: usize) {
         let by = u8::try_from(by).unwrap_or(WORST);
         self.score = self.score.saturating_add(by).min(WORST);

@@ -9,7 +9,7 @@ use crate::message::{Claim, Message, encode};
 use crate::testing::{TestCluster, address, member, seconds};
 use crate::{Config, Defect, Incarnation, Input, Member, Meta, Output, Packet, Standing, State};
 
-/// Node `id` with the given incarnation number.
+/// Returns the member entry of node `id` with the given incarnation number.
 fn booted(id: u64, incarnation: u64) -> Member {
     let incarnation = Incarnation(incarnation);
     Member {
@@ -18,7 +18,7 @@ fn booted(id: u64, incarnation: u64) -> Member {
     }
 }
 
-/// Node 50, which has the name of node 3.
+/// Returns the member entry of node 50, which uses the same name as node 3.
 fn namesake(incarnation: u64) -> Member {
     Member {
         name: member(3).name,
@@ -49,7 +49,7 @@ fn one_live_seed_address_among_nine_is_found_by_the_third_join_attempt() {
     }
 }
 
-/// For each seed, how long a healthy cluster of `n` takes to detect the crash of `ids`; sorted.
+/// Returns how long a healthy cluster of `n` takes to detect the crash of `ids`: one time per seed, sorted.
 fn detection_times(n: u64, ids: RangeInclusive<u64>, seeds: u64, span: Duration) -> Vec<Duration> {
     let time = |seed| {
         let mut cluster = TestCluster::of(n, seed);
@@ -105,21 +105,20 @@ fn a_crash_just_after_a_partition_heals_is_detected_as_fast_as_usual() {
 /// The time limits depend on two rules. A member that ignores a request for an indirect probe is itself
 /// probed at once. A suspicion does not wait for confirmations from members that are suspects too.
 #[test]
-fn survivors_soon_detect_a_simultaneous_crash_of_most_nodes() {
+fn a_simultaneous_crash_of_most_nodes_is_detected_within_the_limit_for_each_cluster_size() {
     let alone = [(3, 1, 17), (4, 1, 17), (5, 1, 18)];
     let few = [(5, 2, 7), (7, 3, 8), (7, 2, 10), (10, 4, 10), (30, 10, 16)];
     for (n, left, limit) in alone.into_iter().chain(few) {
         let times = detection_times(n, left + 1..=n, 40, seconds(60));
         // Allow the slowest seed 5 s more. With two survivors of seven nodes, about 3% of seeds exceed the
         // limit and take up to 14.3 s.
-
         let is_soon = times[38] < seconds(limit) && times[39] < seconds(limit + 5);
         assert!(is_soon, "{left} of {n}: {times:?}");
     }
 }
 
 #[test]
-fn packet_loss_alone_never_gets_a_node_declared_dead() {
+fn no_node_is_declared_dead_at_20_percent_packet_loss() {
     for seed in world::seeds(2).take(10) {
         let mut cluster = TestCluster::of(20, seed);
         cluster.set_loss(20);
@@ -134,7 +133,7 @@ fn packet_loss_alone_never_gets_a_node_declared_dead() {
 }
 
 #[test]
-fn a_stalled_node_declares_no_peer_dead_and_recovers_within_two_seconds() {
+fn a_five_second_stall_of_one_node_gets_no_other_node_declared_dead() {
     for seed in 0..20 {
         let mut cluster = TestCluster::of(20, seed);
         cluster.set_loss(10);
@@ -255,7 +254,7 @@ fn metadata_and_address_changes_reach_every_node() {
 }
 
 #[test]
-fn forgetting_a_dead_member_removes_it_on_every_node_until_it_rejoins() {
+fn a_forgotten_member_is_absent_from_every_member_table_until_the_member_rejoins() {
     let mut cluster = TestCluster::of(6, 1);
     cluster.crash(2);
     cluster.run(seconds(15));
@@ -302,7 +301,7 @@ fn a_node_at_a_dead_members_address_joins_despite_outdated_seeds() {
 }
 
 #[test]
-fn a_node_without_seeds_does_not_join_a_cluster_that_pings_a_dead_member_at_its_address() {
+fn a_node_at_a_dead_members_address_stays_alone_if_it_has_no_seeds() {
     let cluster = replace_dead_member(1, &[]);
     assert_eq!(cluster.node(3).living(), 1);
 }
@@ -315,7 +314,7 @@ fn refused(cluster: &TestCluster) -> Vec<NodeId> {
 }
 
 #[test]
-fn a_node_with_a_live_members_name_is_refused_even_if_it_seems_to_have_started_first() {
+fn a_joining_node_with_a_live_members_name_is_refused_regardless_of_its_boot_time() {
     for (seed, boot) in [(1, 5), (2, 1_000), (3, 90_000)] {
         let mut cluster = TestCluster::of(6, seed);
         cluster.run(seconds(5));
@@ -419,7 +418,7 @@ fn without_refutation_a_stalled_node_stays_dead() {
 }
 
 #[test]
-fn a_partition_never_heals_once_dead_members_have_expired() {
+fn a_partition_that_outlasts_the_retention_of_dead_members_leaves_the_cluster_split() {
     let mut cluster = TestCluster::configured(20, 1, |config| config.remember_dead = seconds(30));
     cluster.partition(1..=10, seconds(200));
     cluster.run(seconds(200));
@@ -441,7 +440,7 @@ fn without_stall_detection_a_stalled_node_declares_healthy_peers_dead() {
             });
             cluster.set_loss(40);
             for _ in 0..20 {
-                // Packet loss makes node 3 suspect healthy peers. The pause outlasts the suspicion timeout.
+                // Packet loss makes node 3 suspect healthy peers. Pause node 3 until these suspicions expire.
                 cluster.pause(3, seconds(15));
                 cluster.run(seconds(18));
             }
@@ -496,7 +495,7 @@ fn a_node_ignores_a_report_of_its_death_whose_incarnation_is_too_high_to_refute(
 }
 
 #[test]
-fn a_flood_of_fake_members_is_capped_and_evicts_no_real_member() {
+fn fake_members_beyond_the_member_limit_are_rejected_instead_of_evicting_real_ones() {
     let mut cluster = TestCluster::configured(3, 1, |config| {
         config.seed = config.me.id.0;
         config.max_members = 10;
@@ -513,7 +512,7 @@ fn a_flood_of_fake_members_is_capped_and_evicts_no_real_member() {
     }
 }
 
-/// Nodes 1 and 2, whose round trip takes longer than the timeout of a ping.
+/// Starts nodes 1 and 2 on a network whose round trip takes longer than the timeout of a ping.
 fn distant_pair() -> TestCluster {
     let mut cluster = TestCluster::new(1);
     cluster.delay(Duration::from_millis(300));
@@ -524,7 +523,7 @@ fn distant_pair() -> TestCluster {
     cluster
 }
 
-/// Crashes a member, and returns how long node 1 suspects it.
+/// Crashes member `id`, and returns the time that node 1 allows it to refute before declaring it dead.
 fn time_to_refute(mut cluster: TestCluster, id: u64) -> Duration {
     cluster.crash(id);
     cluster.run(seconds(30));
@@ -544,7 +543,7 @@ fn a_suspect_with_a_long_round_trip_gets_extra_time_before_it_is_declared_dead()
 }
 
 #[test]
-fn a_suspect_without_rtt_samples_gets_the_same_timeout_as_measured_peers() {
+fn a_suspect_without_rtt_samples_gets_extra_time_if_the_other_peers_are_distant() {
     let mut cluster = distant_pair();
     cluster.join(Config::lan(member(3), 3), [1]);
     while cluster.node(1).living() < 3 {

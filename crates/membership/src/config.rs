@@ -103,7 +103,7 @@ impl Config {
     }
 }
 
-/// Requires that a setting is within `range`, which `bounds` describes.
+/// Returns an error if `value` is outside `range`. `bounds` describes the range in the error message.
 fn check<T: Debug + PartialOrd>(
     name: &'static str,
     value: T,

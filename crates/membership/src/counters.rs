@@ -11,7 +11,7 @@ pub struct Counters {
     pub malformed: u64,
     /// Packets whose sender id is this node's own.
     pub from_myself: u64,
-    /// Probes sent, of any purpose.
+    /// The number of probes that this node has started, for any purpose.
     pub probes: u64,
     /// Probes that got no ack in time, directly or indirectly.
     pub probes_failed: u64,
@@ -37,7 +37,7 @@ pub struct Counters {
     pub names_refused: u64,
     /// Members or tombstones rejected or evicted because a limit was reached.
     pub over_bounds: u64,
-    /// Inputs that were rejected: forgetting a live or unknown member, or a zone that is too long.
+    /// Rejected inputs: a `Forget` of a live or unknown member, or a `Describe` whose zone is too long.
     pub wishes_refused: u64,
     /// Times that more than a third of the members died at once.
     pub mass_losses: u64,

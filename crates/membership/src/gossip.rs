@@ -104,7 +104,7 @@ impl Membership {
     ) {
         let mut packet = Builder::new(self.config.me.id, message, self.config.packet_size);
         for claim in required {
-            // The lengths of a name and a zone are limited so that two updates always fit.
+            // At most two updates are required, and the length limits on names and zones ensure that two fit.
             assert!(packet.add(&claim.encode()), "a required claim does not fit");
         }
         let limit = gossip_queue::limit(self.table.size());

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::NodeId;
 
-/// Transmissions of each update per decimal digit of the cluster size (SWIM's lambda).
+/// Each update is sent this many times per decimal digit of the cluster size (SWIM's lambda).
 const LAMBDA: u32 = 4;
 
 /// The members about which an update must be gossiped, and how often each update has been sent.
@@ -96,14 +96,14 @@ mod tests {
     }
 
     #[test]
-    fn an_update_is_transmitted_exactly_limit_times() {
+    fn an_update_leaves_the_queue_when_it_reaches_the_transmission_limit() {
         let mut queue = GossipQueue::default();
         queue.add(NodeId(1), 0);
         assert_eq!(drain(&mut queue), 4);
     }
 
     #[test]
-    fn unsent_updates_stay_queued_and_the_least_transmitted_comes_first() {
+    fn the_least_transmitted_update_is_offered_first() {
         let mut queue = GossipQueue::default();
         queue.add(NodeId(1), 0);
         queue.transmit(4, 9, |_| Some(true));

@@ -90,7 +90,7 @@ impl Membership {
         let random_start =
             usize::try_from(self.rng.below(unanswered as u64)).expect("below a length");
         let first = self.seeds.next.unwrap_or(random_start);
-        // After a failed attempt, most seeds may be dead. Try enough per attempt to cover all in 16 attempts.
+        // If an attempt has failed, most seeds may be dead. Try a 16th of them per attempt to cover them all.
         let share = if self.seeds.attempts > 0 {
             unanswered / 16
         } else {
@@ -163,8 +163,8 @@ impl Membership {
         );
         if !reply {
             if mask == u64::MAX {
-                // A join response holds the full member table, so it reveals any conflict over this node's
-                // name.
+                // This is the response to a join request. It would have revealed any other member with this
+                // node's name, so the name can now be marked as unique.
                 self.settle();
             }
             return;
@@ -217,7 +217,7 @@ impl Membership {
             .push_back(crate::Output::Send(to, way, packet.finish()));
     }
 
-    /// Whether another node with this node's name is being probed.
+    /// Whether this node is probing another node that has the same name.
     pub(crate) fn is_resolving_name_conflict(&self) -> bool {
         self.probes
             .values()

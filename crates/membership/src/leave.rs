@@ -19,7 +19,8 @@ pub(crate) enum Phase {
     New,
     /// The node is an active member.
     Running,
-    /// The node is announcing that it leaves, and waits for `missing_acks` more acknowledgements.
+    /// The node is announcing that it leaves. It has sent the announcement `attempt` times, and waits for
+    /// `missing_acks` more acknowledgements.
     Leaving { missing_acks: usize, attempt: u32 },
     /// The node has left, and ignores all packets until it joins again.
     Left,

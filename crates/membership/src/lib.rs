@@ -65,8 +65,8 @@ pub struct Membership {
     awareness: Awareness,
     /// The round-trip estimate over all members. It is used for a member whose round trip is not measured.
     rtt: Rtt,
-    /// Until this time, acks to the pings that compare member tables ([`probe::Purpose::Pull`]) do not
-    /// improve the local health score.
+    /// The earliest time at which an ack to a table comparison ([`probe::Purpose::Pull`]) may improve the
+    /// local health score again.
     next_health_gain_at: Time,
     /// The number of consecutive timely acks to pings that compare member tables ([`probe::Purpose::Pull`]).
     pulls_answered: u8,

@@ -13,7 +13,7 @@ use crate::table::{Record, Tombstone};
 use crate::timers::Timer;
 use crate::{Defect, Incarnation, Member, Membership, Meta, Output, State};
 
-/// A table sync with more updates than this is gossiped less, as most members probably have the updates.
+/// If a table sync has more updates than this, they are gossiped fewer times, as most members have them.
 const BULK: usize = 16;
 
 /// The kind of message in which a [`Claim`] arrived.
@@ -197,7 +197,7 @@ impl Membership {
         }
     }
 
-    /// Records accusers of a live member; the first makes it a suspect.
+    /// Records that `accusers` suspect the live member `id`. The first accusation makes the member a suspect.
     pub(crate) fn accuse(&mut self, now: Time, id: NodeId, accusers: &[NodeId]) {
         let Some(known) = self.table.get(id) else {
             return;
@@ -260,7 +260,7 @@ impl Membership {
         let Some(end) = self.expiry_of(now, age_s) else {
             return;
         };
-        // A live member now has this member's name. Remove the old member, so the name is listed once.
+        // A live member has taken this name. Remove the dead or departed member, so the name is listed once.
         if self.living_named(&record.member.name, id).is_some() {
             self.tombstone_member(now, id, record.member.incarnation, age_s);
             return;
@@ -346,7 +346,7 @@ impl Membership {
         }
     }
 
-    /// Reports once when more than a third of the members die within one suspicion timeout.
+    /// Counts a death. Emits one `MassLoss` if over a third of the members die within a suspicion timeout.
     fn count_loss(&mut self, now: Time) {
         let window = Suspicion::new(now, self.table.size(), self.config.probe_every, false);
         let span = window.ends().since(now);
@@ -359,7 +359,8 @@ impl Membership {
             self.is_mass_loss = false;
         }
         let lost = self.losses.len();
-        // The table lists the member that just died as live, and `lost` includes it too, so subtract one.
+        // `of` is the cluster size before the deaths. The member that just died is counted both in `lost` and
+        // in the table's live members, so subtract one.
         let of = self.table.size() + lost - 1;
         if lost >= 2 && lost * 3 > of && !self.is_mass_loss {
             self.is_mass_loss = true;

@@ -24,7 +24,7 @@ pub const MAX_ACCUSERS: usize = 4;
 /// The number of hash buckets in the member table. A sync carries only the buckets that differ.
 pub const BUCKETS: usize = 64;
 
-/// The highest valid incarnation. Real values are far lower, so a node can always raise its own to refute.
+/// The highest valid incarnation. Real values are far lower, which leaves room to refute any suspicion.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
 const PREFIX: usize = 5;
 
@@ -74,8 +74,8 @@ pub enum Message {
         seq: u32,
         /// The digest of the probed member's table.
         digest: u64,
-        /// Whether the probed member has verified that its name is unique. In a name conflict, such a member
-        /// wins against one that has not.
+        /// Whether the probed member has verified that its name is unique. In a name conflict, a settled
+        /// member keeps the name and an unsettled one exits.
         settled: bool,
     },
     /// SWIM's ping-req: the receiver pings `target` on the sender's behalf.
@@ -118,7 +118,7 @@ pub enum Claim {
     About {
         /// The member.
         member: Member,
-        /// The member's incarnation when its process started; breaks ties in name conflicts.
+        /// The member's incarnation when its process started. In a name conflict, the lower value wins a tie.
         born: Incarnation,
         /// For a suspect, the members whose probes failed. At most [`MAX_ACCUSERS`].
         accusers: Vec<NodeId>,
@@ -399,7 +399,7 @@ fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
     })
 }
 
-/// Returns `None` for an unknown state, which a newer node may send.
+/// Decodes a claim. Returns `None` if the claim has an unknown member state, which a newer node may send.
 fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
     let state = match r.number()? {
         0 => State::Alive,

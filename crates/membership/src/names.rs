@@ -14,7 +14,8 @@ use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, Output, State};
 
 impl Membership {
-    /// Whether a live `newcomer` may use its name. If so, other members with that name are removed.
+    /// Returns whether the live member `newcomer` may use its name, and if so removes other members with that
+    /// name. `joins` means that the update came in the newcomer's own join request.
     pub(crate) fn admit_name(&mut self, now: Time, newcomer: &Record, joins: bool) -> bool {
         let member = &newcomer.member;
         if Defect::SharedNames.is_in(self.config.defect) {
@@ -41,7 +42,7 @@ impl Membership {
         true
     }
 
-    /// Handles another member with this node's name.
+    /// Handles another member that has this node's name. `is_senior` means that the other one started first.
     fn on_name_conflict(&mut self, now: Time, other: &Record, is_senior: bool) {
         let member = &other.member;
         let (id, address, incarnation) = (member.id, member.address, member.incarnation);

@@ -35,16 +35,16 @@ const PULLS_AFTER_STALL: usize = 3;
 pub(crate) enum Purpose {
     /// SWIM's regular round-robin probe.
     Periodic,
-    /// To compare hashes of the two nodes' member tables, and sync the tables if the hashes differ. If the
-    /// ping times out and this node is healthy, the ping is treated like a `Periodic` probe.
+    /// The probe compares hashes of the two nodes' member tables, and syncs the tables if the hashes differ.
+    /// If the ping times out and this node is healthy, the probe continues as a `Periodic` one.
     Pull,
-    /// To confirm another node's suspicion.
+    /// The probe confirms another node's suspicion, or tests a member that ignored an indirect probe request.
     Confirm,
-    /// To find out whether a dead member is reachable again.
+    /// The probe tests whether a dead member is reachable again.
     Recontact,
-    /// To resolve a name conflict.
+    /// The probe tests whether another node with this node's name is running.
     Name,
-    /// To announce that this node leaves.
+    /// The probe announces that this node is leaving.
     Leave,
 }
 
@@ -178,7 +178,7 @@ impl Membership {
             return;
         };
         let scale = match purpose {
-            // Do not extend this timeout: an ack within the normal timeout shows that this node is healthy.
+            // Use the normal timeout, because a timely ack to this ping must show that this node is healthy.
             Purpose::Pull => 1,
             _ => self.awareness.scale(),
         };
@@ -187,8 +187,8 @@ impl Membership {
     }
 
     /// Improves the local health score after timely acks to the pings that compare member tables
-    /// ([`Purpose::Pull`]). A bad score slows the regular probes, so relying on them alone would make
-    /// recovery after a partition take 44 s.
+    /// ([`Purpose::Pull`]). Regular probes improve the score too, but a bad score slows them down. With those
+    /// probes alone, the score would need 44 s to recover after a partition.
     fn pull_answered(&mut self, now: Time) {
         if now < self.next_health_gain_at {
             return;
@@ -350,7 +350,7 @@ impl Membership {
         }
         match probe.purpose {
             Purpose::Recontact | Purpose::Leave => return,
-            // This node has been slow or cut off lately, so the missed ack may be its own fault.
+            // This node was recently slow or cut off and may have caused the timeout, so suspect no one.
             Purpose::Pull if self.awareness.score() > 0 => {
                 self.pulls_answered = 0;
                 return;
@@ -382,8 +382,8 @@ impl Membership {
         wait: Duration,
     ) -> Vec<NodeId> {
         let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
-        // The members that ping on this node's behalf get half of its timeout, so that their failure reports
-        // (nacks) arrive in time.
+        // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout. Their failure
+        // reports (nacks) then arrive before `wait` ends.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
         let (target, address) = (probe.target, probe.address);
         let message = Message::Ask {
@@ -504,7 +504,8 @@ impl Membership {
         }
     }
 
-    /// Discards running probes after a stall of `span`, since their timeouts prove nothing.
+    /// Handles a stall of this process that lasted `span`. Discards the probes that detect failures, because
+    /// the stall may have made them time out.
     pub(crate) fn on_stall(&mut self, now: Time, span: Duration) {
         self.counters.stalls += 1;
         self.probes

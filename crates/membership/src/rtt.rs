@@ -41,8 +41,8 @@ impl Rtt {
         learned.clamp(probe_every / 10, probe_every / 2)
     }
 
-    /// The extra time for a distant suspect to refute, because it may first need a new connection. Zero for a
-    /// nearby peer, and at most twice `probe_every`.
+    /// The extra time that a distant suspect gets to refute the suspicion, because it may have to reconnect
+    /// first. The time is zero for a nearby peer, and at most twice `probe_every`.
     pub(crate) fn reconnection(&self, probe_every: Duration) -> Duration {
         let far = Duration::from_micros(self.mean_us).saturating_sub(probe_every / 20);
         (far * 8).min(probe_every * 2)

@@ -10,7 +10,7 @@ use crate::{Config, Membership, State};
 
 #[test]
 #[ignore = "a minute"]
-fn all_of_30_nodes_detect_a_crash_in_4_s_at_the_median_and_6_s_at_the_99th_percentile() {
+fn a_cluster_of_30_nodes_detects_99_percent_of_crashes_within_6_seconds() {
     let time = |seed| {
         let mut cluster = TestCluster::of(30, seed);
         cluster.run(seconds(3) + Duration::from_millis(seed * 37 % 1_000));
@@ -28,8 +28,8 @@ fn all_of_30_nodes_detect_a_crash_in_4_s_at_the_median_and_6_s_at_the_99th_perce
 
 #[test]
 #[ignore = "minutes"]
-fn all_of_1000_nodes_detect_a_crash_in_12_s_at_the_99th_percentile() {
-    // All crashes share one cluster, because starting it takes most of the time.
+fn a_cluster_of_1000_nodes_detects_99_percent_of_crashes_within_12_seconds() {
+    // Use one cluster for all 100 crashes, because starting a cluster takes most of the test's time.
     let mut cluster = TestCluster::of(1_000, 1);
     cluster.run(seconds(30));
     let mut times = Vec::new();
@@ -57,7 +57,7 @@ fn fifty_nodes_that_join_at_once_converge_within_two_seconds() {
 
 #[test]
 #[ignore = "minutes"]
-fn in_a_day_of_packet_loss_only_the_stalling_node_is_declared_dead() {
+fn no_healthy_node_is_declared_dead_in_a_day_of_packet_loss_with_one_stalling_peer() {
     let hours = 24;
     let mut cluster = TestCluster::of(100, 1);
     cluster.set_loss(10);

@@ -68,7 +68,8 @@ impl Suspicion {
     }
 }
 
-/// `log(confirmed + 1) / log(wanted + 1)` in 1,024ths; 1,024 if no other member can confirm.
+/// Returns how far the timeout has fallen from its maximum towards its minimum, in 1,024ths. The fraction is
+/// `log(confirmed + 1) / log(wanted + 1)`, or 1 if no other member can confirm.
 const fn reduction(confirmed: usize, wanted: usize) -> u32 {
     match (confirmed, wanted) {
         (1, 2) => 646,
@@ -91,7 +92,7 @@ fn min_timeout(n: usize, probe_every: Duration) -> Duration {
     by_size.max(probe_every * 2)
 }
 
-/// log2 in sixteenths, interpolated linearly between powers of two.
+/// Returns 16 × log2(`n`), interpolated linearly between powers of two.
 fn log2_sixteenths(n: usize) -> u32 {
     let n = u64::try_from(n).unwrap_or(u64::MAX).clamp(1, 1 << 32);
     let whole = n.ilog2();
@@ -114,14 +115,14 @@ mod tests {
     }
 
     #[test]
-    fn each_confirmation_shortens_the_timeout() {
+    fn three_confirmations_reduce_the_timeout_to_its_minimum() {
         let ends: Vec<u64> = (0..=4).map(|c| ends_after(c, 30)).collect();
         assert!(ends.is_sorted_by(|a, b| a >= b), "{ends:?}");
         assert_eq!((ends[0], ends[3], ends[4]), (13_331, 2_221, 2_221));
     }
 
     #[test]
-    fn an_accuser_counts_once() {
+    fn a_repeated_accusation_by_the_same_member_does_not_shorten_the_timeout() {
         let mut suspicion = Suspicion::new(Time::ZERO, 30, SECOND, false);
         assert!(suspicion.accuse(NodeId(1)));
         let alone = suspicion.ends();

@@ -173,7 +173,7 @@ impl Table {
         self.records.get_mut(&id)?.suspicion.as_mut()
     }
 
-    /// Makes the expiry of `id` earlier, never later.
+    /// Moves the expiry of the record or tombstone of `id` to `end`, unless it already expires earlier.
     pub(crate) fn forget_sooner(&mut self, id: NodeId, end: Time) {
         let held = match self.records.get_mut(&id) {
             Some(record) => record.forget_at.as_mut(),
@@ -258,7 +258,7 @@ impl Table {
         for attempt in 0..count * 8 {
             let at = rng.below(total as u64);
             let id = self.living[usize::try_from(at).expect("below a length")];
-            // Suspects are accepted only in the second half of the attempts.
+            // Skip suspects in the first half of the attempts, so that unsuspected members are preferred.
             let skips_suspects = attempt < count * 4;
             if id == except || chosen.contains(&id) || (skips_suspects && self.is_suspect(id)) {
                 continue;
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn the_live_and_dead_lists_match_the_records_after_random_updates() {
+    fn the_live_and_dead_counts_match_the_records_after_random_updates() {
         let mut table = Table::new(member(1));
         let mut rng = Rng::new(2);
         let states = [State::Alive, State::Suspect, State::Dead, State::Left];

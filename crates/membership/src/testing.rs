@@ -64,7 +64,8 @@ impl Node for Membership {
     }
 }
 
-/// Simulated nodes, identified by the number in their [`address`], and a log of their outputs.
+/// A cluster of simulated nodes. Methods identify a node by the number that [`address`] maps to its address.
+/// `seen` records the outputs of all nodes, except packets.
 pub(crate) struct TestCluster {
     world: World<Membership>,
     pub(crate) seen: Vec<(Time, NodeId, Output)>,
@@ -85,7 +86,7 @@ impl TestCluster {
         Self::configured(count, seed, |_| {})
     }
 
-    /// Like [`Self::of`], with `adjust` applied to each node's settings.
+    /// Starts a cluster as [`Self::of`] does, but first applies `adjust` to the settings of each node.
     pub(crate) fn configured(count: u64, seed: u64, adjust: impl Fn(&mut Config)) -> Self {
         let mut cluster = Self::new(seed);
         for id in 1..=count {

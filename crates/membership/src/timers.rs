@@ -12,13 +12,13 @@ pub(crate) enum Timer {
     AckTimeout(u32),
     /// The ack timeout of a ping sent on behalf of another node.
     IndirectProbe(u32),
-    /// The end of this member's suspicion timeout.
+    /// The time at which the suspected member with this id is declared dead, unless it refutes that first.
     SuspicionTimeout(NodeId),
     /// The next gossip round.
     Gossip,
     /// The next periodic probe.
     Probe,
-    /// The next ping that compares member tables with a peer.
+    /// The next ping whose purpose is to compare member tables with a peer, and to pull any differences.
     Pull,
     /// The next ping to a dead member, in case it is reachable again.
     Recontact,
@@ -54,7 +54,7 @@ impl Timers {
     }
 }
 
-/// A timer that fires this late means that the process was stopped or starved.
+/// If a timer fires at least this late, the process has stalled: it was stopped or got no CPU time.
 const STALL: Duration = Duration::from_millis(250);
 /// After a stall, timers are postponed by the stall's length plus a grace period of at most this long. The
 /// node can then read the packets that queued up in the socket before any timeout fires.
@@ -77,7 +77,7 @@ impl StallFreeClock {
     }
 
     /// Converts the caller's `now` to this clock's time. `due` is the time of the earliest timer. If that
-    /// timer is at least `STALL` late, the process has stalled, and the delay is returned too.
+    /// timer is at least `STALL` late, the process has stalled, and the stall's length is returned.
     pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
         let own = now - self.behind;
         let late = due.map_or(Duration::ZERO, |due| own.since(due));

@@ -168,7 +168,8 @@ fn datagram(bytes: Vec<u8>) -> Input {
     Input::Received(from, Way::Datagram, bytes)
 }
 
-/// Delivers a packet, advances half a second, and checks the invariants.
+/// Delivers a packet and advances half a second. Asserts that the node still lists itself as a member, and
+/// that each datagram it sends is valid and has at most 1,200 bytes.
 fn feed(node: &mut Membership, at: &mut u64, bytes: Vec<u8>) {
     node.handle(Time(*at), datagram(bytes));
     let until = *at + 500_000;
@@ -205,7 +206,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_valid_packets_never_break_a_node(packets in vec(packets(), 1..20)) {
+    fn valid_packets_never_make_a_node_panic_or_send_a_bad_datagram(packets in vec(packets(), 1..20)) {
         let (mut node, mut at) = (node(), 1);
         for packet in packets {
             feed(&mut node, &mut at, encode(&packet));
@@ -262,7 +263,7 @@ fn packets_of_a_newer_version_are_counted_and_dropped() {
 }
 
 #[test]
-fn every_kind_of_bad_packet_has_its_counter() {
+fn corrupt_malformed_and_self_sent_packets_are_counted_separately() {
     let mut node = node();
     let good = gossip(1, Vec::new());
     feed(&mut node, &mut 1, good.clone());
@@ -287,7 +288,7 @@ fn updates_with_the_longest_allowed_names_fit_into_the_smallest_allowed_packet()
     config.me.incarnation = Incarnation(1 << 61);
     let mut node = Membership::new(config.clone()).expect("settings within their bounds");
     node.handle(Time(1), Input::Tick);
-    // Both nodes have names of maximum length, and each considers the other dead.
+    // Build a ping that declares both its sender and its receiver dead. Both have names of maximum length.
     let mut peer = config.me.clone();
     peer.id = NodeId(u64::MAX);
     peer.name = "m".repeat(128).into();

@@ -69,7 +69,7 @@ impl Script {
         script
     }
 
-    /// Like [`Self::new`], but injects no defect and runs until Alice is idle.
+    /// Creates Alice and her peers as [`Self::new`] does, without a defect, and runs until she is idle.
     fn with_others() -> Self {
         let mut script = Self::new(Defect::None);
         // Wait until Alice has finished gossiping about her peers, so that she sends the next update at once.
@@ -121,7 +121,7 @@ impl Script {
 }
 
 #[test]
-fn equal_incarnation_does_not_refute_a_suspicion() {
+fn an_alive_claim_with_the_same_incarnation_does_not_refute_a_suspicion() {
     let mut script = Script::with_others();
     script.gossip(CAROL, &[about(BOB, State::Suspect, 100, &[CAROL])]);
     let (events, _) = script.gossip(BOB, &[about(BOB, State::Alive, 100, &[])]);
@@ -130,7 +130,7 @@ fn equal_incarnation_does_not_refute_a_suspicion() {
 }
 
 #[test]
-fn a_refuted_suspicion_never_becomes_death() {
+fn late_gossip_does_not_revive_a_refuted_suspicion() {
     let mut script = Script::with_others();
     script.gossip(CAROL, &[about(BOB, State::Suspect, 100, &[CAROL])]);
     script.gossip(BOB, &[about(BOB, State::Alive, 101, &[])]);
@@ -212,7 +212,7 @@ fn a_node_does_not_refute_correct_or_outdated_gossip_that_it_is_alive() {
 }
 
 #[test]
-fn the_ack_to_a_member_considered_dead_tells_it_so() {
+fn a_member_that_is_considered_dead_learns_of_its_death_from_the_ack_to_its_ping() {
     let mut script = Script::with_others();
     script.gossip(CAROL, &[about(BOB, State::Dead, 100, &[])]);
     let ping = Message::Ping {
@@ -291,7 +291,7 @@ fn with_the_no_nacks_defect_the_local_health_score_stays_zero() {
 }
 
 #[test]
-fn an_indirect_probe_request_pings_the_target_and_gets_a_nack_on_timeout() {
+fn an_indirect_probe_request_is_answered_with_a_nack_if_the_target_does_not_respond() {
     let mut script = Script::with_others();
 
     let indirect = Message::Ask {
@@ -350,7 +350,7 @@ fn a_live_member_listed_as_dead_in_a_peers_table_only_becomes_a_suspect() {
 }
 
 #[test]
-fn a_stall_is_detected_and_extends_the_suspicion_timeout() {
+fn a_suspicion_does_not_time_out_while_the_local_node_is_stalled() {
     let suspect = about(
         BOB,
         State::Suspect,
@@ -372,7 +372,7 @@ fn a_stall_is_detected_and_extends_the_suspicion_timeout() {
 }
 
 #[test]
-fn the_first_tick_is_due_immediately_and_a_late_one_is_not_counted_as_a_stall() {
+fn a_late_first_tick_is_not_counted_as_a_stall() {
     let config = Config::lan(member(ALICE, State::Alive, 100), 1);
     let mut alice = Membership::new(config).expect("settings within their bounds");
     assert_eq!(alice.deadline(), Some(Time::ZERO));

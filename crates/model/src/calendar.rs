@@ -21,7 +21,7 @@ impl Default for Calendar {
     }
 }
 
-/// Always equal: function addresses cannot be compared reliably, and a process has only one calendar.
+/// All values compare as equal: function addresses cannot be compared reliably, and a process has only one.
 impl PartialEq for Calendar {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -67,7 +67,7 @@ pub fn between(from: Wall, until: Wall) -> Duration {
 mod tests {
     use super::*;
 
-    /// Seconds until the next heartbeat is due, for runs every `period` seconds.
+    /// For a job that runs every `period` seconds, returns the seconds from a heartbeat at `at` to the next.
     fn due_after(period: i64, grace: u64, at: i64) -> u64 {
         let calendar = Calendar(|schedule, at| {
             let period = schedule.cron.parse::<i64>().ok()? * 1_000;
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_whose_clock_is_slightly_ahead_is_on_time() {
+    fn a_heartbeat_slightly_before_a_scheduled_run_counts_for_that_run() {
         assert_eq!(due_after(60, 5, 59), 61);
         assert_eq!(due_after(60, 45, 57), 63);
         assert_eq!(due_after(3_600, 360, 3_490), 3_710);

@@ -40,7 +40,7 @@ pub struct Definition {
     pub timeout: Duration,
     /// How many failed or passed checks change the status.
     pub rule: Rule,
-    /// The number of other nodes that must confirm `down`. Default 2; a single node needs none.
+    /// How many other nodes must confirm that the target is down. Default 2; a cluster of one needs none.
     pub confirm: u8,
     /// Whether the target is paused. A paused target is not checked.
     pub paused: bool,
@@ -192,7 +192,7 @@ pub struct Rule {
 }
 
 impl Rule {
-    /// The maximum of [`Self::of`], because recent outcomes are stored as one bit each in a `u64`.
+    /// The largest window ([`Self::of`]). The limit exists because each recent outcome is one bit in a `u64`.
     pub const WINDOW_MAX: u16 = 64;
 
     fn check(self) -> Result<(), DefinitionError> {
@@ -234,7 +234,7 @@ pub enum DefinitionError {
     /// The timeout is zero.
     #[error("timeout must be longer than zero")]
     NoTimeout,
-    /// The probe could still run when the next is due.
+    /// The timeout exceeds the interval, so a probe could still be running when the next one is due.
     #[error(
         "timeout {timeout:?} is longer than interval {interval:?}; shorten the timeout or lengthen the interval"
     )]

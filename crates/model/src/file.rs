@@ -19,8 +19,8 @@ pub const TARGETS: &str = "targets";
 /// A config file, as it was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct File {
-    /// `None` if the file has no `targets` key, which leaves the cluster's targets as they are. An
-    /// empty list removes them all.
+    /// The file's targets. `None` means that the file has no `targets` key, which leaves the cluster's
+    /// targets as they are. An empty list removes them all.
     pub targets: Option<Targets>,
     /// Other sections that concern all nodes, by name.
     pub sections: BTreeMap<Arc<str>, Vec<Item>>,
@@ -155,11 +155,11 @@ pub enum Cause {
     Requested,
     /// An operator has requested that this file take effect even if it is unchanged.
     Forced,
-    /// The file changed on disk. This normally acts like [`Self::Requested`]. But if the node's previous file
-    /// was not in effect, the new file is not applied, because it may be a delayed copy of a config that the
-    /// cluster has already replaced.
+    /// The file changed on disk. This normally acts like [`Self::Requested`]. However, if the cluster was not
+    /// using this node's previous file, the new file is not applied either. The new file may be a delayed
+    /// copy of a config that the cluster has already replaced.
     Changed,
-    /// The node itself asked for the file to be read again, in order to publish the targets as a revision.
+    /// The node itself wants the file to be read again, in order to publish the targets as a revision.
     Wanted,
 }
 

@@ -1,7 +1,7 @@
 //! The types that a node shares with the crates that perform its I/O: definitions of targets, results
 //! of checks, statuses and alerts.
 //!
-//! Probes, sinks and config parsers depend on this crate, so a change of the node does not affect them. Start
+//! Probes, sinks and config parsers depend on this crate, so changes to `health` do not affect them. Start
 //! reading at [`Definition`]. The `health` crate decides statuses and alerts.
 
 pub mod alerting;

@@ -308,7 +308,7 @@ impl Reason {
         }
     }
 
-    /// Whether no packet came back at all, which also happens when the checking node has lost its uplink.
+    /// Whether the target was silent: it sent no response at all. A lost uplink causes the same failures.
     #[must_use]
     pub const fn is_silent(self) -> bool {
         matches!(
@@ -317,13 +317,13 @@ impl Reason {
         )
     }
 
-    /// Whether lost packets alone can cause this failure.
+    /// Whether this is a timeout, or another failure that lost packets alone can cause.
     #[must_use]
     pub const fn is_timeout(self) -> bool {
         self.is_silent() || matches!(self, Self::Timeout(_))
     }
 
-    /// Whether the two reasons differ by more than a timeout's phase or a status code.
+    /// Whether `self` and `than` are different kinds of failure. Timeout phases and status codes are ignored.
     #[must_use]
     pub fn is_other_kind(self, than: Self) -> bool {
         self.to_stored() & 0xff != than.to_stored() & 0xff
@@ -475,7 +475,7 @@ impl InconclusiveReason {
 pub struct Probed {
     /// The target.
     pub slot: Slot,
-    /// The ticket of the check that started the probe.
+    /// The ticket of the `Check` that this result belongs to.
     pub ticket: Ticket,
     /// What the probe found.
     pub result: CheckResult,
@@ -483,11 +483,11 @@ pub struct Probed {
     pub late: Duration,
     /// The probe's timeout.
     pub timeout: Duration,
-    /// The target's address is on this machine, so the uplink cannot cause a failure.
+    /// Whether the target's address is on this machine. If so, a lost uplink cannot cause a failure.
     pub local: bool,
     /// The address that was probed, if there was one.
     pub address: Option<IpAddr>,
-    /// Whether `address` is private, but outside this node's subnet.
+    /// Whether `address` is private, but outside this node's subnet, so that it is reached through a router.
     pub is_routed: bool,
     /// How long the target took to respond, if that is known.
     pub latency: Option<Duration>,
@@ -502,7 +502,7 @@ pub struct Probed {
 pub struct Check {
     /// The target to probe.
     pub slot: Slot,
-    /// Returned in [`Probed`], to match the result to this check.
+    /// Identifies this check. The agent returns the ticket with the result, in [`Probed`].
     pub ticket: Ticket,
     /// When the check was due. The time since then is the scheduling lag.
     pub due: Time,
@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn every_reason_round_trips_through_its_stored_number() {
+    fn reasons_round_trip_through_their_stored_numbers() {
         for reason in every_reason() {
             assert_eq!(Reason::from_stored(reason.to_stored()), reason);
         }

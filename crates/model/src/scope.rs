@@ -40,7 +40,7 @@ impl Scope {
 pub enum Connection {
     /// The server responded promptly: three of up to four connection attempts needed no retransmission.
     Prompt(Scope),
-    /// Like `Prompt`, but the connections were refused. A router on the way may have sent the refusals.
+    /// The connection attempts were promptly refused, either by the server or by a router on the way.
     Refused(Scope),
     /// The server responded, but the path is slow or loses packets.
     Slow(Scope),

@@ -38,13 +38,13 @@ pub struct Section {
     pub items: Vec<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
-    /// The names of the items that come from another node's config file, unless that file is the same as this
-    /// node's file or a later version of it.
+    /// The names of the items that come from unrelated config files. Another node's file is unrelated if it
+    /// is neither the same as this node's file nor a later version of it.
     pub unrelated: BTreeSet<Arc<str>>,
     /// Whether a revision has replaced this section of the node's own file.
     pub is_file_replaced: bool,
     /// Whether the config files of all members are known. If not, an item that is missing from `items` may
-    /// not have been removed.
+    /// still exist in an unknown file.
     pub is_complete: bool,
 }
 

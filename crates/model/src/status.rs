@@ -154,7 +154,7 @@ pub struct Event {
     pub transition: Transition,
     /// The detail of the check outcome that caused the change.
     pub detail: Option<Arc<str>>,
-    /// The node that declared the outage, if no other node's vote confirmed it.
+    /// The only node that saw the outage. It is `None` if another node's vote confirmed the outage.
     pub seen_only_by: Option<Arc<str>>,
 }
 

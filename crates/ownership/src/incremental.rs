@@ -24,7 +24,8 @@ const NO_MEMBER: u16 = u16::MAX;
 pub enum Input {
     /// A member joined, or the member with this name changed.
     Joined(Member),
-    /// Like one [`Input::Joined`] per member, but each target is re-ranked and reported only once.
+    /// Several members joined or changed. This has the effect of one [`Input::Joined`] per member, but each
+    /// target is re-ranked and reported only once.
     AllJoined(Vec<Member>),
     /// The member with this name left.
     Left(Arc<str>),
@@ -58,7 +59,7 @@ pub struct Change {
     pub before: Vec<Arc<str>>,
     /// The new owners; empty if the target was removed or no member is eligible.
     pub after: Vec<Arc<str>>,
-    /// Whether no eligible member can probe the target. If so, `after` lists members that cannot probe it.
+    /// Whether no eligible member can probe the target. If so, `after` falls back to members that cannot.
     pub is_fallback: bool,
 }
 
@@ -68,7 +69,8 @@ type TopThree = [u16; TOP];
 struct Entry {
     member: Member,
     owned: u32,
-    /// `false` after the member has left. The entry stays because changes not yet polled need its name.
+    /// Whether the member is still present. After it leaves, the entry is kept, because changes that have not
+    /// been polled yet need the member's name.
     is_present: bool,
 }
 
@@ -85,18 +87,18 @@ struct Target {
 pub struct Ownership {
     /// All members. Other fields refer to them by index.
     members: Vec<Entry>,
-    /// A compact copy of the scoring inputs, indexed like `members`; `None` if the member left.
+    /// A compact copy of the scoring inputs, indexed like `members`. A member that left has no `Standing`.
     scorers: Vec<(Option<Standing>, Scorer)>,
     by_name: BTreeMap<Arc<str>, u16>,
-    /// Indexes of members that left; reused once no pending change refers to them.
+    /// The indexes of members that have left. An index is reused only after all changes have been polled.
     departed: Vec<u16>,
-    /// The number of joins rejected at [`MEMBERS_MAX`].
+    /// The number of joins that were refused because there were already [`MEMBERS_MAX`] members.
     refused: u64,
     targets: Vec<Target>,
     /// The pairs of a target and the index of a member that cannot probe that target.
     unable: BTreeMap<(Slot, u16), ()>,
     restricted: BTreeMap<Slot, Zones>,
-    /// The changes that inputs about a single target have caused, and that have not been polled yet. Each is
+    /// The changes of owners that have not been polled yet, except those caused by a join or leave. Each is
     /// (slot, old owners, new owners, `is_fallback`).
     changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
     /// The targets whose owners changed because of a join or leave, and whose change has not been polled yet.

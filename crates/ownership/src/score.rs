@@ -55,9 +55,9 @@ impl Scorer {
         cost.filter(|cost| *cost <= max)
     }
 
-    /// Returns `true` only if the cost exceeds `max`, but may miss some such costs. The cost is −log2(u) /
-    /// weight for a hash u in (0, 1]. Even with our approximate logarithm, −log2(u) > 1 − u. Testing 1 − u
-    /// therefore rejects most members without computing a logarithm.
+    /// Cheaply tests whether the cost exceeds `max`. A result of `true` is certain, but `false` is not. The
+    /// cost is −log2(u) / weight for a hash u in (0, 1], and −log2(u) > 1 − u, even with our approximate
+    /// logarithm. Testing 1 − u therefore rejects most members without computing a logarithm.
     pub(crate) const fn is_surely_above(&self, key: KeyHash, max: u64) -> bool {
         let bits = mix(key.0, self.hash, self.scrambled);
         bits.wrapping_neg() >> 8 > max.saturating_mul(self.weight)
@@ -73,7 +73,7 @@ const fn scrambled(member: u64) -> u64 {
     member.rotate_left(32).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
 
-/// Combines two hashes by applying the finaliser of MurmurHash3 (Appleby) twice. Their order matters.
+/// Combines two hashes by applying the finaliser of MurmurHash3 (Appleby) twice. It is not symmetric.
 const fn mix(key: u64, member: u64, scrambled: u64) -> u64 {
     let mut z = key ^ scrambled;
     z = (z ^ (z >> 33)).wrapping_mul(0xff51_afd7_ed55_8ccd);
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_logarithm_is_accurate_to_seven_digits() {
+    fn the_absolute_error_of_the_logarithm_is_below_three_ten_millionths() {
         let mut rng = base::Rng::new(1);
         for _ in 0..100_000 {
             let bits = rng.word() >> rng.below(60);
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cost_never_changes_between_versions_and_machines() {
+    fn the_cost_for_a_known_member_and_target_equals_the_recorded_value() {
         let scorer = Scorer::new("a", 3);
         assert_eq!(scorer.cost(KeyHash::of("web")), COST_OF_WEB_AT_A);
     }

@@ -67,17 +67,17 @@ proptest! {
         }
     }
 
-    /// This test fails if scores depend on the number of members. It only removes a member, but that covers
-    /// joins too, because a join is the reverse of a leave.
+    /// This test fails if scores depend on the number of members. It also covers joins, because a join is the
+    /// reverse of a leave.
     #[test]
-    fn a_leave_or_join_moves_only_that_members_targets(all in members(), at: prop::sample::Index) {
+    fn a_leave_moves_only_the_targets_of_the_member_that_left(all in members(), at: prop::sample::Index) {
         let leaver = Arc::clone(&all[at.index(all.len())].name);
         let rest: Vec<Member> = all.iter().filter(|m| m.name != leaver).cloned().collect();
         for target in targets() {
             let before = owner(&target, &all);
             if before.as_ref() != Some(&leaver) {
-                // Another member left, so the owner must not change. This also holds for a draining owner: it
-                // owns the target only if all members are draining, and a leave does not change that.
+                // The leaver was not the owner, so the owner must not change. A draining owner stays too: it
+                // owns the target only if all members are draining, which a leave does not change.
                 prop_assert_eq!(before, owner(&target, &rest));
             }
         }
@@ -134,8 +134,8 @@ proptest! {
         }
     }
 
-    /// Fails if a swap of the standbys is not reported, or if a departed member's index is reused
-    /// before the changes that refer to it are polled.
+    /// This test fails if no change is reported when the two standbys swap places, or if a departed member's
+    /// index is reused before the changes that refer to it are polled.
     #[test]
     fn every_owner_change_is_reported_with_the_previous_owners(
         steps in prop::collection::vec((step(), any::<bool>()), 1..60),
@@ -364,7 +364,7 @@ fn a_fifth_node_takes_a_fifth_of_the_targets_and_no_other_target_moves() {
 }
 
 #[test]
-fn a_target_that_no_member_can_probe_keeps_an_owner_until_an_able_one_joins() {
+fn a_member_that_cannot_probe_a_target_owns_it_only_while_no_other_member_can_probe_it() {
     let mut ownership = Ownership::new();
     let inputs = [
         Input::Joined(Member::new("a")),

@@ -106,13 +106,13 @@ pub enum Input {
     Leave,
 }
 
-/// More inputs, which are passed to [`Member::request`]. Unlike [`Input`], this enum may gain variants.
+/// An input for [`Member::request`]. It is separate from [`Input`] because only this enum may gain variants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Request {
-    /// Like [`Input::Stopped`], for work that reported a failure.
+    /// The work on this resource with this fencing token has ended and reported a failure.
     Failed(Name, u64),
-    /// Like [`Input::Stopped`], for work that reported success.
+    /// The work on this resource with this fencing token has ended and reported success.
     Completed(Name, u64),
     /// The work on this resource with this fencing token has noticed that its lease expired. Stop that work.
     Expire(Name, u64),

@@ -56,8 +56,8 @@ fn main() -> Result<()> {
                     let entry = minimized(&scenario, defect, &known, &run);
                     println!("{entry}");
                     known.extend(known::parse(&entry));
-                    // Minimizing can lead to a violation with a different cause. The new entry then explains
-                    // no violation of this run, so stop to avoid an endless loop.
+                    // A minimized scenario can fail for a different reason than the original. Its `entry`
+                    // then explains no violation of this run, so stop to avoid an endless loop.
                     if known::unexplained(&known, &run).count() >= before {
                         break;
                     }
@@ -226,8 +226,8 @@ fn minimized(
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
-    // Nodes test their uplink against a public sink that never fails. If the scenario has such a sink, the
-    // minimized one must have one too, because even a correct node may violate an invariant without it.
+    // Nodes test their uplink against a witness: a public sink that never fails. If the scenario has a
+    // witness, keep one, because even a correct node may violate an invariant without a witness.
     let has_witness = |it: &Scenario| {
         let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
         public.peek().is_some() && public.all(|sink| sink.site.is_empty())

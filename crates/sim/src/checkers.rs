@@ -58,7 +58,7 @@ pub enum Invariant {
     NoFalseUp,
     /// Group D: a target's uptime is marked as partial if it includes time without checks.
     HonestUptime,
-    /// Group E: adding a target or briefly restarting a node changes no notification about anything else.
+    /// Group E: adding a target or briefly restarting a node leaves all unrelated notifications unchanged.
     Independence,
     /// Group F: targets appear and disappear only as the operator specified.
     OperatorOwnsConfig,
@@ -79,7 +79,7 @@ pub enum Invariant {
     NoFalseStale,
     /// A target is shown as `down` only if a quorum of nodes has voted, and most of them saw it fail.
     NoFalseDown,
-    /// A healthy target does not change its state, and a standalone node follows `fall` and `rise`.
+    /// A healthy target keeps its state. A standalone node changes states as `fall` and `rise` specify.
     NoInventedTransition,
     /// If the API reports that a target was checked at some time, the status is at least that recent.
     HonestAge,
@@ -87,7 +87,7 @@ pub enum Invariant {
     CompleteHistory,
     /// A read that passes the version token from a write's response never returns data older than that write.
     ReadYourWrites,
-    /// The gap between two checks is at most an interval plus the time to detect a dead node.
+    /// The time between two checks of a target is at most its interval plus the time to detect a dead node.
     NoneUnchecked,
     /// Checks keep their schedule, and never come in a burst.
     NoBurst,
@@ -97,7 +97,7 @@ pub enum Invariant {
     NoFalseDeath,
     /// Messages of every size arrive between connected nodes, and only once.
     MessagesArriveOnce,
-    /// Each pair of nodes uses the most direct transport that works, and logs a fallback once.
+    /// Each pair of nodes uses the most direct transport that works. A node logs each fallback only once.
     BestRoute,
     /// If all nodes reach each other by UDP, they open no two-way TCP connections. They also send only a
     /// limited number of packets to test their links.
@@ -108,7 +108,7 @@ pub enum Invariant {
     NoBusyLoop,
 }
 
-/// A time at which an invariant did not hold.
+/// A report that an invariant did not hold at some time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The invariant.

@@ -42,14 +42,14 @@ const SOCKET_BUFFER: u32 = 256;
 enum Event {
     /// The step with this index in `Environment::effects` begins.
     Begin(usize),
-    /// Start this node's process, unless it is already running or a scenario step keeps it stopped.
+    /// This node's process starts, unless it is already running or a scenario step keeps it stopped.
     Supervise(usize),
     /// Suspend this node for a moment, as if it were short of CPU.
     Starve(usize),
     /// The job with this target index is due to run.
     Job(usize),
-    /// A message for a process: (node, number of times that the node has started, message). The message is
-    /// lost if that process has ended.
+    /// A message arrives for a process. The fields are the node, the node's start count, which identifies the
+    /// process, and the message. The message is lost if that process has ended.
     Process(usize, usize, Message),
 }
 
@@ -63,7 +63,8 @@ pub struct Cluster {
     agenda: Agenda<Event>,
     machines: Vec<Machine>,
     network: Network,
-    /// A cache of parsed config files, by (target names, version); `None` if each node parses its own copy.
+    /// The parsed config files that the nodes share, keyed by their target names and version. This is `None`
+    /// if each node parses its own copy.
     files: Option<BTreeMap<(String, u32), File>>,
     record: Record,
 }
@@ -154,7 +155,7 @@ impl Cluster {
         processes.map(|(node, it)| (node, &**it.node.view(), it.clock.local(self.now)))
     }
 
-    /// The longest turn of a node's event loop since the last call.
+    /// Returns the longest time that a node's event loop has spent on one input, and resets the measurement.
     pub fn take_longest_turn(&mut self, node: usize) -> Duration {
         std::mem::take(&mut self.record.nodes[node].longest_turn)
     }

@@ -38,7 +38,7 @@ pub struct Environment {
 pub struct Server {
     /// The name.
     pub name: Arc<str>,
-    /// Its site.
+    /// The index of the server's site.
     pub site: usize,
     /// The indexes in [`Scenario::targets`] of the versions of this target's definition.
     entries: Vec<usize>,
@@ -55,12 +55,12 @@ pub struct Effect {
     pub until: Time,
     /// The sorted indexes of the sites, nodes, targets or sinks that the step affects.
     pub on: Vec<usize>,
-    /// The nodes of [`Step::by`], sorted.
+    /// The sorted indexes of the nodes that the step is limited to, from [`Step::by`].
     pub by: Vec<usize>,
 }
 
 impl Effect {
-    /// Whether the step applies to this node: [`Step::by`] is empty or includes the node.
+    /// Whether the step applies to this node. It does if [`Step::by`] is empty or includes the node.
     #[must_use]
     pub fn applies_to(&self, node: usize) -> bool {
         self.step.by.is_empty() || self.by.binary_search(&node).is_ok()
@@ -220,7 +220,7 @@ impl Environment {
         self.by_name.get(name).copied()
     }
 
-    /// The node that has or had this name. [`Action::Rename`] appends `+`.
+    /// Returns the node with this name. Ignores trailing `+` signs, which [`Action::Rename`] appends.
     #[must_use]
     pub fn node(&self, name: &str) -> Option<usize> {
         let name = name.trim_end_matches('+');
@@ -233,8 +233,8 @@ impl Environment {
         entries.map(|&entry| &self.scenario.targets[entry])
     }
 
-    /// Returns the first version of a target's definition. Use it for the settings that all versions share:
-    /// the kind of target and its location.
+    /// Returns the first version of a target's definition. Use this method for the settings that all versions
+    /// share: the kind of target and its location.
     #[must_use]
     pub fn original(&self, target: usize) -> &Target {
         &self.scenario.targets[self.targets[target].entries[0]]
@@ -302,7 +302,7 @@ impl Environment {
         actions.iter().copied().find(applies)
     }
 
-    /// What a site's router lets through.
+    /// Returns the kinds of traffic that a site's router lets through at `at`.
     #[must_use]
     pub fn access(&self, site: usize, at: Time) -> Access {
         let filter = self.active(Action::Filter, site, at).last();

@@ -22,7 +22,7 @@ const START: Duration = Duration::from_secs(10);
 /// How long the run continues after the deadline by which the nodes must show the last recovery.
 const MARGIN: Duration = Duration::from_secs(5);
 
-/// A cluster and what happens to it. Nodes are `n1`, `n2` and so on, and targets `t1`, `t2`.
+/// A simulated cluster and its faults. Nodes and targets have numbered names, such as `n1` and `t1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Simulation {
     /// The number of nodes; 1 to [`Self::NODES_MAX`], default 5.
@@ -39,7 +39,8 @@ pub struct Simulation {
     pub kills: Vec<Kill>,
     /// Partitions, earliest first. They do not overlap.
     pub partitions: Vec<Partition>,
-    /// How many targets fail once; `None` for a fifth of them, if the run is long enough.
+    /// The number of targets that have one outage. With `None`, a fifth of the targets have one, provided
+    /// that the run is long enough for an outage and its recovery.
     pub outages: Option<u32>,
     /// Every target's interval; default 10 s.
     pub interval: Duration,
@@ -47,7 +48,7 @@ pub struct Simulation {
     pub timeout: Duration,
     /// Every target's `fall` and `rise`.
     pub rule: Rule,
-    /// Every target's `confirm`; default 2.
+    /// The number of other nodes that vote on a target's failure (the `confirm` setting); default 2.
     pub confirm: u8,
     /// If set, each zone is simulated as a separate network site, and alerts go to one sink.
     pub zones: Option<Zones>,
@@ -77,7 +78,7 @@ pub struct Partition {
     pub until: Time,
 }
 
-/// The sites of a simulation.
+/// The zones of a simulation. Each zone is a separate network site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Zones {
     /// The zone of each node.
@@ -86,7 +87,8 @@ pub struct Zones {
     pub rtt: Duration,
     /// The zones that check the targets; empty for all zones.
     pub from: Vec<Arc<str>>,
-    /// If set, each zone of `from` checks every target. Every second outage then affects only one zone.
+    /// If set, each zone of `from` checks every target, and this rule decides when a target is down. Half of
+    /// the outages then affect only one zone.
     pub each: Option<DownIf>,
     /// Zones that lose their uplink, with the start and the end.
     pub disconnects: Vec<(Arc<str>, Time, Time)>,
@@ -231,8 +233,8 @@ impl Simulation {
                 .then(|| self.target())
                 .into_iter()
                 .collect(),
-            // The nodes always need a sink to test their uplink. Without zones, the sink is a dead man's
-            // switch (`alive`), which receives no alerts.
+            // Always add a sink, because the nodes test their uplink against it. Without zones, make the sink
+            // a dead man's switch (`alive`), which receives no alerts.
             sinks: vec![Sink {
                 name: "sink".into(),
                 alive: self.zones.is_none(),

@@ -31,7 +31,7 @@ struct Draw {
     scenario: Scenario,
     /// The earliest start and the latest end of a fault.
     window: (Duration, Duration),
-    /// The ranges from which a fault's length is drawn, in milliseconds.
+    /// The ranges from which a fault's duration is drawn, each as a minimum and a maximum in milliseconds.
     lengths: &'static [(u64, u64)],
     edition: u32,
 }
@@ -131,8 +131,8 @@ pub fn disaster(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Generates a scenario like [`disaster`], with more nodes and check intervals of 30 or 60 s. The checkers'
-/// time limits then depend mostly on the interval, not on their constant parts.
+/// Generates a scenario like [`disaster`], with more nodes and check intervals of 30 or 60 s. The interval
+/// then dominates the checkers' time limits, instead of the fixed margins in those limits.
 #[must_use]
 pub fn slow(seed: u64) -> Scenario {
     let mut draw = Draw::new("slow", seed, (70, 480), 660);
@@ -179,8 +179,8 @@ pub fn lone(seed: u64) -> Scenario {
     draw.finish()
 }
 
-/// Adds thousands of targets at once, over slow links or on slow machines. Later, a node joins with a config
-/// file that has only an example target.
+/// Generates a cluster that gets thousands of targets at once, over slow links or on slow machines. Later, a
+/// node joins with a config file that has only an example target.
 #[must_use]
 pub fn bulk(seed: u64) -> Scenario {
     let mut draw = Draw::new("bulk", seed, (65, 70), 110);

@@ -17,7 +17,7 @@ const AFTERMATH: Duration = Duration::from_secs(150);
 /// A minimized scenario in which the product violates invariants.
 #[derive(Clone, Debug)]
 pub struct KnownFailure {
-    /// The invariants, which the scenario's name lists before a slash.
+    /// The invariants that the scenario violates. The scenario's name lists them before its first slash.
     pub invariants: Vec<Invariant>,
     /// The scenario.
     pub scenario: Scenario,
@@ -109,7 +109,7 @@ impl KnownFailure {
             && features.iter().all(|feature| !has(own, feature) || has(other, feature))
             // A known bug with jobs cannot explain a violation about a probed target, or the reverse.
             && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))
-            // A known failure without steps is caused by the startup, so it explains only early violations.
+            // A known failure without steps happens at startup, so it explains only early violations.
             && (!own.steps.is_empty() || violation.at.since(base::Time::ZERO) <= own.end + AFTERMATH)
             && (own.nodes.iter().map(|it| it.count.max(1)).sum::<u32>() == 1 || env.nodes.len() > 1)
             && own.steps.iter().all(|step| env.effects.iter().any(|it| is_counterpart(it, step, env, violation)))
@@ -118,8 +118,8 @@ impl KnownFailure {
 
 fn is_counterpart(effect: &Effect, step: &Step, env: &Environment, violation: &Violation) -> bool {
     let is_about_target = effect.step.action.subject() == Subject::Target;
-    // Accept a step of any age for a violation at the end of the run. Uptime and history are read only then,
-    // long after the step that made them wrong.
+    // A step explains a violation only within `AFTERMATH`, unless the violation is at the end of the run.
+    // Uptime and history are read only at the end, long after the step that made them wrong.
     let is_recent = violation.at <= effect.until + AFTERMATH || violation.at == env.end();
     includes(effect.step.action, step.action)
         && effect.from <= violation.at

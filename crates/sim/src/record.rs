@@ -40,7 +40,7 @@ pub struct NodeRecord {
     pub boots: Vec<Boot>,
     /// For each target, the status that the API returned, polled every second and after each event.
     pub statuses: Vec<Series<Option<Status>>>,
-    /// Its event stream.
+    /// The events that the node published on `/v1/events`.
     pub events: Vec<Event>,
     /// Samples of the last-check times that the API reported. Stale targets are left out.
     pub ages: Vec<Age>,
@@ -48,7 +48,7 @@ pub struct NodeRecord {
     pub live_members: Series<BTreeSet<usize>>,
     /// The peers that the node logged as dead, each with the time of the log line.
     pub deaths: Vec<(Time, usize)>,
-    /// The route changes that the node's last process logged, each as the peer and the new transport.
+    /// The route changes that the node logged since its last start, each as the peer and the new transport.
     pub reroutes: Vec<(usize, &'static str)>,
     /// The transport and the round-trip time to each peer at the end of the run.
     pub links: BTreeMap<usize, (&'static str, Option<Duration>)>,
@@ -80,7 +80,7 @@ pub struct NodeRecord {
     pub longest_turn: Duration,
     /// The targets that had several concurrent statuses in the node's store. Users cannot see this.
     pub conflicts: Series<BTreeSet<usize>>,
-    /// The time at which the node's event loop was first found in a busy loop. Users cannot see this.
+    /// The time at which the node's event loop was first found spinning without work. Users cannot see this.
     pub spins: Option<Time>,
 }
 
@@ -123,7 +123,7 @@ pub struct Boot {
     pub is_standalone: bool,
     /// The process ran an older release that supports neither zones nor fallback routes.
     pub is_older: bool,
-    /// The point at which the process resumed the event stream, as the stream's id and the last position.
+    /// Where the process resumed the event stream: the stream's id and the last restored event's position.
     pub cursor: (u64, u64),
 }
 
@@ -197,14 +197,14 @@ pub struct Event {
     pub position: u64,
 }
 
-/// An API response that reports that a target was checked at or after some time.
+/// An API response that gives the age of a target's status, as the time of the target's last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
     /// When it was returned.
     pub at: Time,
     /// The target.
     pub target: usize,
-    /// The reported time.
+    /// The reported time of the last check. The real check must be at least this recent.
     pub checked: Time,
     /// The reported status.
     pub status: Status,
@@ -212,7 +212,7 @@ pub struct Age {
     pub owner: Option<usize>,
 }
 
-/// A request to a target, or a heartbeat that a node accepted.
+/// A request that a node sent to a target, or a job's heartbeat that a node accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
     /// When it started.
@@ -223,11 +223,11 @@ pub struct Probe {
     pub node: u16,
     /// Whether another node requested the probe to confirm a failure.
     pub is_vote: bool,
-    /// What the target did.
+    /// How the target responded.
     pub response: Response,
 }
 
-/// What a target did with a probe.
+/// How a target responded to a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Response {
     /// The target responded correctly.
@@ -288,7 +288,7 @@ pub struct Write {
     pub effect: usize,
     /// The target.
     pub target: usize,
-    /// The version of the target's definition that the node showed just before the request.
+    /// The version of the target's definition that the request replaces, as the node showed it just before.
     pub replaced: Option<u32>,
     /// When a successful response arrived.
     pub acknowledged: Option<Time>,

@@ -44,7 +44,7 @@ pub struct Scenario {
 pub enum Detail {
     /// Disks keep nothing and the API is not polled, so no invariant can be checked.
     Minimal,
-    /// Everything except the uptime history is recorded.
+    /// The API is polled, and everything except the uptime history is recorded.
     Api,
     /// Everything is recorded.
     #[default]
@@ -94,15 +94,15 @@ impl<T: AsRef<str>> FromIterator<T> for Names {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Site {
-    /// Its name.
+    /// The site's name.
     pub name: String,
-    /// What its router lets through.
+    /// Which traffic between nodes the site's router lets through.
     pub access: Access,
-    /// The one-way delay of its uplink.
+    /// The one-way delay of the site's uplink.
     pub delay: Duration,
     /// The uplink's loss rate for packets between nodes, in thousandths.
     pub loss: u64,
-    /// The uplink's bandwidth in each direction, in kbit/s. If 0, it is as fast as the local network.
+    /// The uplink's bandwidth in each direction, in kbit/s. If 0, the uplink is as fast as the local network.
     pub kbits: u64,
     /// Whether the router resets connections to targets and sinks while the site is offline.
     pub resets: bool,
@@ -123,9 +123,9 @@ pub enum Access {
     NoUdpOut,
     /// The router drops datagrams above 1,000 bytes.
     SmallMtu,
-    /// Only responses come in.
+    /// The router blocks all incoming traffic except responses.
     Firewall,
-    /// Only responses come in, and source addresses are rewritten.
+    /// The router blocks all incoming traffic except responses, and rewrites source addresses.
     Nat,
 }
 
@@ -141,7 +141,7 @@ impl Access {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Node {
-    /// Its name.
+    /// The node's name.
     pub name: String,
     /// If above 0, this entry declares that many nodes. The name `n` then becomes `n1`, `n2` and so on.
     pub count: u32,
@@ -153,16 +153,16 @@ pub struct Node {
     pub file: Names,
     /// The node's `cluster.join` setting: the nodes that it contacts to join the cluster.
     pub join: Names,
-    /// The mean time that its disk takes for a commit.
+    /// The mean time that the node's disk takes for a commit.
     pub disk: Duration,
     /// How many times slower the node's CPU is than the real machine on which CPU costs were measured.
     pub slowness: u32,
-    /// The most checks that it runs at once.
+    /// The maximum number of checks that the node runs at once.
     pub concurrency: u32,
     /// If set, this node has the same address as the named node, which is in another private network.
     pub address_of: String,
-    /// The name of a node in another site, whose address this node also uses inside its own site. Packets
-    /// sent to that address from within this node's site arrive here instead.
+    /// If set, this node uses the named node's address as a second address. The named node is in another
+    /// site. Packets sent to that address from within this node's site reach this node instead.
     pub alias_of: String,
 }
 
@@ -188,22 +188,22 @@ impl Default for Node {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Target {
-    /// Its name.
+    /// The target's name.
     pub name: String,
     /// If above 0, this entry declares that many targets. The name `t` then becomes `t1`, `t2` and so on.
     pub count: u32,
     /// The version of the target's definition that this entry describes. A step that deploys or writes
     /// edition N uses the target's latest entry with an edition of at most N.
     pub edition: u32,
-    /// The target is created through the API or by discovery, and is in no config file.
+    /// If true, the target is created through the API or by discovery, and is in no config file.
     pub api: bool,
     /// The name of the target's site.
     pub site: String,
-    /// The target runs on the machine of whichever node checks it, like `localhost`.
+    /// If true, the target runs on the machine of whichever node checks it, like `localhost`.
     pub local: bool,
     /// Whether the target's address is a host name instead of an IP address.
     pub by_name: bool,
-    /// The target has a private address, which other sites reach through their uplinks.
+    /// If true, the target has a private address, which other sites reach through their uplinks.
     pub vpn: bool,
     /// Whether an external program checks the target. If so, the node sees only an exit status for each
     /// failure, and does not learn the target's address.
@@ -212,9 +212,9 @@ pub struct Target {
     pub path: u32,
     /// If above zero, the target is a job that must send a heartbeat this often.
     pub every: Duration,
-    /// The job's period is configured as a cron schedule.
+    /// If true, the job's period (`every`) is configured as a cron schedule.
     pub cron: bool,
-    /// The job sends no periodic heartbeats, but only those that the scenario's steps specify.
+    /// If true, the job sends a heartbeat only when a step of the scenario says so, and not periodically.
     pub manual: bool,
     /// The time between two checks.
     pub interval: Duration,
@@ -226,7 +226,7 @@ pub struct Target {
     pub of: u16,
     /// The number of passed checks after which the target is up again.
     pub rise: u16,
-    /// The number of other nodes that vote before the target goes down.
+    /// The number of other nodes that are asked to confirm a failure before the target goes down.
     pub confirm: u8,
     /// Whether the config pauses the target.
     pub paused: bool,
@@ -238,10 +238,10 @@ pub struct Target {
     pub team: String,
     /// The targets whose outages suppress this target's alerts.
     pub depends_on: Names,
-    /// The target has thresholds for latency and certificate warnings.
+    /// Whether the target has thresholds for warnings about latency and certificate expiry.
     pub warn: bool,
-    /// If true, the simulator verifies that this target affects no other. It repeats the run without the
-    /// target, and requires the same notifications about everything else.
+    /// If true, this target must be unrelated to all other targets. To verify that, the simulator repeats the
+    /// run without this target, and requires the same notifications about everything else.
     pub unrelated: bool,
 }
 
@@ -298,11 +298,11 @@ impl Default for Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DownIf {
-    /// At least one.
+    /// The checks must fail in at least one zone.
     Any,
-    /// More than half.
+    /// The checks must fail in more than half of the zones.
     Majority,
-    /// All.
+    /// The checks must fail in all zones.
     All,
 }
 
@@ -310,7 +310,7 @@ pub enum DownIf {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sink {
-    /// Its name.
+    /// The sink's name.
     pub name: String,
     /// The name of the sink's site.
     pub site: String,
@@ -322,9 +322,9 @@ pub struct Sink {
     pub except: String,
     /// How long a problem must last before the sink is notified.
     pub after: Duration,
-    /// The sink tracks incidents by group key, as PagerDuty does.
+    /// Whether the sink tracks incidents by group key, as PagerDuty does.
     pub keyed: bool,
-    /// The sink is a dead man's switch, which the nodes call periodically while alerting works.
+    /// Whether the sink is a dead man's switch, which nodes call periodically to show that alerting is alive.
     pub alive: bool,
 }
 
@@ -332,15 +332,15 @@ pub struct Sink {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Step {
-    /// When it begins.
+    /// When the step begins.
     pub at: Duration,
     /// When the step ends. Equal to `at` for an instant step, and [`FOREVER`] for one that never ends.
     pub until: Duration,
     /// What happens.
     pub action: Action,
-    /// The sites, nodes, targets or sinks that it happens to; see [`Action::subject`].
+    /// The sites, nodes, targets or sinks that the step acts on; see [`Action::subject`].
     pub on: Names,
-    /// The nodes that the step applies to or is sent to; empty for all nodes.
+    /// The nodes involved besides `on`, such as those that a target refuses. Empty means all nodes.
     pub by: Names,
     /// The targets that the action refers to, for example those in a deployed config file.
     pub targets: Names,

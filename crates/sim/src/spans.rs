@@ -61,13 +61,13 @@ impl Spans {
         parts.sum()
     }
 
-    /// Returns the set with the first `span` cut from each interval. Shorter intervals are removed.
+    /// Returns the times at which the set has held without a break for at least `span`.
     #[must_use]
     pub fn held(&self, span: Duration) -> Self {
         self.iter().map(|it| (it.0 + span, it.1)).collect()
     }
 
-    /// The set with each interval extended by `span` at its end.
+    /// Returns the times at which the set holds, or has held within the last `span`.
     #[must_use]
     pub fn recently(&self, span: Duration) -> Self {
         self.iter().map(|it| (it.0, it.1 + span)).collect()

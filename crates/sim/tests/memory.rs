@@ -1,4 +1,4 @@
-//! Measures the memory per target on a node that does not own it.
+//! Measures the memory that a target takes on a node that is not the target's owner.
 //!
 //! Whole nodes run in the simulator under a counting allocator. The test measures a cluster, doubles its
 //! number of targets, and divides the extra memory by the extra targets. The counts are exact, and equal on
@@ -15,13 +15,13 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 #[global_allocator]
 static COUNTED: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
-/// The most memory that a target may take on a node that does not own it, in bytes, without its definition.
+/// The most bytes that a target may take on a node other than its owner, not counting its definition.
 const GOAL: f64 = 400.0;
-/// The average overhead per allocation: a header of eight bytes, and rounding up to the next
-/// multiple of sixteen.
+/// The allocator's average overhead for each allocated piece of memory, in bytes. The allocator adds a header
+/// of eight bytes, and rounds the size up to a multiple of sixteen.
 const PIECE: f64 = 8.0 + 7.5;
 
-/// The bytes and the number of live allocations.
+/// Returns the heap memory that the process currently holds, as (bytes, number of allocations).
 fn held() -> (usize, usize) {
     let stats = COUNTED.stats();
     (
@@ -74,8 +74,8 @@ fn definition_bytes(is_rich: bool) -> f64 {
     health::encode_definition(&definition).len() as f64
 }
 
-/// Returns the bytes that a target costs on a node that does not own it, without its definition. Every node
-/// owns some targets, so this measures 12 and 24 nodes, and extrapolates to a node that owns none.
+/// Returns the bytes that a target takes, beside its definition, on a node other than its owner. Every node
+/// owns some targets, so this extrapolates from clusters of 12 and 24 nodes to a node that owns none.
 #[expect(clippy::print_stdout, reason = "the figures are the result")]
 fn beside(targets: u32, is_rich: bool) -> f64 {
     let (half, whole) = (more(targets, 12, is_rich), more(targets, 24, is_rich));
@@ -91,9 +91,9 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 
 #[test]
 fn a_target_takes_at_most_400_bytes_plus_its_definition_on_a_non_owner() {
-    // The allocator also counts tests that run in parallel, so one test covers all target counts. The node's
-    // tables double their capacity at some of these counts. Each seed runs one count. CI uses one seed, so it
-    // runs only the first.
+    // All sizes are in one test, because parallel tests would add to each other's allocation counts. The
+    // sizes differ because a node's tables double their capacity at some target counts. The number of seeds
+    // sets how many sizes run. CI uses one seed, and so runs only the first size.
     let sizes = [(1_000, true), (1_000, false), (1_600, false)];
     for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
         let beside = beside(targets, is_rich);

@@ -52,7 +52,7 @@ struct EncodedVector {
 }
 
 impl Claims {
-    /// Compresses a peer's version vector. Replaces `baseline` if too many origins are far from it.
+    /// Compresses a peer's version vector. If too many origins are far from `baseline`, picks a new baseline.
     pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, baseline: &mut Baseline) -> Self {
         let mut vector = EncodedVector::of(seen, baseline);
         if vector.outliers.len() * OUTLIER_RATIO > seen.len() + OUTLIER_RATIO * OUTLIER_RATIO {

@@ -16,7 +16,8 @@ pub struct Config {
     pub origin: Origin,
     /// The seed for all randomness, including fresh origins. Must differ between boots.
     pub seed: u64,
-    /// Whether the store has never had a peer. If so, it may forget origins without entries. Default false.
+    /// Whether this store is the sole replica, and has never had a peer. Such a store deletes the records of
+    /// old origins without entries, because no peer can resend their writes. Default false.
     pub is_sole: bool,
     /// The maximum size of a store datagram in bytes. Default 1,200; 200 to 65,000.
     pub packet_size: usize,
@@ -94,18 +95,18 @@ pub enum Defect {
     TruncateAndAdvance,
     /// Causal contexts are ignored, so a write never replaces an entry that another origin wrote to the key.
     NoCollapse,
-    /// A peer gets no full resync, although it missed writes that have since been garbage-collected.
+    /// The floor (the progress of garbage collection) is ignored, so an outdated peer gets no full resync.
     FloorIgnored,
     /// An entry's causal context is dropped at once, before every peer has the entry.
     ContextClearedEarly,
-    /// A restarted store reuses the origin and the counter on its disk.
+    /// A restarted store reuses its old origin and write counter, even from a disk that was rolled back.
     CounterRolledBack,
     /// A delete removes the local entry without writing a tombstone.
     DeletesWithoutDots,
     /// The node tells peers that it has writes which are not on its disk yet.
     ClaimsBeforeDisk,
-    /// A node declares an origin finished while a peer may still lack some of its writes. The node then
-    /// ignores any further writes of that origin.
+    /// A node retires an origin (marks it as finished) before all peers agree on the origin's writes. The
+    /// node then ignores any further writes of that origin.
     RetireEarly,
 }
 

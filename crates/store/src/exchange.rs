@@ -25,11 +25,11 @@ use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 use receiver::Requests;
 use sender::Transfer;
 
-/// The receiver of a sync confirms its messages in groups of this size. Older releases depend on the value.
+/// The receiver of a sync sends one confirmation per this many messages. Older releases depend on the value.
 const CONFIRM_EVERY: u32 = 4;
-/// The messages (parts) of a sync are numbered. Numbers from this one mark a probe: an empty part that a
-/// stalled receiver echoes, so that the sender can tell lost parts from slow ones. Older releases neither
-/// send nor echo probes.
+/// The lowest part number that marks a probe. A part is one message of a sync, and a probe is an empty part.
+/// A stalled receiver echoes each probe, so that the sender can tell lost parts from slow ones. Older
+/// releases neither send nor echo probes.
 const PROBE: u32 = 1 << 31;
 /// A part (message) with this number tells the receiver that the sender cannot continue the sync.
 const UNKNOWN: u32 = u32::MAX;
@@ -62,7 +62,7 @@ pub(crate) struct Peer {
 /// whether it must sync before it can merge the pushed entries.
 #[derive(Debug)]
 pub(crate) struct GcState {
-    /// A hash of all [closed](Store::is_closed) origins, which have no writer or entries, or 0 for none.
+    /// A hash of the [closed](Store::is_closed) origins (those with no writer and no entries), or 0 if none.
     pub(crate) closings: u64,
     /// For each origin that is not closed, the highest garbage-collected sequence number ([`Store::floor`]).
     pub(crate) floors: Vec<(Origin, u64)>,
@@ -103,7 +103,8 @@ impl Store {
         for (id, peer) in &mut self.peers {
             peer.is_synced &= self.alive.contains(id);
         }
-        // Sync with new peers now, instead of waiting until periodic anti-entropy picks them.
+        // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer was
+        // live before, sync with up to three.
         let hash = self.hash();
         for id in fresh.into_iter().take(if is_first { 3 } else { 1 }) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
@@ -156,8 +157,8 @@ impl Store {
             .push_back(Output::Send(to, way, message.encode()));
     }
 
-    /// A hash of all dots on this node's disk, which peers compare to detect differences. Updated
-    /// incrementally.
+    /// Returns a hash of all dots on this node's disk, which peers compare to detect differences. Only the
+    /// origins that have changed since the last call are hashed again.
     pub(crate) fn hash(&mut self) -> u64 {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
             for slot in 0..self.known.len() {
@@ -389,13 +390,13 @@ impl Store {
             self.start_transfer(from, exchange, has);
         }
         if answer && knows_more {
-            // Do not ask for the peer's vector in return, or the two nodes would swap vectors endlessly.
+            // Pass `answer = false`. If every version vector asked for one in return, the swap would not end.
             self.request_exchange(from, false);
         }
     }
 
     pub(crate) fn by_slot(&mut self, vector: &Vector) -> PeerVector {
-        // Look up each origin's local index. Both lists are sorted by origin, so one pass finds most of them.
+        // Look up each origin's local index. `slots` and `vector.seen` are sorted, so one pass suffices.
         let mut held = self.slots.iter().peekable();
         let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
         let mut not_found = Vec::new();

@@ -52,6 +52,6 @@ pub enum Output {
     Changed(Vec<u8>),
     /// A local write is on the local disk and on a peer's disk, or only on the local disk if no peer is live.
     Confirmed(Version),
-    /// This node now writes under a new origin, for the given reason.
+    /// This node has changed the origin under which it writes. The fields are the new origin and the reason.
     Renamed(Origin, &'static str),
 }

@@ -81,11 +81,11 @@ pub struct Counters {
     pub too_new: u64,
     /// Writes that were refused: key or value too long.
     pub refused: u64,
-    /// Received entries that were duplicates.
+    /// Received entries that this node already knew.
     pub known: u64,
     /// Received entries that were new.
     pub new: u64,
-    /// How often the queue of entries to push was dropped, so that anti-entropy had to deliver them.
+    /// The number of times that the backlog of entries to push was dropped and left to anti-entropy.
     pub backlogs: u64,
     /// Pushes that were ignored because this node had to sync with their sender first.
     pub late: u64,
@@ -147,7 +147,8 @@ impl OriginState {
         all.is_some_and(|all| all.covers(&self.seen))
     }
 
-    /// The sequence number up to which no write was missed.
+    /// The sequence number up to which this node has missed no write of the origin. If the origin was marked
+    /// as finished (`retired`), gaps in its final set of dots do not count as missed writes.
     fn reach(&self) -> u64 {
         let closed = self.retired.as_ref().map_or(0, Seen::last);
         self.seen.prefix().max(closed)
@@ -181,7 +182,7 @@ pub struct Store {
     on_disk: FlushId,
     /// The full resync that is being applied, a slice per tick.
     reset: Option<Box<Reset>>,
-    /// The disk transaction of a full resync that takes several slices, until its changes have been reported.
+    /// The disk transaction of a full resync with several slices. It is set until the changes are reported.
     reset_flush: Option<FlushId>,
     /// When the next slice of a full resync is due to be applied, or to be reported as changed keys.
     next_slice: Time,
@@ -201,8 +202,8 @@ pub struct Store {
     /// `live` as a set.
     alive: BTreeSet<NodeId>,
     frontier: BTreeSet<NodeId>,
-    /// The first peer in `frontier` that may not have reported any dots yet. All earlier peers have reported,
-    /// so `has_peer_without_claims` starts its search here.
+    /// The peer at which `has_peer_without_claims` resumes its search of `frontier`. All earlier peers have
+    /// already sent claims, that is, reported which dots they have on disk.
     maybe_without_claims: Option<NodeId>,
     /// Whether each origin's [`OriginState::stable`] has been computed in this round of garbage collection.
     is_settled: bool,
@@ -283,8 +284,8 @@ impl Store {
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => {
                 self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
-                // Postpone the persisted writes until a running full resync ends. Such a write may move an
-                // old entry to this node's origin, and the resync may reveal that the entry is superseded.
+                // During a full resync (`reset`), do not apply the persisted writes yet. A write might move
+                // an old entry to this node's origin, and the resync might show that the entry is superseded.
                 if self.reset.is_none() {
                     self.apply_persisted();
                 }
@@ -408,7 +409,7 @@ impl Store {
         self.len() == 0
     }
 
-    /// A clone of this store in which local writes that still wait for the disk are already visible.
+    /// Returns a clone that is ahead of the disk: local writes that are not on disk yet are visible in it.
     #[must_use]
     pub fn ahead(&self) -> Self {
         let mut ahead = self.clone();
@@ -425,14 +426,14 @@ impl Store {
         self.live.is_empty()
     }
 
-    /// Whether this node has caught up with at least one live peer since it started.
+    /// Whether this node has met a peer, that is, has caught up with at least one peer that is now live.
     #[must_use]
     pub fn has_met(&self) -> bool {
         let is_synced = |id| self.peers.get(id).is_some_and(|peer| peer.is_synced);
         self.live.iter().any(is_synced)
     }
 
-    /// Whether local writes are waiting for the disk.
+    /// Whether the disk is behind, that is, whether some local writes have not reached it yet.
     #[must_use]
     pub fn is_behind(&self) -> bool {
         !self.staged.is_empty()
@@ -450,7 +451,7 @@ impl Store {
         self.vector_of(|known| self.claim(known), |known| known.closed.as_ref())
     }
 
-    /// A counter that changes whenever [`Self::claimed`] does.
+    /// Counts the times that [`Self::claimed`] has grown. If the count is unchanged, so is that vector.
     #[must_use]
     pub const fn growths(&self) -> u64 {
         self.growths
@@ -498,7 +499,7 @@ impl Store {
         slot.is_some_and(|&slot| self.known[usize::from(slot)].is_closed())
     }
 
-    /// Whether this node has seen a write. If so, it holds either that write or one that superseded it.
+    /// Whether this node has seen the write `version`, and so holds that write or one that superseded it.
     #[must_use]
     pub fn is_satisfied(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {

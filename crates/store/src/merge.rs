@@ -19,7 +19,7 @@ use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_M
 pub(crate) struct Context {
     /// The replaced writes, one dot per origin. A dot also covers its origin's earlier writes to the key.
     pub(crate) over: Vec<(Slot, u64)>,
-    /// The original write, if this entry was moved from another origin. Garbage collection keeps this field.
+    /// The original write, if the entry was moved from another origin. Garbage collection clears only `over`.
     pub(crate) copy_of: Option<Copied>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Batch {
     pub(crate) changed: BTreeSet<Vec<u8>>,
     /// The origins whose disk records of seen dots must be updated.
     pub(crate) touched: BTreeSet<Slot>,
-    /// New entries to push, each with the peer that sent it.
+    /// The new entries to push to peers, as (origin index, sequence number, peer that sent the entry).
     pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
     /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all their dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
@@ -235,9 +235,9 @@ impl Store {
         true
     }
 
-    /// Whether an entry is a copy (an entry moved to another origin) of a superseded write. The write is
-    /// superseded if this node has seen it, but holds neither it nor a copy of it. This test works even after
-    /// the superseding write has been garbage-collected.
+    /// Whether an entry was moved to another origin, and its original write has been superseded. The original
+    /// counts as superseded if this node has seen its dot, but holds neither the original nor a moved copy.
+    /// This test works even after the superseding write has been garbage-collected.
     fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;

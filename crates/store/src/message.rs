@@ -41,7 +41,7 @@ pub enum DecodeError {
         what: &'static str,
         /// The rejected value.
         value: u64,
-        /// The bound.
+        /// The highest allowed value.
         most: u64,
     },
 }
@@ -51,7 +51,7 @@ pub enum DecodeError {
 pub struct Vector {
     /// The dots of each origin that is not in `retired`, sorted by origin.
     pub seen: Vec<(Origin, Seen)>,
-    /// The closed origins, which have no writer and no entries, with all their dots.
+    /// The dots of each retired (closed) origin. Such an origin has no writer and no entries left.
     pub retired: Vec<(Origin, Seen)>,
 }
 
@@ -105,7 +105,7 @@ pub struct Live {
 /// A message between stores.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
-    /// Starts anti-entropy with a hash of the dots on the sender's disk. Equal hashes mean nothing to sync.
+    /// Starts anti-entropy with a hash of the dots on the sender's disk. Nodes with equal hashes are in sync.
     Pull(u64),
     /// The response to a pull whose hash equals the responder's.
     Same(u64),
@@ -132,8 +132,8 @@ pub enum Message {
         /// The sender's version vector and garbage collection state, which the last part carries.
         marker: Option<Box<Marker>>,
     },
-    /// Confirms the parts received so far. The fields are the exchange id and the next expected part number.
-    /// A number of 2³¹ or more instead echoes the sender's control message with that number.
+    /// Confirms the parts received so far, and asks for more. The fields are the exchange id and the next
+    /// expected part number. A number of 2³¹ or higher instead echoes the control message with that number.
     More(u32, u32),
     /// A push of new entries.
     News {
@@ -162,7 +162,8 @@ impl Marker {
         }
     }
 
-    /// Whether this marker came from [`Self::piece`]. Only such a marker has `live` but no `floors`.
+    /// Whether this marker came from [`Self::piece`]. Any other marker with `live` ends a full resync, which
+    /// is needed only after garbage collection. The `floors` of such a marker are therefore never empty.
     pub(crate) fn is_piece(&self) -> bool {
         self.live.is_some() && self.floors.is_empty()
     }

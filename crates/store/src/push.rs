@@ -132,7 +132,7 @@ impl Store {
         self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(3);
     }
 
-    /// How often this node transmits each entry.
+    /// The maximum number of times that this node pushes each entry.
     fn transmissions(&self) -> usize {
         if self.config.transmissions > 0 {
             return self.config.transmissions;
@@ -208,7 +208,7 @@ impl Store {
         let mut packets: Vec<(Vec<(Slot, u64)>, bool)> = Vec::new();
         let mut origins = BTreeSet::new();
         let (bit, sends_once) = (self.bit_of(peer), self.sends_once());
-        // Start as if a packet were full, so that the first entry opens one.
+        // Pretend that the current packet is full, so that the first entry starts a new packet.
         let mut used = capacity;
         // The least transmitted entries go first.
         let mut order: Vec<((Slot, u64), QueuedEntry)> = self
@@ -284,7 +284,8 @@ impl Store {
         groups
     }
 
-    /// Dequeues entries that were sent often enough, were superseded, or have waited too long.
+    /// Dequeues the entries that were sent often enough or were superseded. If a remaining entry is too large
+    /// or has waited too long, drops the whole queue and leaves its entries to anti-entropy.
     fn prune_queue(&mut self) {
         let (table, now) = (&self.table, self.now);
         let mut is_late = false;
@@ -292,7 +293,6 @@ impl Store {
         let capacity = self.config.packet_size / 2 - 40;
         self.push_queue.waiting.retain(|&(slot, seq), queued| {
             let stays = queued.left > 0 && table.is(queued.at, slot, seq);
-            // An entry that is too large for a datagram must be delivered by anti-entropy.
             let fits = queued.size <= capacity;
             is_late |= stays && (!fits || now.since(queued.since) > BACKLOG_AGE);
             bytes += if stays { queued.size } else { 0 };

@@ -116,10 +116,10 @@ impl Store {
             return;
         }
         reset.records.extend(self.batch.take_records());
-        // The batch grows with each slice, so trim it to save memory. Remove the sender's dots from
-        // `learned`, because the last slice adds the sender's whole version vector. Keep only one entry in
-        // `fresh`, the list of entries to push. A large sync is not pushed, and one entry is enough to make
-        // this node prompt its peers to sync.
+        // The batch grows with each slice, so trim two of its lists to save memory. `learned` does not need
+        // the sender's dots, because the last slice adds the sender's whole version vector. `fresh` lists the
+        // entries to push, but the entries of a large sync are never pushed. Keep one entry in `fresh`
+        // anyway, because a non-empty list makes this node prompt its peers to sync.
         let is_covered = |(slot, first, last): (Slot, u64, u64)| {
             first == last && reset.sender.has_seen((slot, first))
         };
@@ -198,7 +198,8 @@ impl Store {
             self.learn(slot, theirs);
         }
         if let (true, Some(&slot)) = (self.batch.learned.is_empty(), has.seen.keys().next()) {
-            // Nothing is new. Add an empty range (1 to 0), so that a disk transaction is submitted anyway.
+            // The sync brought no new dots. Add an empty range (1 to 0) to force a disk transaction, so that
+            // work that waits for the sync's transaction proceeds as usual.
             self.batch.learned.push((slot, 1, 0));
         }
         for (origin, floor) in marker.floors {

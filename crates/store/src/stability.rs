@@ -79,8 +79,8 @@ impl Store {
         if known.is_closed() {
             return true;
         }
-        // Check the peer that was furthest behind last time first. It usually lacks the write, which avoids
-        // scanning all peers.
+        // Fast path: `laggard` is the peer that was furthest behind in the last scan of all peers. That peer
+        // usually lacks the write, in which case no new scan is needed.
         if !self.is_settled && (known.durable.prefix() < seq || self.lags(known.laggard, slot, seq))
         {
             return false;
@@ -215,7 +215,8 @@ impl Store {
         stable
     }
 
-    /// Returns the dots that the peers in `frontier` have on disk, for each origin on which a peer is ahead.
+    /// Returns the dots that this node must have before it collects garbage. These are the dots on the disks
+    /// of the peers in `frontier`, for each origin on which a peer is ahead of this node.
     fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
         let mut all: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut last: Option<&Claims> = None;
@@ -265,7 +266,7 @@ impl Store {
             self.waiting.remove(&(slot, seq));
             return;
         }
-        // A delete does not supersede concurrent writes, so drop the tombstone even if the key has one.
+        // Drop the tombstone even if the key has a concurrent write. A delete never supersedes such a write.
         self.raise_floor(origin, seq);
         self.drop_entry(at);
     }
@@ -294,7 +295,7 @@ impl Store {
             }
             if self.table.count_of(key) > 0 && self.is_up_to_date() {
                 // To avoid duplicate work, only the origin's former writer or the live node with the lowest
-                // id moves the entries. It is still safe if several nodes do.
+                // id moves the entries. No harm results if several nodes move the same entry.
                 let am_first = self.live.iter().all(|id| *id > self.config.me);
                 if (known.moves || is_open_again) && (known.was_mine || am_first) {
                     self.move_entries(key);
@@ -334,16 +335,17 @@ impl Store {
         }
     }
 
-    /// Whether an entry can be moved to this process's origin. Returns false if this origin has a concurrent
-    /// entry for the key, because the moved entry would supersede that one. Also returns false if a write to
-    /// the key is waiting for the disk, because that write may already move or replace the entry.
+    /// Whether an entry may be copied to this process's origin. Returns false if that origin has a concurrent
+    /// entry for the key, because the copy would supersede the concurrent entry. Also returns false if a
+    /// write to the key is waiting for the disk, because that write might already copy or replace the entry.
     fn may_copy(&self, at: EntryId) -> bool {
         let key = &self.table.key(at).whole();
         let is_mine = |other: EntryId| Some(self.table.dot(other).0) == self.mine;
         !self.table.under(key).any(is_mine) && !self.staged.has(key)
     }
 
-    /// Whether every peer in `frontier` has exactly the same writes of this origin on disk as this node.
+    /// Whether an origin may be closed (marked as finished). That requires this node and every peer in
+    /// `frontier` to have exactly the same writes of the origin on disk.
     fn may_close(&self, slot: Slot) -> bool {
         let known = &self.known[usize::from(slot)];
         if Defect::RetireEarly.is_in(self.config.defect) {

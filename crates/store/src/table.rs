@@ -187,7 +187,8 @@ impl Table {
         })
     }
 
-    /// Whether `at` holds the write with this origin and sequence number. A saved index may have been reused.
+    /// Whether `at` holds the write with this origin and sequence number. Use this to validate a saved index,
+    /// because the table reuses the indexes of removed entries.
     pub(crate) fn is(&self, at: EntryId, origin: u16, seq: u64) -> bool {
         let entry = self.entry(at.0);
         entry.key_len != 0 && entry.origin == origin && entry.seq == seq
@@ -383,7 +384,8 @@ impl Table {
         }
     }
 
-    /// Backward-shift deletion for linear probing (Knuth, volume 3, algorithm R).
+    /// Fills the emptied bucket `gap` by shifting later buckets back, so that linear probing can find them
+    /// (Knuth, volume 3, algorithm R).
     fn close_gap(&mut self, mut gap: usize) {
         let mask = self.index.len() - 1;
         let mut place = gap;
@@ -419,7 +421,7 @@ impl Table {
         }
         let list = self.lists[origin];
         let newest = list.newest;
-        // `before` is the newest entry that is older than this one.
+        // Search for `before`, the entry with the highest sequence number below `seq`.
         let mut before = if list.hint != NONE { list.hint } else { newest };
         if newest != NONE && self.entry(newest).seq < seq {
             before = newest;
@@ -503,7 +505,7 @@ mod tests {
     fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
         let values: [(&[u8], &[u8], usize); 4] = [
             (b"key", b"value", 3),
-            // The next two values contain "name". Only the first has it early enough to reuse it for the key.
+            // The key "fname" reuses "name" from its value. For "sname", "name" starts too late in the value.
             (b"fname", b"..name and more", 0),
             (b"sname", b"0123456789012345name", 5),
             (b"f", b"", 1),

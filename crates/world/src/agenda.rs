@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_ordered_by_time_then_by_insertion_and_are_never_early() {
+    fn due_events_are_returned_by_time_and_then_in_insertion_order() {
         let mut agenda = Agenda::default();
         for (at, event) in [(9, 'd'), (5, 'Y'), (5, 'b'), (5, 'c'), (1, 'a'), (2, 'X')] {
             agenda.push(Time(at), event);

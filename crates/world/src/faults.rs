@@ -26,7 +26,7 @@ pub enum DiskAfter {
 pub enum Fault {
     /// Changes every link that has no settings of its own.
     DefaultLink(Link),
-    /// Changes the link from the first host to the second.
+    /// Changes the settings of the link that carries traffic from the first host to the second.
     SetLink(Host, Host, Link),
     /// Drops all traffic between these hosts and all others.
     Partition(Vec<Host>, Duration),
@@ -250,7 +250,7 @@ mod tests {
     const HEALTHY_PHASE: Duration = Duration::from_secs(20);
 
     #[test]
-    fn every_kind_of_fault_is_generated_and_starts_before_the_healthy_phase() {
+    fn generated_plans_schedule_every_kind_of_fault_by_the_start_of_the_healthy_phase() {
         let mut kinds = std::collections::BTreeSet::new();
         for seed in 0..500 {
             let plan = Plan::generate(seed, 5, Mix::all(), FAULT_PHASE, HEALTHY_PHASE);

@@ -44,7 +44,7 @@ impl<N> Machine<N> {
         }
     }
 
-    /// Starts a process. Timers, connections and replies of the previous one no longer reach it.
+    /// Starts a new process, which gets none of the previous process's timers, stream messages or replies.
     pub(crate) fn start(&mut self, node: N) {
         self.node = Some(node);
         self.boot_count += 1;

@@ -105,12 +105,12 @@ pub struct Network {
     cut: BTreeSet<(Host, Host)>,
     /// For each link with limited bandwidth, when it will have sent all queued bytes.
     busy: BTreeMap<(Host, Host), Time>,
-    /// For each link, the arrival time of its last stream message. Keeps stream messages in order.
+    /// For each link, the arrival time of its last stream message. The next message must arrive later.
     streams: BTreeMap<(Host, Host), Time>,
     sent: BTreeMap<Host, Bytes>,
 }
 
-/// A stream drops a message after this many lost segments in a row.
+/// A stream retransmits a lost message at most this many times, and then drops the message.
 const RETRANSMISSIONS: u32 = 8;
 /// The delay of the first retransmission. It doubles with each further one.
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
@@ -208,7 +208,7 @@ impl Network {
         }
     }
 
-    /// Returns when the last byte leaves the link, or `None` if its send queue is full.
+    /// Queues a message, and returns when its last byte is sent, or `None` if a full queue drops a datagram.
     fn enqueue(
         &mut self,
         now: Time,
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_blocks_one_direction_until_it_heals() {
+    fn a_cut_link_blocks_only_one_direction_until_the_network_heals() {
         let mut network = Network::new(1, Link::lan());
         network.cut(A, B);
         assert!(network.send(Time(0), A, B, Way::Stream, vec![1]).is_empty());
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_link_queues_datagrams_and_then_drops_them() {
+    fn a_slow_link_drops_the_datagrams_that_overflow_its_queue() {
         let mut link = Link::lan();
         link.bytes_per_second = 10_000;
         link.queue_bytes = 1_000;

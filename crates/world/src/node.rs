@@ -46,7 +46,7 @@ pub enum Effect<O> {
 pub struct Boot {
     /// The host on which the process runs.
     pub host: Host,
-    /// The boot number: how often this host's process was started before.
+    /// The number of earlier lives of this host's process, that is, how many times it was started before.
     pub life: u64,
     /// The host's monotonic clock, which starts at boot.
     pub now: Time,

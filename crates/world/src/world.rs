@@ -122,7 +122,7 @@ impl<N: Node> World<N> {
             .is_some_and(|m| m.node.is_some() && m.paused_until <= self.now)
     }
 
-    /// How often a host's process has been started.
+    /// Returns the number of times that a host's process has been started.
     #[must_use]
     pub fn boot_count(&self, host: Host) -> u64 {
         self.machines[host.index()].boot_count

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use base::hash64;
 use base::wire::{DecodeError, Reader, Writer};
 
-/// Two incarnation numbers of a node belong to the same process if they differ by less than this. A running
-/// node adds 1 to its number each time it denies being dead. A restart adds the elapsed milliseconds.
+/// Two incarnation numbers of a node count as the same process if they differ by less than this. A running
+/// node adds only 1 each time it denies being dead, but a restart adds the elapsed milliseconds.
 const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
 /// A node's store entry that lists the sinks that it can send to.

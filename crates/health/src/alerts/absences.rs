@@ -47,7 +47,7 @@ impl Absences {
         before.any(|(name, it)| it.why.text.is_some() && !absent.contains_key(name))
     }
 
-    /// The alert id ([`node_id`]) and the start time of each absence that is more than a suspicion.
+    /// The alert id ([`node_id`]) and the start time of each confirmed absence.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (Arc<str>, Wall)> {
         let certain = self.0.iter().filter(|(_, it)| it.why.text.is_some());
         certain.map(|(name, it)| (node_id(name), it.since))
@@ -64,8 +64,8 @@ impl Absences {
         let (mut before, mut changed) = (std::mem::take(&mut self.0), Vec::new());
         for (name, why) in absent {
             let known = before.remove(&name);
-            // If the reason for an absence changes before it is reported, restart the grace period. For
-            // example, a dead node may return but still be late with its checks.
+            // If the reason for an absence changes before the absence is reported, restart the grace period.
+            // For example, the reason changes when a dead node returns but is late with its checks.
             let is_same = |it: &&Absence| it.why == why || it.is_reported && why.text.is_some();
             let (since, due) = match known.as_ref().filter(is_same) {
                 Some(known) => (known.since, known.due),

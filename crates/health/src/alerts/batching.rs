@@ -25,8 +25,8 @@ use crate::defect::Defect;
 const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
 /// An outage alert that has been due for this long is sent without waiting for others to batch it with.
 const OVERDUE: Duration = Duration::from_secs(20);
-/// Outage alerts wait this long after this node last had a failing target with no verdict, so that outages
-/// found by peers can join the message.
+/// After this node last saw a failing target with no verdict, outage alerts wait this much longer. Outages
+/// that peers find in the meantime can then be sent in the same message.
 const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
 const POLL_EVERY: Duration = Duration::from_millis(250);
@@ -36,9 +36,8 @@ const RECOVERY_KEPT: Duration = Duration::from_mins(5);
 const ITEMS_MAX: usize = 10_000;
 /// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
 const BACKLOG: Duration = Duration::from_secs(30);
-/// A peer writes a delivery record before it sends an alert, and deletes the record if sending fails. A lossy
-/// link may delay the deletion. If the record shows no delivery, this node therefore waits this much longer
-/// before it sends a recovery.
+/// The extra wait before a recovery is sent for an alert that a peer may have failed to deliver. The peer
+/// deletes the alert's delivery record after such a failure, but a lossy link can delay the deletion.
 const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
 /// If a sink was unreachable for this long, alerts may have piled up, so calls to a dead man's switch (an
 /// external monitor) are suspended. Shorter failures are ignored, because a lossy link has many of them.
@@ -61,8 +60,8 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
-        // A delivery record that arrives before its incident looks like a recovery, so `awaited` delays that
-        // recovery. End the expired delays, unless this node's link is lossy and the incident may yet arrive.
+        // `awaited` delays the recovery of a delivery record that arrived before its incident. Remove expired
+        // delays, but not while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
@@ -146,7 +145,7 @@ impl Alerts {
             (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
             return;
         }
-        // Drop the alerts of subjects that have changed while the evaluation was in progress.
+        // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
         due.alerts.retain(|it| !delivery.outdated.contains(&it.id));
         if due.are_silences_old {
             self.refresh_silences(now, wall);
@@ -186,7 +185,7 @@ impl Alerts {
     }
 
     /// If this node's link to the sink is lossy, stores a failure so that another node becomes the sender.
-    /// This does not wait for a request to fail, because the node may not even learn that an alert is due.
+    /// Waiting for a failed request is not enough, because this node may never learn that an alert is due.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
@@ -201,8 +200,8 @@ impl Alerts {
     }
 
     /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for each of
-    /// them. Only the first up-to-date node in `delivery.order` does this. Older releases would send false
-    /// recoveries for gaps and for targets that are restricted to zones (`from`), because they know neither.
+    /// them. Those releases do not know gaps or targets that are restricted to zones (`from`), and would send
+    /// false recoveries for both. Only the first up-to-date node in `delivery.order` stores the failures.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -243,7 +242,7 @@ impl Alerts {
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
         if let Some((_, failure)) = &mut delivery.postponed {
-            // The sink no longer counts as failing, but the pause that it requested still applies.
+            // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
             failure.is_partial = true;
         }
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
@@ -292,13 +291,13 @@ impl Alerts {
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
         let (begins, ends) = (new(Act::Begins), new(Act::Ends));
-        // Warnings about faults wait for other nodes' faults on a separate timer, so outages are not delayed.
+        // Batch warnings about faults on their own timer, so that their wait does not delay outage alerts.
         let (faults, begins): (Vec<_>, Vec<_>) =
             begins.into_iter().partition(|a| a.record.kind.is_fault());
         let faults_wait = waited(&mut delivery.faults_since, &faults, now)
             .is_some_and(|waited| self.members.is_some() && waited < GATHER);
         let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
-            // If the sink's delay (`after`) ends soon for another alert, wait and send them together.
+            // If another alert becomes due soon because its delay (`sink.after`) ends, wait for that alert.
             let is_soon =
                 |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
             // Each node that takes over as sender restarts the batching timer, which could delay an alert
@@ -399,9 +398,9 @@ impl Alerts {
         });
     }
 
-    /// Whether more targets are likely to go down soon, so that the new alerts (`begins`) should wait. That
-    /// is so if checks are failing on this node. Checks on other nodes are not visible here, so two recent
-    /// outages in `begins` also count as such a sign, for one check interval.
+    /// Whether the new alerts (`begins`) should wait because more targets are likely to go down. Returns true
+    /// if checks are failing on this node. This node cannot see the checks of other nodes, so it also returns
+    /// true for about one check interval if `begins` holds at least two recent outages.
     fn expects_more(
         &mut self,
         begins: &[&Alert],

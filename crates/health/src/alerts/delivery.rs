@@ -44,12 +44,12 @@ pub(super) struct Delivery {
     /// Targets and nodes that have changed since the search for due alerts began. Their alerts may be wrong,
     /// and are not sent until the next search.
     pub(super) outdated: BTreeSet<Arc<str>>,
-    /// A *group* is the incidents that were first sent in one message. This maps each group to the most
-    /// severe kind among its delivered incidents that are still open, or to `None` if there are none.
+    /// Incidents that were first sent in one message form a *group*. This maps each group id to the most
+    /// severe kind of incident in the group that was delivered and has not ended, or to `None`.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
-    /// For each open group, the last recovery that was sent. During a partition, each side may end some of a
-    /// group's incidents, so that neither side closes the group. Once the group has no delivery records left,
-    /// this recovery is sent again to close it.
+    /// The last recovery that was sent for each open group of incidents. During a partition, each side may
+    /// end some of a group's incidents, so that neither side closes the group. Once the group has no delivery
+    /// records left, this recovery is sent again to close the group.
     pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
@@ -67,14 +67,14 @@ pub(super) struct Delivery {
     pub(super) avoided_since: Option<Time>,
     /// No node has reached the sink for a long time, so many alerts may have piled up.
     pub(super) has_backlog: bool,
-    /// If the sink is a dead man's switch (an external monitor that expects regular calls) and has been
-    /// unreachable, this node resumes the calls only at this time.
+    /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
+    /// to a dead man's switch, which is an external monitor that expects such calls.
     pub(super) settled_at: Time,
     /// Since when recoveries have waited to be batched. `faults_since` is the same for warnings about faults.
     pub(super) ends_since: Option<Time>,
     pub(super) faults_since: Option<Time>,
-    /// When all open incidents are next sent again (`Sink::repeat`). `repeated` holds the incidents that have
-    /// been delivered since the last such time.
+    /// When the next periodic resend of all open incidents begins (`Sink::repeat`). `repeated` holds the
+    /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
 }

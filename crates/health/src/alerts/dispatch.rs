@@ -16,7 +16,7 @@ use super::{Kind, Subject};
 use crate::defect::Defect;
 use crate::status::State;
 
-/// A message waits at most this long for its delivery records to become durable.
+/// A message is sent after this long even if its delivery records are not durable yet.
 const SAFE_AFTER: Duration = Duration::from_secs(1);
 /// How long after the request timeout (`Sink::deadline`) to wait for the agent to report the result.
 const GRACE: Duration = Duration::from_secs(5);
@@ -88,8 +88,8 @@ impl Alerts {
             self.dispatch_at(delivery.retries.not_before);
         }
         // Concurrent requests may arrive in any order, so skip an alert if a message about the same incident
-        // is in flight. A sink with `is_keyed` treats the incidents of one `group` as a unit. For such a
-        // sink, also never have a group's recoveries and its other alerts in flight at the same time.
+        // is in flight. If the sink tracks incidents by `group` (`is_keyed`), also keep a group's recoveries
+        // from being in flight at the same time as the group's other alerts.
         let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
         let incidents: BTreeSet<_> = delivery.in_flight().map(incident).collect();
         let groups = delivery.in_flight().filter(|_| sink.is_keyed);
@@ -189,13 +189,13 @@ impl Alerts {
             _ => End::Well,
         };
         let is_outage = record.kind == Kind::Outage;
-        // The end time of an outage is the target's last state change. A gap also counts as an outage, but
-        // ends without a state change, so its end time is the current time.
+        // An outage ends at the target's last state change (`subject.since`). A gap also counts as an outage
+        // but ends without a state change, so use the current time as the end of a gap.
         let has_turned = is_outage && subject.since >= record.began;
         let at = if has_turned { subject.since } else { wall };
-        // Incidents that were first sent in one message form a group, which the last recovery closes. Older
-        // releases mixed outages and warnings in one group. The recovery of the last outage closes such a
-        // group even if warnings are still open.
+        // Incidents that were first sent in one message form a group, and the last recovery closes the group.
+        // A group from an older release may mix outages and warnings. The recovery of its last outage closes
+        // such a group, even if the warnings have not ended.
         let open = delivery.groups.get(&record.group).copied().flatten();
         let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
         Item {

@@ -53,8 +53,8 @@ pub(super) struct Due {
     pub(super) are_silences_old: bool,
     /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
-    /// The last id that was visited in `Evaluation::subjects`. `record` is the same for `Delivery::records`.
-    /// The next slice of the search continues after these ids.
+    /// The last ids that the search has visited: `subject` in `Evaluation::subjects`, and `record` in
+    /// `Delivery::records`. The next slice of the search continues after these ids.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
     has_dependents: bool,
@@ -62,7 +62,8 @@ pub(super) struct Due {
 }
 
 impl Evaluation<'_> {
-    /// Evaluates up to `slice` more subjects and as many records. Returns whether the evaluation is complete.
+    /// Compares the next `slice` targets and nodes, and the next `slice` delivery records, to find due
+    /// alerts. Returns whether all have now been compared.
     pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
         if !self.due.has_all_problems {
             let mut subjects = following(self.subjects, self.due.subject.as_deref());
@@ -208,7 +209,7 @@ impl Evaluation<'_> {
                 ..*known
             });
         }
-        // If the last message missed some recipients, send it again to those.
+        // If the last message reached only some recipients, send the message again to the other recipients.
         (!known.reached.is_empty()).then(|| DeliveryRecord {
             times: known.times.saturating_sub(1),
             ..known.clone()
@@ -264,11 +265,11 @@ impl Evaluation<'_> {
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
         };
         let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
-        // A dependency that no node can check may be healthy. Let it suppress only the alerts of dependents
-        // that cannot be checked either.
+        // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
+        // alerts of dependents that no node can check either.
         graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // For each outage in `down`, `causes` holds whether the sink knows of that outage or of a
-        // dependency's outage, and when a dependency last recovered.
+        // `causes` has one pair for each outage in `down`. The flag is whether the sink knows of that outage
+        // or of a dependency's outage. The time is when a dependency last recovered.
         let mut causes = vec![(false, None); down.len()];
         let mut explained = Vec::new();
         for members in graph.components() {
@@ -315,8 +316,8 @@ impl Evaluation<'_> {
                     self.push(id, Act::Ends, record);
                     continue;
                 }
-                // This incident has not ended. It keeps its group (the incidents first sent together) open
-                // only if its alert was delivered. If a retry delivers the alert later, the group reopens.
+                // Incidents that were first sent together form a group. An ongoing incident keeps its group
+                // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
                 }
@@ -338,7 +339,7 @@ impl Evaluation<'_> {
         };
         subject.incidents.iter().any(|incident| record.is(incident))
             || match record.kind {
-                // A target that stays down has not recovered from flapping.
+                // A flapping incident lasts while the target is down or has not been stable long enough.
                 Kind::Flapping => {
                     subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
                 }
@@ -356,9 +357,9 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// When a certificate warning reached its current severity level. Levels 2 and higher begin [`STEPS`] days
-/// before the expiry time, which is in `incident.began`. The start of level 1 depends on the target's
-/// `cert_valid_for`, which is not available here, so the start of level 2 is used instead.
+/// When a certificate warning reached its current severity level. `incident.began` holds the expiry time, and
+/// [`STEPS`] lists how many days before that time levels 2 and higher begin. For level 1, this returns the
+/// start of level 2, because the true start depends on `cert_valid_for`, which is not available here.
 fn step(incident: &Incident) -> Wall {
     let passed = usize::from(incident.level).saturating_sub(2);
     let days = STEPS[passed.min(STEPS.len() - 1)];

@@ -34,7 +34,7 @@ struct Report {
     text: Option<Arc<str>>,
     /// When the fault last appeared or disappeared.
     changed: Time,
-    /// When the fault began. Only an absence of at least [`GRACE`] resets this time.
+    /// When the fault began. This is reset only if the fault returns after being over for at least [`GRACE`].
     first_failure: Option<Time>,
 }
 
@@ -65,8 +65,8 @@ impl Faults {
         report.text = text.map(|text| text[..text.floor_char_boundary(TEXT_MAX)].into());
     }
 
-    /// Restarts the grace period of a discovery fault. Call this while the node is disconnected. Discovery is
-    /// expected to fail then, and a warning could not be delivered until the fault had ended.
+    /// Restarts the wait before a failure of target discovery raises a warning. Call this while the node is
+    /// disconnected: discovery is expected to fail then, and the warning could only arrive after the fault.
     pub(crate) fn disconnected(&mut self, now: Time) {
         if let Some(report) = self.reports.get_mut(&Fault::Discovery) {
             report.first_failure = report.first_failure.and(Some(now));

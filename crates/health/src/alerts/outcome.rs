@@ -67,8 +67,8 @@ impl Alerts {
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
         delivery.postponed.take_if(|(until, _)| *until <= now);
-        // While the sink is marked as `THROTTLED`, no dead man's switch (an external monitor) is called. Keep
-        // the mark until the sink's pause is over and no other alert is waiting for a retry.
+        // Clear the `THROTTLED` mark only once the sink's pause is over and no other alert waits for a retry.
+        // The mark keeps nodes from reporting to external monitors that alerting works.
         let is_last = delivery.retries.count() <= batch.alerts.len();
         if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
@@ -77,8 +77,8 @@ impl Alerts {
         let why = match answer {
             Answer::Delivered => {
                 delivery.retries.succeeded(&batch.alerts);
-                // While the sink is marked as `FAILING`, no dead man's switch (an external monitor) is
-                // called. Keep the mark while any pending retry is likely to succeed.
+                // Clear the `FAILING` mark only once no pending retry is likely to succeed. The mark keeps
+                // nodes from reporting to external monitors that alerting works.
                 if !delivery.retries.expects_success() {
                     self.set_failure(sink, delivery, now, FAILING.into(), None);
                 }
@@ -217,8 +217,8 @@ impl Alerts {
         }
     }
 
-    /// Marks the other incidents with the same id and kind as `ended` for resending, because the sink may
-    /// have applied the recovery `ended` to those incidents too. Returns whether any incident was marked.
+    /// After the recovery `ended` was delivered, marks other incidents of the same target or node and the
+    /// same kind for resending. The sink may have closed those too. Returns whether any incident was marked.
     fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
@@ -306,8 +306,8 @@ fn delivered(
         }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if known.is_some() => known.cloned(),
-        // If `known` is `None`, another node has sent the recovery, and this alert reached the sink after
-        // that recovery. Write the record in that case too, so that the recovery is sent again.
+        // Return a record even if none is stored (`known` is `None`). In that case, this alert reached the
+        // sink after another node's recovery, and the new record causes the recovery to be sent again.
         Act::Begins | Act::Repeats => Some(DeliveryRecord {
             is_delivered: true,
             // Resending to the recipients that a message missed does not postpone the next reminder.
@@ -325,7 +325,7 @@ fn delivered(
 /// The record after a request that may or may not have reached the sink.
 fn possibly_delivered(alert: &Alert, known: Option<&DeliveryRecord>) -> Option<DeliveryRecord> {
     match alert.act {
-        // The recovery may have arrived, so the sink must be notified again if the incident resumes.
+        // The recovery may have arrived. Mark the alert as undelivered, to resend it if the incident resumes.
         Act::Ends => known.map(|record| DeliveryRecord {
             is_delivered: false,
             ..record.clone()

@@ -72,7 +72,7 @@ impl DeliveryRecord {
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
                 w.number(record.group);
-                // Older releases do not know these values. They come last, where those releases ignore them.
+                // Write `is_ending` and `reached` last, because older releases ignore trailing values.
                 if !record.reached.is_empty() {
                     w.number(u64::from(record.is_ending));
                     w.number(record.reached.len() as u64);

@@ -13,8 +13,8 @@ use crate::defect::Defect;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
-/// An ended silence is also deleted once this many other silences were written more than [`KEPT`] after its
-/// end. Their timestamps prove its age to nodes that restart too often to measure [`KEPT`] themselves.
+/// A node that restarts often cannot measure [`KEPT`] on its monotonic clock. It accepts a silence as old
+/// enough to delete once this many other silences were written more than [`KEPT`] after that silence ended.
 const LATER_SILENCES: usize = 100;
 
 impl Alerts {

@@ -69,7 +69,7 @@ pub(super) struct Retries {
     alerts: BTreeMap<AlertKey, Retry>,
     /// Consecutive failed messages.
     pub(super) streak: u32,
-    /// The back-off for all retries. First attempts ignore it.
+    /// No failed message is retried before this time. First attempts may be sent earlier.
     pub(super) not_before: Time,
     /// An outage alert has failed, so one retry of lower priority may skip the back-off. This keeps failing
     /// outage alerts from starving the other retries.
@@ -118,7 +118,7 @@ impl Retries {
     }
 
     /// Whether `batch` holds outage alerts that have failed so often that other messages should go first. A
-    /// rate-limited sink allows one request after each pause, and a failing batch must not take them all.
+    /// rate-limited sink allows one request per pause, and a failing batch must not use every such request.
     pub(super) fn yields(&self, batch: &Batch) -> bool {
         self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
     }
@@ -170,9 +170,9 @@ impl Retries {
         };
         let splits =
             may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
-        // Count even a rejection as a failure of the sink, because the sink's URL may no longer exist. Blame
-        // the message instead if the sink has accepted other messages, or if the message is a recovery. A
-        // sink usually rejects a recovery because someone has closed the incident by hand.
+        // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
+        // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
+        // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
         retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
         // While parts of a split message are untried, return `Splitting`, so that this node remains the
         // sender. Another node would start again with the whole message.
@@ -191,7 +191,8 @@ impl Retries {
         } else if is_message {
             retry.not_before = now + delay(TEMPORARY, retry.failures);
         }
-        // Some messages, such as first attempts, bypass the back-off. Their failure must not extend it.
+        // Some messages, such as first attempts, are sent during a back-off. Their failure must not extend
+        // the back-off, so keep the earlier end time.
         self.not_before = match self.not_before > now {
             true => self.not_before.min(now + pause),
             false => now + pause,

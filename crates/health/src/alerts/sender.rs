@@ -14,7 +14,7 @@ use ownership::Member;
 /// After a node has failed to reach a sink, other nodes are preferred as senders for this long.
 const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
-/// Failures are stored by node name. This placeholder name holds the sink's latest rejection of a message.
+/// The sink's latest rejection of a message is stored like a node's failure, under this placeholder name.
 pub(super) const REJECTED: &str = "";
 /// The placeholder node name under which a pause requested by the sink is stored. Storing the pause under the
 /// sender's own name would make another node take over.
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn failing_nodes_take_turns_whatever_their_clocks_show() {
+    fn nodes_that_fail_to_reach_a_sink_take_turns_sending_despite_clock_skew() {
         let order = order("oncall", &["a", "b", "c"].map(Member::new));
         let mut failures = Failures::default();
         for (turn, clock) in [10, 9_000_000_000, -500, 40, 9_000_000_050]

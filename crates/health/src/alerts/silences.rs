@@ -16,7 +16,7 @@ use super::{Quiet, Quieting, Silence};
 /// The most index lookups and matcher evaluations in one turn.
 pub(super) const BUDGET: usize = 50_000;
 
-/// Up to this many silences are evaluated directly, which is cheaper than an index lookup.
+/// If at most this many silences need matching, they are tried one by one, which is cheaper than the index.
 const FEW: u64 = 16;
 
 /// Whether an incident is silenced.
@@ -29,7 +29,7 @@ pub(super) enum Coverage {
     Unknown,
 }
 
-/// Asks whether an incident of this kind was silenced at the given time, or is silenced now for `None`.
+/// The kind of an incident, and the time at which to look for a matching silence. `None` means now.
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
 type Rule = (Arc<Silence>, bool);
@@ -182,7 +182,7 @@ impl Silences {
         found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
     }
 
-    /// The key in `self.rules` of a silence that matches the query. Keys up to `checked` are skipped.
+    /// Returns the key in `self.rules` of a silence that covers `subject`. Skips the keys up to `checked`.
     fn search(&mut self, subject: &Subject, (kind, at): Query, checked: u64) -> Option<u64> {
         let labels = Labels::of(subject, kind);
         let few: Option<Vec<u64>> = (self.last - checked <= FEW)
@@ -204,9 +204,9 @@ impl Silences {
         newer.copied().find(|number| {
             let (silence, is_active) = &self.rules[number];
             self.spent += silence.of.len().max(1);
-            // If `at` is set, the question is whether the outage at that time is exempt from flapping
-            // detection. Silences and maintenance windows exempt it. An acknowledgement covers only one
-            // outage, and does not.
+            // If `at` is set, the caller asks whether the outage at that time counts towards flapping. An
+            // outage during a silence or maintenance window does not count. An acknowledged outage does,
+            // because an acknowledgement covers only one outage.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
             at.map_or(*is_active, |_| is_planned)
                 && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)

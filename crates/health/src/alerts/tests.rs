@@ -193,7 +193,7 @@ impl Harness {
 }
 
 #[test]
-fn a_restart_repeats_no_alert_and_loses_no_recovery() {
+fn an_alert_and_its_recovery_are_each_sent_once_despite_restarts() {
     let mut harness = Harness::new();
     harness.set_state("web", State::Down);
     harness.run_minutes(1);
@@ -209,7 +209,7 @@ fn a_restart_repeats_no_alert_and_loses_no_recovery() {
 }
 
 #[test]
-fn a_sink_that_recovers_receives_only_the_alerts_that_are_still_relevant() {
+fn a_recovery_is_sent_only_if_the_sink_may_have_received_the_alert() {
     let mut harness = Harness::new();
     harness.answer = Answer::Refused("refused".into());
     harness.set_state("web", State::Down);
@@ -272,7 +272,7 @@ fn fifty_simultaneous_outages_cause_one_alert_and_one_recovery() {
 fn an_outage_within_one_check_interval_of_two_others_is_sent_in_the_same_message() {
     let mut harness = Harness::new();
     let set_interval = |subject: &mut Subject| subject.falls_in = Duration::from_secs(10);
-    // No check fails on this node, so only the simultaneous outages of `a` and `b` make it wait for `c`.
+    // The simultaneous outages of `a` and `b` are the only sign that this node should wait for `c`.
     harness.now += Duration::from_secs(1);
     for (name, after) in [("a", 0), ("b", 0), ("c", 6)] {
         harness.now += Duration::from_secs(after);
@@ -339,7 +339,7 @@ fn an_acknowledgement_stops_reminders_until_the_next_outage() {
 }
 
 #[test]
-fn an_outage_that_outlasts_a_silence_is_sent_afterwards_and_names_the_silence() {
+fn an_alert_that_was_delayed_by_a_silence_names_that_silence() {
     let mut harness = Harness::new();
     harness.silence("web", 30, Quieting::Silence);
     harness.set_state("web", State::Down);
@@ -459,12 +459,12 @@ fn a_sink_with_a_delay_receives_an_outage_only_after_that_delay() {
 }
 
 #[test]
-fn the_recovery_is_sent_again_if_the_alert_may_have_arrived_after_it() {
+fn the_recovery_is_sent_if_the_response_to_the_alert_was_lost() {
     let mut harness = Harness::new();
     harness.answer = Answer::Lost("no answer".into());
     harness.set_state("web", State::Down);
     harness.run_minutes(1);
-    // Another node has sent the recovery meanwhile, and this node's first message arrives after it.
+    // Delete the stored record, as another node would after sending the recovery. This node is not told.
     let key = Key::Delivery("oncall".into(), "web".into());
     harness.entries.remove(&key);
     harness.subjects.remove("web");
@@ -475,7 +475,7 @@ fn the_recovery_is_sent_again_if_the_alert_may_have_arrived_after_it() {
 }
 
 #[test]
-fn a_flapping_target_that_stays_down_is_sent_as_an_outage() {
+fn a_flapping_target_that_stays_down_causes_an_outage_alert() {
     let mut harness = Harness::new();
     let flapping = Incident {
         kind: Kind::Flapping,
@@ -500,7 +500,7 @@ fn a_flapping_target_that_stays_down_is_sent_as_an_outage() {
 }
 
 #[test]
-fn outages_that_begin_together_are_batched_for_a_sink_with_a_delay_too() {
+fn a_sink_with_a_delay_gets_one_message_for_outages_that_begin_seconds_apart() {
     let mut sink = Sink::new("boss");
     sink.after = Duration::from_mins(5);
     let mut harness = Harness::with(sink);
@@ -514,7 +514,7 @@ fn outages_that_begin_together_are_batched_for_a_sink_with_a_delay_too() {
 }
 
 #[test]
-fn a_certificate_warning_gets_no_reminders_and_respects_the_sinks_delay() {
+fn certificate_warnings_obey_a_sinks_delay_but_not_its_reminder_interval() {
     let day = 24 * 60 * MINUTE;
     let received = |sink: Sink, days: i64, level: u8| {
         let mut harness = Harness::with(sink);
@@ -556,7 +556,7 @@ fn an_outage_with_a_start_time_in_the_future_is_sent_despite_the_sinks_delay() {
     assert_eq!(harness.received.len(), 1);
 }
 
-/// Two nodes that have not synced yet each mark the target as down. When they sync, one start time wins.
+/// An outage's start time can change when two nodes mark the target as down independently and then sync.
 #[test]
 fn an_outage_whose_start_time_changes_is_not_sent_again() {
     let mut harness = Harness::new();
@@ -597,7 +597,7 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
     let key = Key::Delivery("oncall".into(), "web".into());
     let sides = [record(0, UNCERTAIN), record(300, CERTAIN)];
     harness.handle(Input::Stored(key, vec![DeliveryRecord::encode_all(&sides)]));
-    // For `db`, only the side without a quorum has sent an alert.
+    // The outage of `db` was sent only as unconfirmed, so its confirmation needs a new alert.
     let key = Key::Delivery("oncall".into(), "db".into());
     let side = DeliveryRecord::encode_all(&[record(0, UNCERTAIN)]);
     harness.handle(Input::Stored(key, vec![side]));
@@ -608,7 +608,7 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
 }
 
 #[test]
-fn a_large_outage_is_evaluated_over_several_turns_and_sent_as_one_message() {
+fn outages_that_are_evaluated_over_several_turns_are_sent_in_one_message() {
     let mut harness = Harness::new();
     harness.seconds(1);
     let names: Vec<String> = (0..SLICE * 5).map(|nth| format!("t{nth:03}")).collect();

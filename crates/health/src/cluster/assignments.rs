@@ -23,8 +23,8 @@ const INTERVALS_MAX: u16 = u16::MAX;
 struct Assignment {
     sum: u64,
     count: usize,
-    /// The recent values of `sum`, newest last. Each is preceded by the value that the change counter
-    /// `Assignments::epoch` had when the sum was set.
+    /// The recent values of `sum` as `(epoch, sum)` pairs, newest last. `epoch` is the value of the change
+    /// counter `Assignments::epoch` when the sum was set.
     history: VecDeque<(u32, u64)>,
     at: Time,
 }
@@ -68,9 +68,9 @@ impl Assignments {
         &self.names
     }
 
-    /// Adds the target in `slot` to the checksum of the owner and interval `of`, and removes it from its
-    /// previous checksum. `foreign` is the hash of the target's status, or 0 if the owner wrote that status.
-    /// Returns the new value of the change counter `epoch` if anything changed.
+    /// Moves the target in `slot` to the checksum that `of` selects by owner index and interval. `None` means
+    /// that the target has no owner. `foreign` is the hash of the target's status, or 0 if the owner wrote
+    /// that status. Returns the new value of the change counter `epoch` if anything changed.
     pub(crate) fn count(
         &mut self,
         now: Time,
@@ -82,7 +82,7 @@ impl Assignments {
         let class = self.class(of);
         if self.counted.len() <= slot.index() {
             if self.counted.capacity() <= slot.index() {
-                // Grow by an eighth instead of doubling: there is one entry for every target.
+                // There is one entry per target, so save memory by growing by an eighth instead of doubling.
                 let additional = slot.index() + 1 - self.counted.len();
                 self.counted.reserve_exact(additional + slot.index() / 8);
             }
@@ -160,7 +160,8 @@ impl Assignments {
     }
 }
 
-/// One target's contribution to a checksum, from the hashes of its name and its status.
+/// One target's contribution to a checksum. `name` is the hash of its name. `foreign` is the hash of its
+/// status, or 0 if the owner wrote that status.
 const fn checksum_term(name: u64, foreign: u64) -> u64 {
     // The product ties the status to its target's name, so swapping two statuses changes the sum.
     name.wrapping_add(foreign.wrapping_mul(name | 1))
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn an_earlier_checksum_can_be_looked_up_to_find_when_it_was_current() {
+    fn looking_up_a_recent_checksum_returns_the_epoch_in_which_it_was_set() {
         let (mut assignments, a, _) = with_two_members();
         let first = assignments.count(Time(1), Slot(0), "t0", Some((a, SECOND)), 0);
         let (_, before) = assignments.of("a", SECOND);
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_status_written_by_a_non_owner_changes_the_checksum_until_the_owner_rewrites_it() {
+    fn checksums_depend_only_on_the_final_owner_and_status_of_each_target() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
             let (mut mine, a, b) = with_two_members();

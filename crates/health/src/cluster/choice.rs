@@ -9,8 +9,8 @@ use super::revision::Manifest;
 
 /// While a cluster is younger than this many milliseconds, the config file that most nodes have wins.
 pub(crate) const NEW_CLUSTER_AGE: u64 = 60_000;
-/// An absent node may only be restarting. If its config file matches the current revision, the revision stays
-/// in effect for this many milliseconds.
+/// For how many milliseconds the current revision stays in effect after a node whose config file matches it
+/// goes away. The node may only be restarting.
 pub(crate) const ABSENCE_GRACE: u64 = 600_000;
 
 /// What is known about one part (the targets, or another section) of a live node's config file.
@@ -68,11 +68,11 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
         return None;
     }
     // Only a file that changed after the current revision was made can replace the revision, because older
-    // files were already passed over. A revision number is a timestamp, so it can be compared with `since`.
+    // files already lost to it. Revision numbers are timestamps, like the change time `file.since`.
     let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
     let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
-    // Accept the most common content if some node's file was edited to that content. If the content only came
-    // with newly joined nodes, a rollout may be under way. In that case, wait until every live node's file
+    // Accept the most common file content if an edit on some node produced it. If only newly joined nodes
+    // brought that content, a rollout may be under way. In that case, wait until every live node's file
     // either has that content or is newer than the revision.
     let is_rolled_out = files
         .iter()
@@ -112,7 +112,7 @@ mod tests {
         }
     }
 
-    /// A revision with content 1, created at `MADE` in a cluster of this age.
+    /// A revision made at `MADE` from a file whose hash is 1. An hour later, the cluster is `age` ms old.
     fn manifest(age: u64) -> Manifest {
         Manifest {
             revision: MADE,
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_rolled_out_by_restarts_takes_effect_with_the_last_node() {
+    fn a_new_file_takes_effect_only_once_no_live_node_has_the_old_file() {
         let (old, new) = ((1, MADE - HOUR), (2, MADE + 9));
         assert_eq!(chosen(HOUR, &[new, old, old], &[], true), None);
         assert_eq!(chosen(HOUR, &[new, new, old], &[], true), None);
@@ -160,13 +160,13 @@ mod tests {
     }
 
     #[test]
-    fn an_older_file_does_not_take_effect_while_the_node_with_the_current_one_is_away() {
+    fn a_file_older_than_the_revision_is_not_chosen_even_if_all_live_nodes_have_that_file() {
         let before = (2, MADE - HOUR);
         assert_eq!(chosen(HOUR, &[before, before], &[], true), None);
     }
 
     #[test]
-    fn the_file_of_an_absent_node_stays_in_effect_until_a_timeout_or_a_newer_file() {
+    fn an_absent_nodes_file_stays_in_effect_until_a_timeout_or_until_another_file_changes() {
         let away = |since: u64| Absent {
             checksums: file(1, MADE - HOUR),
             since,
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_clusters_first_minute_the_most_common_file_wins_and_a_tie_changes_nothing() {
+    fn in_a_new_cluster_the_current_file_is_replaced_only_by_a_more_common_file() {
         let (mine, other) = ((1, MADE), (2, MADE + 1));
         assert_eq!(
             chosen(NEW_CLUSTER_AGE - 1, &[mine, other, other], &[], true),

@@ -24,7 +24,7 @@ pub struct ClusterConfig {
     pub weight: u16,
     /// Addresses of possible peers, retried until they respond.
     pub join: Vec<SocketAddr>,
-    /// Expect peers even if `join` is empty, because host names are resolved at run time.
+    /// Expect peers even if `join` is empty. This is for a join list of host names, which are resolved later.
     pub seeks: bool,
     /// Forget a dead member that has been missing from the join list ([`crate::Input::Listed`]) this long.
     pub forget_unlisted_after: Option<Duration>,

@@ -25,7 +25,7 @@ pub(crate) enum Effect {
     VoteRequest(NodeId, VoteRequest),
     /// A peer is alive and accepts targets. It may have just restarted, or been suspected until now.
     Usable(NodeId),
-    /// This node has received a target's streak from the target's owner.
+    /// A peer has sent its streak for a target.
     Streak(Streak),
     /// A peer requested the statistics of a target that this node is thought to own.
     StatsRequest(NodeId, StatsRequest),
@@ -35,8 +35,8 @@ pub(crate) enum Effect {
     History(NodeId, Vec<u8>),
     /// This node has started or stopped waiting for its new data directory to sync with the cluster.
     FirstSync,
-    /// The member with this name is alive. `ownership` forgets which targets a member has yielded when the
-    /// member leaves, so the node must report those targets to `ownership` again.
+    /// A live member now holds this name. The node must tell `ownership` again which targets that member has
+    /// yielded, because `ownership` forgets them when a member leaves.
     Seated(Arc<str>),
     /// This member is now suspected of being dead (`true`), or is no longer suspected (`false`).
     Suspect(Arc<str>, bool),
@@ -123,7 +123,7 @@ pub enum LogEvent {
         revision: u64,
         /// The node that wrote it.
         by: Arc<str>,
-        /// Whether all entries of the revision had arrived. If not, it took effect after a timeout.
+        /// True if all of the revision's entries had arrived; false if it took effect after a timeout.
         complete: bool,
     },
     /// A part of this node's config file is no longer in effect, or is in effect again.
@@ -200,8 +200,8 @@ pub enum LogEvent {
         /// The names of the first few targets.
         first: Vec<Arc<str>>,
     },
-    /// An owner's watermark has become late, or has stopped being late. While it is late, the targets that it
-    /// covers count as stale.
+    /// An owner's watermark has become too old (*late*), or is recent again. While the watermark is late, the
+    /// targets that it covers count as stale.
     WatermarkLate {
         /// The owner's name.
         owner: Arc<str>,
@@ -212,7 +212,7 @@ pub enum LogEvent {
         /// Whether the watermark became late rather than recovered.
         is_late: bool,
     },
-    /// This node's own watermark, reported every second.
+    /// This node logs the state of its own watermark every second.
     WatermarkAdvanced {
         /// The check interval of the targets that it covers.
         interval: Duration,

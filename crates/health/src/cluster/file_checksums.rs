@@ -14,9 +14,9 @@ use super::revision::Manifest;
 const PARTS_MAX: usize = 32;
 /// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
-/// The flag `Reading::shares_sections` is encoded as a dummy config part with this name, so that a downgrade
-/// clears the flag. An older release would ignore a new field, but it rewrites its store entry if the entry
-/// lists a part that its config file lacks.
+/// The name of a dummy config part that encodes the flag `Reading::shares_sections`. A downgrade must clear
+/// the flag. An older release would ignore a new field, but it rewrites a store entry that lists an unknown
+/// part, and so removes the dummy part.
 const SHARES_SECTIONS: &str = "sections";
 
 /// The checksums of one part of a config file: the targets, or another section.
@@ -37,7 +37,7 @@ impl PartChecksums {
         self.written == other.written || self.sum == other.sum
     }
 
-    /// Whether the revision has this content.
+    /// Whether the revision that `manifest` describes has the same text or parsed content as `self`.
     pub(crate) const fn is_in(&self, manifest: &Manifest) -> bool {
         manifest.revision > 0 && (self.written == manifest.written || self.sum == manifest.sum)
     }
@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_checksums_round_trip_and_unknown_fields_are_skipped() {
+    fn file_checksums_round_trip_despite_an_unknown_field() {
         let checksums = |n: u64| PartChecksums {
             written: n,
             sum: n << 40,

@@ -103,8 +103,8 @@ impl Cluster {
         })
     }
 
-    /// Counts the live nodes that may write the same revision and whose names sort before this node's. A node
-    /// may do so if the `part` of its config file matches `checksums`, or if its file is unknown.
+    /// Counts the live nodes whose names sort before this node's and that could publish the same revision. A
+    /// node could do so if `part` of its config file matches `checksums`, or if its file is unknown.
     pub(crate) fn before_me(&self, part: &str, checksums: &PartChecksums) -> u32 {
         let may_write = |member: &Member| match self.file_state(member.id, part) {
             FileState::Present(theirs) => theirs.is_same(checksums),

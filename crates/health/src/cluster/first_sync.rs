@@ -65,8 +65,8 @@ impl Cluster {
         !self.is_syncing() && (self.is_ready || !self.awaits_contact())
     }
 
-    /// Whether the store or the target list may be incomplete. For example, targets may have arrived without
-    /// their revision. True during the first sync, while two clusters merge, and while a revision is applied.
+    /// Whether the store or the target list may be incomplete. This is the case during the first sync, while
+    /// two clusters merge, and while a revision is applied. Targets may then arrive before their revision.
     pub(crate) fn is_store_partial(&self) -> bool {
         self.is_syncing() || self.is_merging()
     }
@@ -76,9 +76,9 @@ impl Cluster {
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
-    /// Whether this node may rewrite the store entries that a revision is missing. Rewriting is safe once no
-    /// newer revision can be in transit. It is allowed even during the first sync, because the first sync
-    /// waits for a complete revision.
+    /// Whether this node may write the missing store entries of the current revision again. This is safe once
+    /// no newer revision can be in transit. The first sync waits for a complete revision, so repairs must be
+    /// possible before that sync ends.
     pub(crate) fn may_repair(&self) -> bool {
         !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
     }
@@ -150,7 +150,7 @@ impl Cluster {
             // config. Continue as if no peer had ever made contact.
             self.set_first_sync(FirstSync::NoContact);
         } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
-            // Start checking the targets that have already arrived, while the sync continues.
+            // Become ready before the sync ends, so that the targets received so far are checked.
             self.set_ready();
         }
     }

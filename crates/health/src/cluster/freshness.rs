@@ -44,8 +44,8 @@ impl Cluster {
         };
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
-            // `version` covers only what the owner has written since it last started. Also require the
-            // statuses that the owner wrote before that restart, which `found` lists.
+            // `version` covers only the writes since the owner's last restart. Also require the owner's
+            // status writes from before that restart, which `found` lists.
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
@@ -115,8 +115,8 @@ impl Cluster {
         {
             let (count, sum) = self.assignments.of(&self.name, interval);
             if count != total {
-                // While targets change owners, the scheduler (`total`) and `assignments` (`count`) count
-                // different targets. Skip the watermark, because `sum` would cover the wrong ones.
+                // While targets change owners, the scheduler's `total` can differ from the `count` of targets
+                // in the checksum `sum`. Skip this watermark, because `sum` would describe the wrong targets.
                 continue;
             }
             let watermark = Watermark {

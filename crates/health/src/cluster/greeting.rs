@@ -28,7 +28,7 @@ impl Cluster {
         self.revisions.manifest().root.id
     }
 
-    /// The greeting to send to an address, unless a live member is known there.
+    /// The section that tells the node at `to` this cluster's id; `None` if a live member is known at `to`.
     pub(super) fn greeting(&self, to: SocketAddr) -> Option<Section> {
         let greeting = Greeting {
             cluster: self.root(),
@@ -89,7 +89,7 @@ impl Cluster {
         }
     }
 
-    /// Drops a join address that turned out to be this node's own.
+    /// Handles a packet that this node sent to itself, by removing its destination from the join list.
     pub(super) fn handle_own_packet(&mut self, sections: &[Section]) {
         for section in sections {
             if let Section::Greeting(greeting) = section {

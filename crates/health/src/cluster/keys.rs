@@ -11,8 +11,8 @@
 //! | `i`, update id, notice id | an update of a status page notice |
 //! | `c`, node id | the checksums of that node's config file, as it last read it |
 //! | `u`, node, 0, name | empty: that node cannot probe this target |
-//! | `o`, node id | that node's open origins, and its last status writes under earlier ones |
-//! | `x`, node id | the same for a forgotten node, whose origins all nodes then retire |
+//! | `o`, node id | that node's unretired origins, and its last status write under each earlier origin |
+//! | `x`, node id | like `o`, but for a forgotten node; all nodes then retire its origins |
 //! | `p`, selector | a pause that an operator has set (`pause.rs`) |
 //! | `n` … | alert state (`alerts/key.rs`) |
 //!
@@ -59,7 +59,7 @@ pub(crate) fn status_key(name: &str) -> Vec<u8> {
     [b"s", name.as_bytes()].concat()
 }
 
-/// The targets' manifest is stored under `m` plus this name, as it has been since the first release.
+/// The key of the targets' manifest is `m` followed by this name, for compatibility with the first release.
 const TARGETS_KEY: &str = "file";
 
 pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
@@ -96,7 +96,7 @@ pub(crate) fn gone_key(node: NodeId) -> Vec<u8> {
 pub(crate) struct NodeOrigins {
     /// The current origin, and the earlier origins that have not been retired yet.
     pub(crate) origins: Vec<Origin>,
-    /// This node's last status write under each earlier origin.
+    /// The version of the node's last write of a target status under each of its earlier origins.
     pub(crate) found: Vec<Version>,
     /// The node ids that the node's data directory had before.
     pub(crate) former: Vec<NodeId>,
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn node_origins_round_trip_up_to_the_limit() {
+    fn encoding_node_origins_drops_the_origins_beyond_the_limit() {
         let origins: Vec<Origin> = (1..=100).map(Origin).collect();
         let version = |origin: &Origin| Version {
             origin: *origin,

@@ -20,20 +20,20 @@ pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
 pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
 /// Replaces [`SEEK_EVERY`] in a cluster of more than a dozen members.
 const SEEK_SLOWLY: Duration = Duration::from_secs(30);
-/// Members that left before this node booted are remembered this long after the boot. The `membership` crate
-/// keeps members that have left for the same time.
+/// How long after boot this node remembers members that left before the boot. The `membership` crate keeps
+/// departed members equally long.
 const DEPARTED_FOR: Duration = Duration::from_hours(24);
 /// The most join addresses that are kept for retries. Any further ones are only passed on to `membership`.
 const JOIN_MAX: usize = 1_024;
-/// The maximum number of reports kept in which one member says that another is unresponsive.
+/// How many accusations are kept. An accusation is one member's report that another is unresponsive.
 const ACCUSATIONS_MAX: usize = 64;
 /// How long a dead member delays the store's garbage collection.
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
 /// How often unresponsive members are pinged while a vote round waits for a quorum.
 const PING_EVERY: Duration = Duration::from_millis(200);
-/// In a new cluster, members that are ready wait for the others, so that targets need not move later. They
-/// wait at most `START_PER_ENTRY` times the number of store entries. If that time is below `START_WAIT_MIN`,
-/// they do not wait at all, because moving so few targets is cheap.
+/// In a new cluster, ready members wait for the others before they take targets, so that targets need not
+/// move later. The wait is at most `START_PER_ENTRY` times the number of store entries. A wait shorter than
+/// `START_WAIT_MIN` is skipped, because moving so few targets is cheap.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
@@ -73,7 +73,7 @@ impl Cluster {
         }
         let mine = self.membership.me().address;
         addresses.retain(|address| *address != mine && !self.live_addresses.contains_key(address));
-        // This function runs after every DNS lookup. If the addresses are unchanged, wait until `rejoin_at`.
+        // `join` is called after every DNS lookup. Contact unchanged addresses again only at `rejoin_at`.
         let is_due = before != self.resolved || now >= self.rejoin_at;
         if addresses.is_empty() || self.is_leaving || !is_due {
             return;
@@ -110,7 +110,7 @@ impl Cluster {
         }
     }
 
-    /// Records a node's former identities, which stop counting as members.
+    /// Records that `node` has given up the ids in `former`, so that those ids stop counting as members.
     pub(crate) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
         self.peers.gives_up(node, former);
         self.needs_recount = true;
@@ -135,7 +135,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// Whether any member is not draining.
+    /// Whether at least one live member accepts targets.
     pub(crate) fn is_anybody_usable(&self) -> bool {
         let usable = |m: &ownership::Member| m.standing == ownership::Standing::Usable;
         self.ownership.members().any(usable)
@@ -326,14 +326,14 @@ impl Cluster {
         }
     }
 
-    /// In a new cluster, the node that writes the first revision is ready long before the others. It would
-    /// take all targets and soon return most of them, which is slow and needs much memory. To prevent that,
-    /// this method reports all members to `ownership` as draining until all are ready. It runs once a second.
+    /// Runs once a second to make the members of a new cluster take targets at the same time. It reports all
+    /// members to `ownership` as draining until all are ready. The node that writes the first revision would
+    /// otherwise take all targets and soon hand most of them over, which is slow and needs much memory.
     pub(super) fn review_joint_start(&mut self) {
         let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
         let is_first = self.revisions.manifest().revision == 0
             && (self.revisions.announced()).is_some_and(|it| it.past.is_empty())
-            // Existing statuses show that a node already checks targets alone. Waiting would interrupt it.
+            // Do not wait if any target has a status. A node already checks targets, and would have to stop.
             && self.names_with_status().next().is_none();
         let until = (is_first && wait >= START_WAIT_MIN).then(|| self.now + wait);
         let is_starting = |it: &Member| it.meta.standing == Standing::Draining;
@@ -352,7 +352,7 @@ impl Cluster {
         self.drain();
     }
 
-    /// Reports to ownership which member now has this name, if any.
+    /// Tells `ownership` that the member `holder` now has the name `name`, or that no live member has it.
     pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
         let member = holder.and_then(|id| self.membership.member(id));
         let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
@@ -414,8 +414,8 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
-    /// Whether no live member can tell what happened while this node was down: some members are missing, and
-    /// no live member was running at that time.
+    /// Whether checks may have stopped while this node was down. This is the case if some members are missing
+    /// and no live member was running at that time.
     pub(crate) fn lacks_cover(&self) -> bool {
         self.missing().next().is_some() && !self.living_members().any(|it| self.is_senior(it))
     }

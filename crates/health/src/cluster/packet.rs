@@ -23,9 +23,10 @@ const HEADER_LEN: usize = 9;
 const GROUPS: u64 = 16;
 /// The section tag of history messages.
 const HISTORY: u64 = 17;
-/// The section tag of watermarks with [`Basis::Progress`], encoded like [`GROUPS`]. Older releases skip it.
+/// The section tag of watermarks that allow pending verdicts ([`Basis::Progress`]). They are encoded like
+/// [`GROUPS`]. Older releases skip this section.
 const PROGRESS: u64 = 18;
-/// A watermark can list up to this many targets as exceptions. If more are needed, no watermark is sent.
+/// A watermark can exclude up to this many targets. An owner that would have to exclude more sends none.
 pub(crate) const EXCEPTIONS_MAX: usize = 32;
 
 /// One part of a packet.

@@ -123,7 +123,7 @@ impl Known {
                         zone,
                     });
                 }
-                // Older releases do not write `first_sync` (tags 7 and 8), so derive its value from tag 4.
+                // Tag 4 also sets `first_sync`, because older releases do not write its own tags, 7 and 8.
                 4 => (known.never_had_peers, known.first_sync) = (true, FirstSync::NoContact),
                 7 => known.first_sync = FirstSync::NoContact,
                 8 => known.first_sync = FirstSync::Running,
@@ -195,7 +195,7 @@ pub(super) struct Peers {
     /// When the last packet arrived from each member.
     last_packet: BTreeMap<NodeId, Time>,
     remembered: BTreeMap<NodeId, StoredMember>,
-    /// This node's former ids. `former_ids_by_node` holds the former ids that each node has published.
+    /// The node ids that this data directory had before its node changed name or address.
     former: BTreeMap<NodeId, StoredMember>,
     former_ids_by_node: BTreeMap<NodeId, Vec<NodeId>>,
     aside: BTreeMap<NodeId, StoredMember>,
@@ -493,7 +493,7 @@ impl Peers {
         (live, frontier.into_iter().collect())
     }
 
-    /// Records the store's peer lists, and returns whether they differ from those of the previous call.
+    /// Records the two lists that `store_peers` returned, and returns whether either list has changed.
     pub(super) fn have_store_peers_changed(
         &mut self,
         live: &[NodeId],
@@ -601,7 +601,7 @@ mod tests {
     }
 
     #[test]
-    fn never_having_seen_a_peer_is_remembered_across_restarts_until_one_is_seen() {
+    fn the_never_had_peers_flag_survives_restarts_until_a_peer_is_seen() {
         let home = StoredMember {
             name: "n1".into(),
             address: "10.0.0.1:7718".parse().unwrap(),
@@ -640,7 +640,7 @@ mod tests {
         assert_eq!((bobs.me, of.as_ref()), (NodeId(99), Some(&ann)));
         assert_eq!(bobs.former, [(NodeId(7), ann.clone())].into());
         assert!(bobs.others.is_empty(), "no member counts as missing");
-        // A second Ann at another address gets its own id, so the name conflict is detected.
+        // A copy of Ann runs at another address. The copy takes a new id, so that the name conflict shows.
         let (twin, of) = at("ann", &bob);
         assert_eq!((twin.me, of.as_ref()), (NodeId(99), Some(&ann)));
         assert!(!twin.others.contains_key(&NodeId(7)));

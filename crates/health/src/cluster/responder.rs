@@ -43,7 +43,7 @@ impl Responder {
         let acks: Vec<u8> = acks
             .flat_map(|ack| Section::Membership(ack).encode())
             .collect();
-        // Respond in the sender's wire version, which it must support.
+        // `packet[0]` is the wire version that the sender used, so the sender can read a response in it.
         (sender != self.me && !acks.is_empty()).then(|| pack(packet[0], self.me, &acks))
     }
 }

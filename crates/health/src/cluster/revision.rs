@@ -37,13 +37,13 @@ pub(crate) struct Manifest {
     pub(crate) by: Arc<str>,
     /// The checksums of earlier revisions, newest last; kept for older releases.
     pub(crate) past: VecDeque<u64>,
-    /// The hash of the config text as written; 0 from older releases.
+    /// The hash of the config's text as the operator wrote it. Older releases leave it at 0.
     pub(crate) written: u64,
     /// The cluster that created the revision.
     pub(crate) root: Root,
-    /// Pairs the checksum of each outdated version of a config section with that of its newest replacement.
-    /// The newest pair is last. Files that differ on purpose have separate replacements. The manifest of the
-    /// targets does not use this list.
+    /// The outdated versions of a config section, as pairs of checksums: (outdated version, newest
+    /// replacement). The newest pair is last. Nodes' files may differ on purpose, so the pairs may name
+    /// different replacements. The manifest of the targets does not use this list.
     pub(crate) replaced: Vec<(u64, u64)>,
 }
 
@@ -127,7 +127,7 @@ impl Manifest {
         Ok(manifest)
     }
 
-    /// The order of revisions within one cluster.
+    /// A sort key for the revisions of one cluster. The revision with the greater key wins.
     pub(crate) const fn rank(&self) -> (u64, u64) {
         (self.revision, self.sum)
     }
@@ -309,7 +309,8 @@ impl RevisionTracker {
         let interval = interval.filter(|it| *it >= Definition::INTERVAL_MIN);
         let order = interval.map(|it| (it, phase(name, it))).unwrap_or_default();
         self.changed.insert((order, Arc::clone(name)));
-        // The store may now mix two revisions. Entries are applied from the store, so postpone the rest.
+        // Definitions are applied by reading them from the store, which may now mix two revisions. Stop
+        // applying the remaining entries until a revision takes effect again.
         self.changed.append(&mut self.applying);
         self.waiting_since = Some(now);
     }
@@ -427,7 +428,7 @@ mod tests {
         tracker.entry(Time(0), &name.into(), Some(content.as_bytes()), None);
     }
 
-    /// Regression test: a node that had lost its disk restored a file that had been superseded.
+    /// Regression test: after losing its disk, a node put an outdated revision back into effect.
     #[test]
     fn the_winner_of_concurrent_revisions_lists_the_losers_as_earlier_revisions() {
         let first = manifest(1, &["A1"]);
@@ -498,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_takes_effect_only_when_all_its_entries_have_arrived() {
+    fn a_revision_takes_effect_once_its_manifest_and_all_its_entries_have_arrived() {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
         tracker.record(Time(0), manifest(1, &["A1", "B1"]));
@@ -524,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_with_missing_entries_takes_effect_after_a_timeout_and_is_marked_incomplete() {
+    fn an_incomplete_revision_takes_effect_after_a_timeout() {
         let mut tracker = RevisionTracker::default();
         put_entry(&mut tracker, "a", "A1");
         tracker.record(Time(0), manifest(1, &["A1", "B1"]));
@@ -545,7 +546,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_keeps_the_last_hundred_checksums_and_round_trips() {
+    fn a_manifest_keeps_the_checksums_of_the_hundred_previous_revisions() {
         let mut manifest = Manifest::default();
         assert!(!manifest.knows(0));
         for sum in 1..=150 {

@@ -1,7 +1,7 @@
 //! Computes an owner's watermarks, one per interval.
 //!
 //! The targets that share a check interval are tracked in *rounds*. A target completes a round when a check
-//! that started within the round passes or fails with no verdict pending. When all targets have completed the
+//! that started within the round ends and leaves no verdict pending. When all targets have completed the
 //! round, its start time becomes the watermark. Each result costs O(1). A few targets with hanging checks can
 //! be excluded from the watermark as *exceptions*; with too many, the watermark stops advancing.
 
@@ -11,7 +11,7 @@ use base::{Duration, Slot, Time};
 
 use super::packet::EXCEPTIONS_MAX;
 
-/// The number of the last round that a target has completed. Stored with each target.
+/// The number of the last round that a target has completed. The caller keeps one `Stamp` per target.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stamp(pub(crate) u32);
 
@@ -122,8 +122,8 @@ impl Rounds {
             .collect()
     }
 
-    /// The intervals whose watermark will soon be stale and whose round is unfinished after a full interval,
-    /// each with the round's number.
+    /// Returns each check interval whose watermark is about to expire, with the number of its current round.
+    /// An interval is included only if that round has lasted longer than the interval and is unfinished.
     pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, Stamp)> {
         let is_expiring = |(interval, class): &(&Duration, &Class)| {
             let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
@@ -137,8 +137,8 @@ impl Rounds {
             .collect()
     }
 
-    /// Advances each watermark that excludes all targets of its interval. No round of checks can complete in
-    /// that case, so without this call peers would consider this node late.
+    /// Advances the watermark of each idle interval, which is one whose targets are all excluded (`behind`).
+    /// Such an interval never completes a round, so without this call peers would consider this node late.
     pub(crate) fn advance_idle(&mut self, now: Time) {
         for (interval, class) in &mut self.classes {
             let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;

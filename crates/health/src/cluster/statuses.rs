@@ -13,7 +13,7 @@ impl Cluster {
         (best.map(|(entry, _)| entry), siblings)
     }
 
-    /// Like [`Self::held_status`], with the version of the chosen write.
+    /// Like [`Self::held_status`], but also returns the store version of the write that holds the status.
     pub(crate) fn held_write(&self, name: &str) -> (Option<(StatusEntry, Version)>, usize) {
         let held = self.store.entries(&status_key(name));
         let siblings = held.len();

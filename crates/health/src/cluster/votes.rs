@@ -75,9 +75,9 @@ pub(crate) struct VoteRound {
     pub(crate) until: Time,
     pub(crate) reason: Reason,
     pub(crate) detail: Option<Arc<str>>,
-    /// Each voter, with its result and the time it arrived.
+    /// Maps each voter to its check result and the result's arrival time, or to `None` before it has voted.
     pub(crate) voters: BTreeMap<NodeId, Option<(CheckResult, Time)>>,
-    /// The number of voters there should be, even if fewer are alive.
+    /// The number of voters from which the majority is computed. It is not reduced if fewer are alive.
     pub(crate) voters_wanted: usize,
     /// The highest member count that a voter has reported.
     pub(crate) members: usize,
@@ -177,7 +177,7 @@ impl VoteRounds {
         }
     }
 
-    /// The sets of zones whose quorum a round is waiting for.
+    /// The electorates (sets of zones, or `None` for the whole cluster) in which a round awaits a quorum.
     pub(crate) fn electorates(&self) -> impl Iterator<Item = Option<&Zones>> {
         self.awaiting_quorum.keys().map(Option::as_ref)
     }
@@ -269,7 +269,7 @@ impl VoteRounds {
         self.open.values()
     }
 
-    /// Rounds that have used a third of their time and whose requests should be repeated.
+    /// Returns each round once, after a third of its time, so that the caller repeats its vote requests.
     pub(crate) fn remind(&mut self, now: Time) -> Vec<VoteRound> {
         let mut reminded = Vec::new();
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
@@ -288,8 +288,8 @@ impl VoteRounds {
         reminded
     }
 
-    /// The latest first failure among the rounds that are not overdue. To give all those rounds a quorum, a
-    /// majority of the members must send packets after this time.
+    /// The start of the newest failure streak among the rounds that are not overdue. To give all those rounds
+    /// a quorum, a majority of the members must send packets after this time.
     pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
         self.since.last().map(|(since, _)| *since)
     }
@@ -367,7 +367,7 @@ pub(crate) struct Quorum {
     unmet: usize,
 }
 
-/// In a two-node cluster, the peer counts as gone after this much silence. It normally sends every second.
+/// In a two-node cluster, the peer counts as gone after this much silence. Peers normally send every second.
 const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of members that the quorum is computed over.
 const QUORUM_MEMBERS_MAX: usize = 50;
@@ -435,7 +435,7 @@ impl Quorum {
     }
 }
 
-/// How long a vote round waits for a target with this timeout.
+/// How long a vote round waits for votes, given the `timeout` of the target's checks.
 pub(crate) fn vote_timeout(timeout: Duration) -> Duration {
     timeout + Duration::from_millis(1_000)
 }
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn down_needs_a_strict_majority_of_the_expected_voters_and_a_quorum() {
+    fn down_needs_both_a_quorum_and_a_strict_majority_of_failure_votes() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         assert_eq!(rule(&mut vote_rounds, 10, true), None, "one of three");
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn vote_requests_are_repeated_exactly_at_the_reported_deadline() {
+    fn a_reminder_is_due_at_the_time_that_the_deadline_method_returns() {
         for span in 1..100 {
             let mut vote_rounds = VoteRounds::default();
             let mut vote_round = vote_round(&[1], 1);
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overdue_round_is_decided_by_a_late_vote_but_not_by_a_regained_quorum() {
+    fn an_overdue_round_is_decided_only_when_a_new_vote_arrives() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
         assert_eq!(
@@ -579,7 +579,7 @@ mod tests {
     }
 
     #[test]
-    fn reaching_a_quorum_decides_all_waiting_rounds_whose_targets_began_to_fail_before_it() {
+    fn a_waiting_round_is_decided_once_a_quorum_has_responded_since_its_first_failure() {
         let mut vote_rounds = VoteRounds::default();
         for slot in 0..10_u32 {
             let mut vote_round = vote_round(&[1], 1);
@@ -611,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slot_has_at_most_one_round_and_a_closed_round_ignores_votes() {
+    fn a_slot_cannot_open_a_second_round_until_the_running_round_is_closed() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
         assert_eq!(vote_rounds.open(vote_round(&[1], 1)), None);
@@ -641,7 +641,7 @@ mod tests {
     }
 
     #[test]
-    fn a_standalone_node_is_a_quorum_but_a_two_node_cluster_needs_both_nodes() {
+    fn a_quorum_needs_every_node_in_a_cluster_of_one_or_two() {
         let mut quorum = Quorum::default();
         assert!(quorum.is_met(Time(0), 0));
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
@@ -651,7 +651,7 @@ mod tests {
     }
 
     #[test]
-    fn the_quorum_size_includes_members_that_voters_report_and_unanswered_join_addresses() {
+    fn members_that_this_node_has_never_seen_count_towards_the_cluster_size() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
         quorum.record(NodeId(1), Time(10));
@@ -671,7 +671,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_cluster_samples_the_same_fifty_quorum_members_on_every_node() {
+    fn two_nodes_of_a_large_cluster_sample_nearly_the_same_quorum_members() {
         let mut quorum = Quorum::default();
         quorum.count(NodeId(0), (0..1_000).map(NodeId), 0);
         assert_eq!(quorum.others(), 49);

@@ -19,8 +19,8 @@ const WATERMARKS_MAX: usize = 16_384;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Held {
     pub(crate) at: Dated,
-    /// The value of this node's counter of ownership changes at which both nodes had the same checksum of the
-    /// owner's targets. The watermark does not cover targets that changed at a higher value.
+    /// This node counts its ownership changes. `epoch` is the count at which its checksum of the owner's
+    /// targets matched the watermark's. The watermark does not cover targets that changed later.
     pub(crate) epoch: u32,
     pub(crate) except: Vec<u64>,
 }
@@ -58,7 +58,7 @@ impl Received {
 pub(crate) enum Scan {
     /// Evaluate all pending watermarks. This scan runs once or twice a second.
     All,
-    /// Evaluate only the newly received watermarks, unless few are pending.
+    /// Evaluate only the newly received watermarks. If at most `FEW` are pending, evaluate them all.
     New,
 }
 
@@ -101,7 +101,8 @@ impl Watermarks {
         if span > SECOND { span } else { Duration::ZERO }
     }
 
-    /// Records this node's own watermark, and queues it if the last one was sent at least `spacing` ago.
+    /// Records this node's own watermark, and queues it if the previous one was queued at least `spacing`
+    /// ago. A watermark that has been sent before also waits for `REPEAT_AFTER`.
     pub(crate) fn offer(&mut self, now: Time, watermark: Watermark, spacing: Duration) {
         let key = (watermark.owner, watermark.interval, watermark.basis);
         self.take(now, watermark);
@@ -152,8 +153,8 @@ impl Watermarks {
         };
         let is_newer =
             |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
-                // The new watermark has the same checksum and no later time. Keep it only if it excludes
-                // fewer targets. If it were dropped, a newly checked target could stay uncovered for an hour.
+                // The new watermark has the same checksum and no later time, so keep it only if it excludes
+                // fewer targets. Dropping that one could leave a checked target uncovered for an hour.
                 true => {
                     at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
                 }
@@ -186,7 +187,7 @@ impl Watermarks {
         true
     }
 
-    /// Evicts watermarks that are no longer renewed because the owner has no targets at that interval.
+    /// Evicts expired watermarks. An owner renews a watermark only while it has targets at that interval.
     fn sweep(&mut self, now: Time) {
         let is_expired =
             |at: Dated, (_, interval, _): &WatermarkKey| at.age(now) > *interval * 4 + EVICT_AFTER;
@@ -355,7 +356,7 @@ mod tests {
             .map(|(_, held)| (held.at.time().unwrap_or_default(), held.epoch))
     }
 
-    /// A stub for the `epoch_of` argument of `settle`. Returns a checksum below 10 as the epoch, else `None`.
+    /// A stub for `epoch_of` in `settle`. Only a checksum below 10 matches, and is returned as the epoch.
     fn epoch_of_sum(_: NodeId, _: Duration, sum: u64) -> Option<u32> {
         u32::try_from(sum).ok().filter(|sum| *sum < 10)
     }
@@ -377,7 +378,7 @@ mod tests {
             (WATERMARKS_MAX, 1)
         );
         watermarks.settle(Scan::All, |_, _| true, epoch_of_sum);
-        // The watermarks with intervals below ten seconds have expired by now.
+        // Expiry takes `EVICT_AFTER` plus four intervals. At `later`, intervals below 10 s have expired.
         let later = now + EVICT_AFTER + Duration::from_secs(39);
         watermarks.record(later, of(WATERMARKS_MAX + 1));
         assert_eq!(watermarks.newest.len(), WATERMARKS_MAX - 9_999 + 1);
@@ -490,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn ages_add_up_across_relays_and_an_older_watermark_is_ignored() {
+    fn the_age_of_a_relayed_watermark_includes_the_time_spent_at_the_relay() {
         let (mut a, mut b) = (Watermarks::default(), Watermarks::default());
         a.record(Time(10_000_000), watermark(300, 1, 0));
         let relayed = a.news(Time(10_500_000), 1, 9).remove(0);
@@ -548,7 +549,7 @@ mod tests {
     }
 
     #[test]
-    fn in_a_large_cluster_an_owner_sends_its_newest_watermark_less_often() {
+    fn in_a_cluster_of_a_thousand_an_owner_sends_a_watermark_every_ten_seconds() {
         let mut watermarks = Watermarks::default();
         for owner in 100..1_188 {
             let watermark = Watermark {
@@ -577,7 +578,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minimum_time_between_watermarks_is_zero_for_few_peers_and_grows_with_more() {
+    fn an_owner_spaces_out_its_watermarks_only_if_it_has_many_peers() {
         let watermarks = Watermarks::default();
         assert_eq!(watermarks.spacing(Some(6)), Duration::ZERO);
         assert_eq!(watermarks.spacing(Some(8)), Duration::ZERO);

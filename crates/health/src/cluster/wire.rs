@@ -7,10 +7,10 @@
 //!
 //! | version | packets |
 //! |---|---|
-//! | 1 | each watermark carries its owner and version |
-//! | 2 | an owner's watermarks share those, which saves at least 16 bytes per further interval |
-//! | 3 | as 2; signals support for probes other than plain `http` and `tcp` |
-//! | 4 | sent as 3; signals support for the probe tags 400 to 499 |
+//! | 1 | each watermark carries its owner id and store version |
+//! | 2 | an owner's watermarks share one id and store version, saving at least 16 bytes per extra interval |
+//! | 3 | same format as 2; signals support for probes other than plain `http` and `tcp` |
+//! | 4 | the header says 3; signals support for the probe tags 400 to 499 |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -77,7 +77,7 @@ impl PeerVersions {
 
     /// Records the wire versions that the member at an address supports. `reads` is (oldest, newest). If
     /// another live member claims the same address, either may receive the packets, so a version that both
-    /// support is used. The table is cleared when its size reaches `2 * members + 64`.
+    /// support is used. To bound its size, the table is cleared when it has `2 * members + 64` entries.
     pub(super) fn learn(
         &mut self,
         (address, id): (SocketAddr, NodeId),
@@ -147,7 +147,7 @@ pub(super) fn put_groups(w: &mut Writer, watermarks: &[Watermark]) {
     }
 }
 
-/// The inverse of [`put_groups`]. Every length is bounded by the size of the input.
+/// The inverse of [`put_groups`]. A false count cannot cause an allocation beyond the size of the input.
 pub(super) fn get_groups(r: &mut Reader<'_>, basis: Basis) -> Result<Vec<Watermark>, DecodeError> {
     let mut watermarks = Vec::new();
     while !r.is_empty() {
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn peers_use_the_newest_common_version_and_the_oldest_until_it_is_known() {
+    fn a_peer_gets_the_newest_common_version_once_its_versions_are_known() {
         let mut ours = PeerVersions::new(WIRE);
         assert_eq!(ours.to(address(1)), WIRE_OLDEST);
         for (reads, expected) in [
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_node_at_a_known_address_gets_the_oldest_version() {
+    fn a_forgotten_address_gets_the_oldest_version() {
         let mut ours = PeerVersions::new(WIRE);
         ours.learn((address(1), NodeId(1)), (1, WIRE), 5, |_| false);
         ours.forget(address(1));
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn packets_of_a_newer_wire_version_are_logged_hourly_and_only_if_they_persist() {
+    fn a_peer_that_keeps_sending_an_unsupported_version_is_logged_once_an_hour() {
         let mut ours = PeerVersions::new(1);
         let at = |seconds: u64| Time(seconds * 1_000_000);
         assert!(!ours.refuse(at(10), address(1)));
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn watermarks_round_trip_in_every_version_and_grouping_saves_bytes() {
+    fn watermarks_round_trip_in_every_wire_version() {
         let watermarks = vec![
             watermark(1, 1),
             watermark(1, 2),
@@ -290,11 +290,12 @@ mod tests {
                 "version {wire}"
             );
         }
+        // Version 2 omits the owner id and store version of two watermarks, and adds two group sizes.
         assert_eq!(lengths[0] - lengths[1], 2 * (16 + 2) - 2);
     }
 
     #[test]
-    fn a_newer_version_is_rejected_as_too_new_and_version_zero_as_malformed() {
+    fn packets_of_unsupported_wire_versions_are_rejected() {
         let packet = pack(2, NodeId(9), &Section::Pong.encode_for(2));
         assert_eq!(unpack(1, &packet), Err(PacketError::TooNew(2)));
         assert!(unpack(2, &packet).is_ok());
@@ -303,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn truncated_or_oversized_watermark_groups_are_rejected() {
+    fn truncated_watermark_groups_are_rejected() {
         let whole = Section::Watermarks(vec![watermark(1, 1), watermark(1, 2)]).encode_for(2);
         let packet = pack(2, NodeId(9), &whole);
         for len in 9..packet.len() {

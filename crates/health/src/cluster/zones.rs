@@ -29,7 +29,7 @@ impl Cluster {
     /// Rebuilds the [`ZoneTable`] from the members that count for the quorum of the whole cluster.
     pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
         let left = self.membership.members().filter(|m| m.state == State::Left);
-        // Skip members that have rejoined, so that a member's old zone is dropped if its zone has changed.
+        // Keep the zone of a member that left, unless the member has rejoined, perhaps in another zone.
         let left = left.filter(|member| self.peers.living(&member.name).is_none());
         let left = left.filter_map(zone_of).chain(self.peers.departed_zones());
         self.zones = left.map(|zone| (Arc::clone(zone), Vec::new())).collect();

@@ -49,7 +49,7 @@ impl ConfigSync {
         self.own_file.past = past;
     }
 
-    /// Handles a file that the agent has read. [`Self::advance`] does the work for its targets.
+    /// Handles a file that the agent has read. [`Self::advance`] applies the file's targets later.
     pub(crate) fn load(&mut self, cx: &mut Context<'_>, file: File) {
         let mut checksums = Checksums::new();
         for (name, items) in file.sections {
@@ -119,8 +119,8 @@ impl ConfigSync {
     }
 
     /// Records the file's checksums, and returns the parts (targets or sections) to publish as new revisions.
-    /// If the file changed on disk, parts that were already out of date are skipped, because the changed file
-    /// may be a late copy of a config that has been replaced.
+    /// If a change on disk caused the load, a part that already differed from its revision is skipped,
+    /// because the changed file may be a late copy of a config that has been replaced.
     fn parts_to_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -172,7 +172,8 @@ impl ConfigSync {
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
             // After an upgrade from a release that did not share sections, list the current checksum as an
-            // earlier version too. The section then counts as an edit, and does not replace another node's.
+            // earlier version too, so that the section counts as an edit. An edit replaces only the versions
+            // that it lists, and so leaves other nodes' versions in effect.
             previous.extend(is_upgrade.then_some(sum));
             previous.truncate(EDITS_KEPT);
             if !previous.is_empty() {
@@ -234,7 +235,8 @@ impl ConfigSync {
         }
     }
 
-    /// Handles the response to [`crate::Output::ReadFile`]. Ignores targets that changed since the last load.
+    /// Handles the response to [`crate::Output::ReadFile`]. This node requested the file to publish the
+    /// targets of the last load, so it ignores the response if the targets have been edited since.
     fn accept_requested_file(&mut self, cx: &Context<'_>, targets: Option<Targets>) {
         self.loads.push_back(Load::new(None, false));
         let last = self.own_file.reading.parts.get(TARGETS);

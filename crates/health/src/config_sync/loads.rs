@@ -19,14 +19,15 @@ pub(super) struct Load {
     comparison: Option<Comparison>,
     /// `None` if the load changes no target.
     diff: Option<Diff>,
-    /// Whether the load's diff is reported only once the newest targets are in effect.
+    /// Whether to hold back the diff until no update or revision of the targets is in progress. This keeps a
+    /// load from being reported before its targets are in effect.
     awaits_targets: bool,
-    /// The store's latest write when the targets took effect. The diff is reported once it is on disk.
+    /// The store's latest write when the targets took effect. The diff waits until that write is on disk.
     last_write: Option<Version>,
 }
 
 impl Load {
-    /// A load that replaces the file's targets with `changes`, or changes none if that is `None`.
+    /// Creates a load. `changes` is the file's new list of targets, or `None` if the load changes no target.
     pub(super) fn new(changes: Option<Targets>, awaits_targets: bool) -> Self {
         Self {
             comparison: changes.map(|targets| Comparison {
@@ -65,8 +66,8 @@ struct Comparison {
     next_slot: usize,
     next_target: usize,
     removed: BTreeSet<Arc<str>>,
-    /// Targets that were removed from the file of a node that has never been in a cluster, but are
-    /// still defined through the API.
+    /// Targets whose removal from the file uncovers a definition from the API. They count as changed instead
+    /// of removed. Only a node that has never been in a cluster fills this set.
     uncovered: BTreeSet<Arc<str>>,
     diff: Diff,
 }
@@ -88,8 +89,8 @@ impl Comparison {
         true
     }
 
-    /// Compares the file's next target with its current definition. Returns `false` if no target is left. A
-    /// definition from the API is compared only on a node that has never been in a cluster.
+    /// Compares the file's next target with its current definition. Returns `false` if no target is left. In
+    /// a cluster, a target that was so far defined only through the API counts as added.
     fn visit_target(&mut self, cx: &Context<'_>) -> bool {
         let is_sole = cx.cluster.is_sole;
         let order = if is_sole { Order::File } else { Order::Name };

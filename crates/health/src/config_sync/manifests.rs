@@ -11,7 +11,8 @@ use crate::file::TARGETS;
 
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);
-/// The shorter wait before merging concurrent manifests, or recording a cluster's id or first member count.
+/// The wait before concurrent manifests are collapsed into one. It also replaces `SETTLED` when a cluster's
+/// id or first member count is recorded.
 const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
@@ -161,7 +162,8 @@ impl ConfigSync {
         let parts = self.sections.manifests().filter(|(_, it)| is_outdated(it));
         for part in Vec::from_iter(parts.map(|(part, _)| part.to_owned())) {
             let key = manifest_key(&part);
-            // Read the store first, because a peer's manifest may be there but not yet on disk.
+            // `self.sections` learns of a peer's manifest only once it is on disk. Read the store directly,
+            // so that the write below does not overwrite a newer manifest.
             self.manifest_stored(cx, &part, &key);
             let mut next = self.manifest(cx, &part);
             (next.root.size, next.root.since) = (cluster.size, cluster.since);

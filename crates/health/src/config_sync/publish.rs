@@ -19,7 +19,7 @@ const RANK_PER_BYTE: Duration = Duration::from_micros(10);
 const RANK_MAX: Duration = Duration::from_secs(30);
 /// How often files are compared when nothing happens.
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
-/// A difference between this node's file and the revision is logged after this long, to keep rollouts quiet.
+/// How long this node's file must differ from the revision to be logged. Files differ briefly in a rollout.
 const LOG_AFTER: Duration = Duration::from_secs(5);
 /// How soon an unanswered [`Output::ReadFile`] is repeated.
 const REQUEST_AGAIN: Duration = Duration::from_secs(5);
@@ -37,8 +37,8 @@ pub(super) struct Publisher {
     compare_at: Time,
     /// When this node last requested the file from the agent.
     requested: Option<Time>,
-    /// For the targets and each section: whether the log last reported this node's version as in effect, and
-    /// since when that report has been wrong.
+    /// For each part of the file (targets or a section): whether the last log line said that this node's
+    /// version is in effect, and since when the opposite has been true.
     logged: BTreeMap<Arc<str>, (bool, Option<Time>)>,
 }
 

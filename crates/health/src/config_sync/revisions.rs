@@ -199,7 +199,7 @@ impl ConfigSync {
         }
     }
 
-    /// Restores the newest revision's entries after another revision overwrote them, if this node can.
+    /// Restores the newest revision's entries if another revision overwrote them and this node holds a copy.
     fn repair_revision(&mut self, cx: &Context<'_>) {
         let revisions = &cx.cluster.revisions;
         let manifest = revisions.manifest();

@@ -38,8 +38,8 @@ pub(super) enum Goal {
 enum Cursor {
     /// The update is at this index in its list of targets.
     Target(usize),
-    /// The update is searching the stored but unapplied definitions for removed targets. This phase precedes
-    /// `Row`, which searches the rows, because an unapplied definition may get a row in the meantime.
+    /// The update looks for removed targets among the definitions that are stored but not applied. `Row`
+    /// searches the rows afterwards, because such a definition may get a row in the meantime.
     Unsettled(Bound<Arc<str>>),
     Row(usize),
     /// The update is restoring the definitions that were overwritten since the newest revision took effect.

@@ -18,7 +18,7 @@ const TOLERANCE: Duration = Duration::from_secs(3);
 const STEP_MIN: Duration = Duration::from_millis(100);
 /// The longest extension of a deadline, granted when a heartbeat was due while no node could receive it.
 const EXTENSION_MAX: Duration = Duration::from_hours(1);
-/// How much earlier than it is due a job may send its heartbeat.
+/// A job may send its heartbeat up to this long before the due time.
 const JITTER: Duration = Duration::from_secs(1);
 
 /// The current time on both clocks, and the calendar.
@@ -179,7 +179,7 @@ impl Job {
         self.due.map(|(_, due)| due)
     }
 
-    /// When the last heartbeat arrived, if the monotonic clock reaches back that far.
+    /// When the last heartbeat arrived; `None` if that was before this node's monotonic clock started.
     pub(crate) fn arrived(&self, now: Now) -> Option<Time> {
         let age = crate::clock::micros(self.age(now));
         now.time.0.checked_sub(age).map(Time)
@@ -219,7 +219,7 @@ impl Job {
         let (age, extension) = (self.age(now), self.record.extension);
         let is_due =
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
-        // A job that has never reported may run at any time, so any downtime may have hidden a heartbeat.
+        // A job that has never reported may run at any time, including while this node was down.
         let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
         let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
@@ -271,7 +271,7 @@ impl Job {
                 why.to_owned(),
             );
         }
-        // Only a heartbeat ends an outage. A longer period, a pause or a change of the clock does not.
+        // Only a heartbeat ends an outage. Raising `every`, a pause or a clock change does not.
         let stays_down = self.record.is_missed && status.state != State::Up
             || self.record.last.is_none() && status.is_outage();
         if !stays_down && self.overdue(push, now).is_zero() {

@@ -108,7 +108,7 @@ impl Record {
         };
     }
 
-    /// Whether the job has always reported to the same node, too often for that to be chance.
+    /// Whether one node has received all of the job's heartbeats, and enough of them to rule out chance.
     pub(crate) fn has_one_receiver(&self) -> bool {
         self.receipts >= Some(RECEIPTS_MIN)
     }
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_run_survives_a_merge_with_a_successful_run_until_it_is_marked_as_handled() {
+    fn a_failure_stays_pending_across_merges_until_the_failure_is_settled() {
         let mut failed = Record::after(None, run(false), Wall(1));
         let both = merged(&failed, &Record::after(None, run(true), Wall(2)));
         assert_eq!(both.pending_failure(), Some("12 files ü"));

@@ -18,7 +18,8 @@ pub struct Terms {
     pub name: u64,
     /// How long a result is valid: two intervals, the timeout and a margin.
     pub good_for: Duration,
-    /// The Apdex threshold. Zero for a target that has no response times of its own.
+    /// The Apdex threshold, which is the longest response time that users are content with. It is zero for a
+    /// target that has no response times of its own.
     pub content: Duration,
 }
 
@@ -31,7 +32,7 @@ pub struct Seen {
     pub state: State,
     /// How long the check took; `None` unless it passed.
     pub passed: Option<Duration>,
-    /// Whether the result was conclusive and outside maintenance.
+    /// Whether the result counts towards uptime, which requires a conclusive check outside maintenance.
     pub counts: bool,
     /// No result is expected: the target is in maintenance, or waits for its first heartbeat.
     pub is_excused: bool,
@@ -50,11 +51,11 @@ pub(super) struct Accumulator {
     checked: Option<Wall>,
     /// No result was expected at the last check.
     is_excused: bool,
-    /// The period number and the observed milliseconds of the latest data that was saved and sent to peers.
-    /// Saves made after the last check result expired do not update this field.
+    /// What this node last saved and shared with peers: (period number, observed milliseconds). A save does
+    /// not update this field if the last check result had already expired.
     shared: Option<(u32, u64)>,
-    /// When the state taken over from the previous owner expires. Time in that state is counted only after
-    /// `trust` has moved this value to `until`, which happens if the target's history has recent data.
+    /// When the state inherited from the previous owner expires. Time in that state is not counted yet. If
+    /// the target's history has recent data, `trust` moves this value to `until`, which starts the count.
     inherited: Option<Wall>,
     /// The uptime, downtime and flags counted in this period. `saved` is the part that is already stored.
     counted: Cell,
@@ -171,7 +172,7 @@ impl Accumulator {
         }
     }
 
-    /// Records a result at `checked`. A gap begins if no further result arrives before this one expires.
+    /// Expects another result before the result from time `checked` expires. If none arrives, a gap begins.
     fn expect(&mut self, checked: Wall, is_excused: bool) {
         self.checked = (self.state != State::Paused).then_some(checked);
         self.is_excused = is_excused;
@@ -412,7 +413,7 @@ mod tests {
 
     /// In uptime-kuma #5401, single failed checks led to 99.92 % uptime without any outage.
     #[test]
-    fn a_single_failed_check_lowers_the_apdex_but_not_the_uptime() {
+    fn a_single_failed_check_does_not_lower_the_uptime() {
         let mut accumulator = up();
         accumulator.seen(&check(10, State::Up, Some(5)));
         accumulator.seen(&check(20, State::Up, None));
@@ -430,7 +431,7 @@ mod tests {
     }
 
     #[test]
-    fn paused_unknown_and_maintenance_count_neither_as_up_nor_as_down() {
+    fn time_in_a_pause_or_in_maintenance_counts_neither_as_up_nor_as_down() {
         let mut accumulator = up();
         accumulator.turned(Wall(10_000), State::Paused);
         assert_eq!(spans(&accumulator, 20), (10, 0));
@@ -445,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_jump_adds_no_uptime() {
+    fn a_clock_jump_adds_no_uptime_beyond_the_expiry_of_the_last_result() {
         let mut accumulator = up();
         accumulator.seen(&check(7_200, State::Up, Some(5)));
         assert_eq!(spans(&accumulator, 7_200), (27, 0));
@@ -454,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn response_times_come_only_from_checks_that_passed_while_the_target_was_up() {
+    fn failed_checks_do_not_affect_the_response_time_percentiles() {
         let mut accumulator = up();
         for at in 1..=100 {
             accumulator.seen(&check(at, State::Up, Some(if at > 97 { 900 } else { 10 })));

@@ -120,7 +120,7 @@ fn unseal(bytes: &[u8]) -> Option<&[u8]> {
     (hash64(content).to_le_bytes() == *sum).then_some(content)
 }
 
-/// Encodes a name's hash and a checksum as an entry of a `Names` block, as in file formats 1 and 2.
+/// Encodes a name's hash and a checksum as an entry of a `Names` block. File format 1 has the same entries.
 pub(super) fn entry_of(name: u64) -> [u8; BYTES] {
     let mut entry = [0; BYTES];
     entry[..8].copy_from_slice(&name.to_le_bytes());

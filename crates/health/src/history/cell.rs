@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_round_trips_in_every_ring() {
+    fn a_cell_round_trips_at_every_resolution() {
         for ring in Ring::ALL {
             let whole = cell(200, 99, [900, 1_000, 4_000, 9_000, 80_000]);
             let bytes = whole.encode(ring, 29_333_333);
@@ -259,7 +259,7 @@ mod tests {
         }
     }
 
-    /// Other uptime monitors show 100 % uptime despite an outage (cdnjs issue #381).
+    /// Guards against a bug of other monitors, which show 100 % uptime despite an outage (cdnjs issue #381).
     #[test]
     fn a_one_millisecond_outage_survives_rounding_in_a_weekly_cell() {
         let almost = Cell {
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn joining_cells_is_commutative_associative_and_idempotent() {
+    fn merging_cells_is_commutative_associative_and_idempotent() {
         let mut rng = Rng::new(3);
         for _ in 0..2_000 {
             let mut copy = || cell(rng.below(9) as u32, rng.below(3) as u32, [60; 5]);
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_of_a_month_are_near_those_of_all_its_checks() {
+    fn percentiles_aggregated_over_a_month_are_within_15_percent_of_the_exact_values() {
         let mut rng = Rng::new(11);
         let (mut all, mut hours) = (Vec::<u32>::new(), Vec::new());
         for hour in 0..720_u64 {
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn cells_decoded_from_arbitrary_bytes_stay_in_range_and_can_be_summed() {
+    fn a_cell_decoded_from_arbitrary_bytes_holds_no_more_time_than_its_period() {
         let mut rng = Rng::new(5);
         let mut cells = Vec::new();
         for _ in 0..20_000 {

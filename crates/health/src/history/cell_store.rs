@@ -21,8 +21,8 @@ const SPARE: usize = 6;
 /// The maximum number of targets in one file.
 const TARGETS_MAX: usize = 1 << 20;
 
-/// Where a target's cells (its observations, one per period) are in the file: (group number, index within the
-/// group). A group is [`GROUP`] targets that share blocks.
+/// The position of a target's history in the file, as (group number, index within the group). A group is
+/// [`GROUP`] targets whose history is stored in the same blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Location(u32, u8);
 
@@ -60,8 +60,8 @@ impl CellStore {
         });
         let mut cell_store = Self {
             pager,
-            // A restored backup may list a target at two locations. The later location has the newer history,
-            // and replaces the earlier one in this map.
+            // A restored backup may list a target at two locations. The higher location has the newer
+            // history. `names` is sorted by location, so the higher location wins in this map.
             locations: names
                 .iter()
                 .map(|(location, name)| (*name, *location))
@@ -159,8 +159,8 @@ impl CellStore {
         }
     }
 
-    /// Deletes the targets in `names` that have no data in the last eight days. Days on which no target was
-    /// recorded do not count.
+    /// Deletes the history of each target in `names` that has no data in the last eight days. Only days on
+    /// which some target was recorded count towards the eight.
     pub(super) fn forget_idle(&mut self, names: Vec<u64>) {
         let until_today = (Ring::Days, 0, Ring::Days.period_at(self.pager.now));
         let days: BTreeSet<u32> = (0..self.groups)
@@ -243,8 +243,8 @@ impl CellStore {
                 self.pager.remove(Key::Cells(group, ring, *old));
             }
         }
-        // The ring holds `capacity` past periods, and has extra room for future periods. A future period
-        // shows that the clock is or was wrong, so a future period must not evict a past one.
+        // A period in the future shows that the clock is or was wrong, so such a period must not evict a past
+        // one. The ring therefore holds `capacity` past periods, plus extra room for future ones.
         let is_past = |period: &u32| period.saturating_sub(1) <= now;
         let victim = if is_past(&period) && stored.partition_point(is_past) >= capacity {
             stored[0].min(period)
@@ -309,8 +309,8 @@ impl CellStore {
         let Some(finer) = ring.finer() else {
             return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
-        // Stored sums are rounded, so queries at different resolutions would disagree. For periods that
-        // overlap the last hour, therefore, always recompute the sum from the shorter periods.
+        // Stored sums are rounded, so queries at different resolutions would disagree. If the period overlaps
+        // the last hour (`is_recent`), always recompute its sum from the shorter periods.
         let now = self.pager.now;
         let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
         let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);

@@ -19,7 +19,7 @@ const SETTLE: Duration = Duration::from_secs(30);
 const ASLEEP: Duration = Duration::from_secs(5);
 /// The longest downtime that `History::keep_first_absence` records for a node whose file has no [`LastRun`].
 const FIRST_ABSENCE: Duration = Duration::from_hours(1);
-/// How many milliseconds may go unrecorded when a target changes owners, without counting as a gap.
+/// The time, in milliseconds, that a change of owner may leave unrecorded without causing a gap.
 const TAKEOVER: i64 = 5_000;
 
 #[derive(Debug)]
@@ -50,7 +50,8 @@ pub(super) struct Gaps {
     /// The start and end of the last time that this node was stopped or asleep. Kept until `settled_at`.
     absence: Option<(Wall, Wall)>,
     settled_at: Time,
-    /// When this node or a peer last returned from an absence. Peers can only fill gaps that began earlier.
+    /// When this node or a peer last returned from an absence. A peer's history can fill only a gap that
+    /// began before this time.
     returned_at: Wall,
     /// The period of this node's first result, if the node started with a new history file and no peers.
     began_alone: Option<u32>,
@@ -85,8 +86,8 @@ impl Gaps {
     /// takeover, and `good_for` how long a result is valid.
     pub(super) fn estimate_last_check(&self, at: Wall, good_for: Duration) -> Wall {
         let absent_ms = self.absence.map_or(0, |(from, until)| until.0 - from.0);
-        // The target's last check may have run up to one interval before this node stopped or slept. If the
-        // node was away for long, assume this worst case. The interval is estimated as a third of `good_for`.
+        // If this node was stopped or asleep for longer than `TAKEOVER`, assume the worst case: the last
+        // check ran a whole interval before the absence. Estimate the interval as a third of `good_for`.
         let interval_ms = if absent_ms > TAKEOVER {
             good_for.as_millis() as i64 / 3
         } else {
@@ -217,8 +218,9 @@ impl History {
         if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
             return;
         }
-        // Only time that the peer observed itself fills a gap, so find how much of the record came from this
-        // node. Prefer the amount that was sent, because the local copy keeps growing while disconnected.
+        // Only time that the peer observed itself fills a gap, so compute `shared`, the part of the record
+        // that came from this node. Use the amount that this node sent, if that amount is known. The stored
+        // cell is only a fallback, because it keeps growing while this node is disconnected.
         let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
         let shared =
             shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
@@ -241,8 +243,8 @@ impl History {
                 || self.by_name.is_empty())
     }
 
-    /// If gaps are not stored yet and the file has no [`LastRun`], writes one with the start of the downtime.
-    /// Without it, a restarted node would infer its stop time from the newest history, and miss the gaps.
+    /// Writes a [`LastRun`] with the start of the downtime, if the file has none and gaps are still unstored.
+    /// Without that record, a restart would take the newest history as the stop time, and miss the gaps.
     pub(super) fn keep_first_absence(&mut self) {
         if self.last_run.is_none() && !self.gaps.pending.is_empty() {
             let until = Wall(self.wall.0 - FIRST_ABSENCE.as_millis() as i64);

@@ -45,8 +45,8 @@ impl LastRun {
     }
 }
 
-/// When the previous process stopped, according to `last_run`. A file from an older release lacks that
-/// record, so the end of the file's last five-minute period is used. For a new file, returns the Unix epoch.
+/// Returns the time at which the previous process stopped. A file from an older release has no `last_run`, so
+/// the end of the file's last five-minute period is used. For a new file, returns the Unix epoch.
 pub(super) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
         Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),

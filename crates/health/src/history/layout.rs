@@ -5,9 +5,9 @@ use std::sync::Arc;
 /// The live nodes and the replicas of every target, as one node sees them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Layout {
-    /// This node knows the cluster's targets and has taken its share of them.
+    /// Whether this node has joined: it knows the cluster's targets and has taken its share of them.
     pub(super) is_joined: bool,
-    /// Some member does not respond, and may be checking targets on its own.
+    /// Whether some member is unresponsive. Such a member may be checking targets without this node knowing.
     pub(super) lacks_members: bool,
     /// The names of the other live nodes, sorted.
     pub(super) peers: Vec<Arc<str>>,

@@ -46,10 +46,10 @@ pub type Slice = (Ring, u32, u32);
 pub enum Message {
     /// Cells to store.
     Cells(Vec<Record>),
-    /// Requests all history of these targets from the given hour on. Used only with older releases.
+    /// Requests history from a peer of an older release. Each entry is (target's name hash, first hour).
     Pull(Vec<(u64, u32)>),
-    /// A request number, ranges of periods, and the name hashes of the targets to read. If the extension
-    /// carries checksums, the receiver compares those with its own instead.
+    /// A query for history, as (request number, ranges of periods, name hashes of the targets). If the
+    /// message's extension carries checksums, the receiver compares those with its own instead.
     Request(u64, Vec<Slice>, Vec<u64>),
     /// The response to the request with this number.
     Response(u64, Vec<Record>),
@@ -69,7 +69,7 @@ pub(super) struct Extension {
     pub(super) copied: Option<u64>,
     /// The time span in which the sender has lost data.
     pub(super) gap: Option<(Wall, Wall)>,
-    /// The sender has a synchronized copy and has lost nothing, so it can replace the receiver's lost data.
+    /// Whether the sender can replace the receiver's lost data, because its own copy is synced and intact.
     pub(super) can_repair: bool,
     /// In a request to compare copies: each target's name hash, with a checksum of its cells in each ring.
     pub(super) digests: Vec<(u64, [u64; 4])>,
@@ -205,7 +205,7 @@ impl Message {
         w.finish()
     }
 
-    /// Whether these bytes are a query from a peer, which has a lower priority than replication.
+    /// Whether these bytes are a peer's query to read history. Reads have a lower priority than replication.
     #[must_use]
     pub fn is_read(bytes: &[u8]) -> bool {
         let mut r = Reader::new(bytes);
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn every_message_round_trips_and_an_unknown_kind_is_skipped() {
+    fn decoding_restores_every_known_kind_of_message_and_skips_an_unknown_kind() {
         for message in messages() {
             let bytes = message.encode_with(&extension());
             assert!(

@@ -23,7 +23,7 @@ pub enum Format {
     Current,
     /// Format 1; see [`History::import`].
     One,
-    /// A newer format, or no history at all.
+    /// A newer format, or a file that is not a history file.
     Unknown,
 }
 
@@ -92,16 +92,16 @@ impl History {
         let Some(location) = self.cell_store.location(name) else {
             return;
         };
-        // Estimate when the file's writer stopped. `written` may be up to an hour late, or in the future.
+        // Estimate when the old process stopped. `written` may be up to an hour too late, or in the future.
         let stopped = if self.wall <= written {
             self.wall
         } else {
             Wall(written.0 - Ring::Hours.period_ms())
         };
         for ring in Ring::ALL {
-            // The file stores only a one-byte tag of each period number, so try the periods near both the
-            // file's time and the clock, as either may be wrong. For `Minutes`, try only the file's time,
-            // because five-minute tags repeat every 3 weeks.
+            // The file stores only a one-byte tag of each period number. Either the file's time or the clock
+            // may be wrong, so try the periods near both. For `Minutes`, try only the file's time, because
+            // the tags of five-minute periods repeat every 3 weeks.
             let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
             for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
                 let mut has_begun = false;

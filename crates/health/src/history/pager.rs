@@ -114,8 +114,8 @@ impl Pager {
         self.header_on_disk = self.read_header();
         let Some(header) = self.header_on_disk else {
             self.header.blocks = self.end;
-            // The header is unreadable, but holds no history. If the file has blocks, count the damage but
-            // mark no time as lost (`Key::Free`). If the file has none, mark all history as lost.
+            // The header is unreadable. If the file has blocks, the history survives in them, so count the
+            // damage but mark no time as lost (`Key::Free`). If it has no blocks, mark all history as lost.
             return self.damage((self.end > 0).then_some(Key::Free));
         };
         self.header = header;
@@ -233,7 +233,8 @@ impl Pager {
 
     fn allocate(&mut self, key: Key) {
         let reused = match key {
-            // Target names are stored twice. Skip 8 blocks, so the two copies never share a disk page.
+            // Target names are stored twice, and the other copy already exists. Leave 8 blocks free before
+            // this copy, so that the two copies never share a disk page.
             Key::Names(group, copy) if self.index.contains_key(&Key::Names(group, copy ^ 1)) => {
                 (self.end..self.end + 8).for_each(|position| self.release(position));
                 self.end += 8;
@@ -323,7 +324,7 @@ impl Pager {
             .collect()
     }
 
-    /// The next piece of a copy of the file, with its offset. Unwritten blocks are included.
+    /// Returns the next piece of the exported file as (offset, bytes), including blocks not yet on disk.
     pub(super) fn export(&mut self, export: &mut Export) -> Option<(u64, Vec<u8>)> {
         let keys = self.keys_after(export.after?);
         export.after = keys.last().copied();

@@ -144,7 +144,7 @@ impl History {
         );
     }
 
-    /// Responds to a peer's read.
+    /// Responds to a peer's query with this node's history of the targets in `names`.
     pub(super) fn serve(&mut self, peer: &Arc<str>, number: u64, slices: &[Slice], names: &[u64]) {
         let (mut records, mut extension) = (Vec::new(), self.extension(peer));
         for name in names.iter().take(NAMES_MAX) {

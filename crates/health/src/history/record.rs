@@ -16,10 +16,10 @@ pub enum Note {
     Terms(Slot, Terms),
     /// This node has checked a target that it owns.
     Seen(Slot, Seen),
-    /// This node became the target's owner at the given time. If the target has recent history, the given
-    /// state is recorded until this node's first check, but for no longer than the given duration.
+    /// A takeover, as (slot, time, previous owner's state, limit). If the target has recent history, that
+    /// state is trusted and recorded until this node's first check, but for no longer than the limit.
     Trusted(Slot, Wall, State, Duration),
-    /// This node has become the owner of a target that has been checked before.
+    /// Checks of a target resume on this node, which has become its owner. The target was checked before.
     Resumed {
         /// The target.
         slot: Slot,
@@ -27,7 +27,7 @@ pub enum Note {
         at: Wall,
         /// The time of the target's last transition.
         since: Wall,
-        /// No result is expected; see [`Seen::is_excused`].
+        /// Whether the target is excused from having results, as in maintenance; see [`Seen::is_excused`].
         is_excused: bool,
     },
     /// The target keeps being yielded from node to node, and has had no valid result for some time.
@@ -94,7 +94,7 @@ impl History {
                 self.trust(slot);
             }
             Note::StateChanged(name, at, to) => {
-                // The change may be old, or timed by another node's clock, so clamp it to this period.
+                // The state change may be old, or timed by another node's clock. Clamp `at` to this period.
                 let at = self
                     .corrected_time(at)
                     .max(Ring::Minutes.start(self.period))

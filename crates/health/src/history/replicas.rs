@@ -17,7 +17,7 @@ pub struct Replicas<'a> {
     view: &'a View,
     /// The live members whose release supports targets that are restricted to zones (`from`).
     members: Vec<Member>,
-    /// So many nodes are dead that all copies of some target's history may be lost.
+    /// Whether so many nodes are dead that all copies of some target's history may be lost.
     may_be_lost: bool,
 }
 
@@ -56,7 +56,7 @@ impl<'a> Replicas<'a> {
         }
     }
 
-    /// A target's replicas: up to three nodes, and none on a standalone node.
+    /// Returns the nodes that keep a target's history: up to three in a cluster, and none if standalone.
     pub fn of(&self, row: &Row) -> impl Iterator<Item = &Arc<str>> + use<'_, 'a> {
         let mut owners = self.view.owners(row.slot);
         let first = [owners.next(), owners.next()];
@@ -104,7 +104,8 @@ impl<'a> Replicas<'a> {
         (me, silent): (&Arc<str>, &[Arc<str>]),
         now: Option<Wall>,
     ) {
-        // If the target's zones are unreachable, their nodes may be recording results that this node lacks.
+        // A target may be restricted to zones that this node cannot reach. The nodes in those zones may be
+        // recording results that this node lacks, so the history is marked as partial below.
         let is_unreachable = row.has_no_live_node()
             || self.view.cluster_view().is_some()
                 && row.locations().is_some()

@@ -34,7 +34,7 @@ pub(super) struct Replication {
     links: BTreeMap<Arc<str>, Link>,
     /// An ID that changes when this node may have lost data. Peers then offer all their history again.
     pub(super) session: u64,
-    /// A checksum of the names of the targets whose history this node must keep.
+    /// A checksum of this node's share: the names of the targets whose history this node must keep.
     share: u64,
     /// The targets of which this node is a replica, but whose history may not have arrived from peers yet.
     pub(super) incoming: BTreeSet<u64>,
@@ -49,7 +49,7 @@ struct Link {
     /// The peer's session ID, which changes when the peer may have lost data. `None` until the ID is known.
     /// `Some(None)` if the peer runs an older release, which has no sessions, checksums or acknowledgements.
     session: Option<Option<u64>>,
-    /// A checksum of the names of the targets whose history the peer must keep.
+    /// A checksum of the peer's share: the names of the targets whose history the peer must keep.
     share: u64,
     /// The targets whose checksums are to be sent to the peer, in file order so that each block is read once.
     offers: BTreeSet<(Location, u64)>,
@@ -157,7 +157,7 @@ impl History {
             self.gaps.unsettle(self.now);
         }
         if this.layout.peers.len() > old.peers.len() {
-            // A peer has returned. Save and send the current period now, to show that checks continued.
+            // A peer has returned. Send the current period now, to show the peer that checks continued.
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
@@ -228,7 +228,7 @@ impl History {
         self.replication.for_replicas(name, |_, link| {
             let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
-            // If unsent five-minute periods have already expired, compare the target's whole history.
+            // If the oldest unsent period has already expired, offer the target's whole history instead.
             if period - *first >= Ring::Minutes.count() {
                 link.offers.insert((location, name));
             }
@@ -373,7 +373,7 @@ impl History {
         hash64(&bytes)
     }
 
-    /// This node's state, as it is attached to messages for this peer.
+    /// Builds the extension for a message to `peer`, which describes this node's replication state.
     pub(super) fn extension(&self, peer: &Arc<str>) -> Extension {
         let link = self.replication.links.get(peer);
         let header = self.cell_store.pager.header;
@@ -502,7 +502,7 @@ impl History {
                 .extend(response.wanted.into_iter().take(4 * GROUP).rev());
             link.is_settled |= response.copied == Some(this.share);
             (link.gap, link.can_repair) = (response.gap, response.can_repair);
-            // A late response carries an outdated clock reading, so use only prompt ones.
+            // Sample the peer's clock only from a prompt response. A late response has an outdated reading.
             if now.since(request.sent_at) < RETRY_MAX
                 && !Defect::TrustsLocalClock.is_in(self.defect)
             {

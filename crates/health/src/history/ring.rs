@@ -85,8 +85,7 @@ impl Ring {
         Wall(i64::from(period) * self.period_ms())
     }
 
-    /// For a query of the time from `now - over` to `now`: the finest ring that covers that time, and the
-    /// first period to read.
+    /// Returns the finest ring that covers the time from `now - over` to `now`, and the first period to read.
     #[must_use]
     pub fn for_the_last(over: Duration, now: Wall) -> (Self, u32) {
         let millis = i64::try_from(over.as_millis()).unwrap_or(i64::MAX);
@@ -122,7 +121,7 @@ mod tests {
             assert_eq!(found, ring, "{secs} s");
             let span = (now.0 - ring.start(from).0) / 1_000;
             let most = i64::try_from(secs).unwrap() + ring.period_ms() / 1_000;
-            // A year may span 54 weekly periods, of which 53 are kept, so up to a week is omitted.
+            // A year may span 54 weeks, but only 53 are kept. The result may thus be up to a week too short.
             let least = i64::try_from(secs).unwrap() - 7 * 86_400 * i64::from(ring == Ring::Weeks);
             assert!((least..=most).contains(&span), "{secs} s: {span}");
         }

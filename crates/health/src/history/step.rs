@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_scale_is_monotonic_and_accepts_any_value() {
+    fn a_longer_response_time_never_gets_a_lower_step() {
         let mut last = Step::NONE;
         for micros in [0, 49, 50, 51, 900, 1_000, 59_000_000, 150_000_000, u32::MAX] {
             let step = Step::of(micros);

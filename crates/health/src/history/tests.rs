@@ -260,7 +260,7 @@ fn exchange(a: &mut Keeper, b: &mut Keeper, targets: u64) -> usize {
 }
 
 #[test]
-fn an_outage_is_saved_as_soon_as_it_begins_and_survives_a_crash() {
+fn an_outage_survives_a_crash_right_after_it_begins() {
     let mut node = Keeper::new();
     node.check(0..1, State::Up, 20);
     node.check(0..1, State::Down, 0);
@@ -278,7 +278,7 @@ fn an_outage_is_saved_as_soon_as_it_begins_and_survives_a_crash() {
 }
 
 #[test]
-fn a_wrong_clock_deletes_no_history_and_recording_resumes_once_it_is_corrected() {
+fn a_temporarily_wrong_clock_deletes_no_history() {
     for days in [1, 93, 371, 3_650, -1, -93, -371, -20_000] {
         for is_restart in [false, true] {
             let mut node = Keeper::after_a_year();
@@ -321,12 +321,12 @@ fn a_new_replica_with_a_wrong_clock_receives_all_history() {
 }
 
 #[test]
-fn a_year_of_one_target_takes_under_five_kibibytes() {
+fn a_year_of_history_takes_under_five_kibibytes_per_target() {
     assert!(Keeper::after_a_year().file.size() / (block::GROUP as u64) < 4_700);
 }
 
 #[test]
-fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
+fn a_damaged_file_loses_at_most_one_period_per_damaged_block() {
     let mut node = Keeper::new();
     node.check(0..2, State::Down, 7_000);
     node.handle(Input::Checkpoint);
@@ -349,7 +349,6 @@ fn damage_anywhere_is_reported_and_loses_only_the_damaged_blocks() {
         let mut damaged = Keeper::open(file, node.wall);
         damaged.handle(Input::Tick);
         assert!(damaged.history.totals().damaged > 0, "{range:?}");
-        // After another restart the file has no damaged blocks, but still records the loss.
         let mut again = damaged.restarted(0);
         assert_eq!(again.history.totals().damaged, 0);
         let after = again.read_history(1, &Ring::ALL);
@@ -380,7 +379,7 @@ fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
 }
 
 #[test]
-fn thousands_of_targets_are_copied_and_nodes_with_equal_copies_exchange_only_checksums() {
+fn history_that_was_copied_to_a_peer_is_not_sent_again_after_a_restart() {
     let (mut a, mut b) = (Keeper::new(), Keeper::new().restarted(1_800_000));
     a.check(0..2_000, State::Down, 1_800);
     a.check(0..2_000, State::Paused, 0);
@@ -391,7 +390,7 @@ fn thousands_of_targets_are_copied_and_nodes_with_equal_copies_exchange_only_che
 }
 
 #[test]
-fn an_unresponsive_peer_delays_readiness_for_ten_seconds_and_results_stay_partial() {
+fn a_node_with_an_unresponsive_peer_becomes_ready_with_partial_history_after_ten_seconds() {
     let mut node = Keeper::new();
     node.set_layout("a", &["a", "b"], 0..1);
     node.advance(9_999);
@@ -475,7 +474,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
 }
 
 #[test]
-fn a_full_disk_loses_history_only_if_the_node_restarts_and_the_loss_is_reported() {
+fn history_that_a_full_disk_rejects_is_saved_once_there_is_space() {
     for is_full_from_the_start in [true, false] {
         let mut node = Keeper::new();
         node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });
@@ -514,7 +513,7 @@ fn fifty_targets_with_frequent_outages_write_under_15_mb_a_day() {
 }
 
 #[test]
-fn a_deleted_target_is_forgotten_after_a_week_of_recording_but_not_after_a_clock_jump() {
+fn a_deleted_targets_history_expires_by_recorded_days_instead_of_by_the_clock() {
     let mut node = Keeper::new();
     node.check(0..3, State::Up, 10);
     node.handle(Input::Notes(vec![Note::Gone(Slot(1)), Note::Gone(Slot(2))]));
@@ -529,7 +528,7 @@ fn a_deleted_target_is_forgotten_after_a_week_of_recording_but_not_after_a_clock
 }
 
 #[test]
-fn a_state_from_the_previous_owner_counts_as_uptime_only_if_it_was_recorded_recently() {
+fn the_previous_owners_state_counts_as_uptime_only_if_the_target_has_recent_history() {
     for (pause, up) in [(0, 3_660), (DAY, 60)] {
         let mut node = Keeper::new();
         node.check(0..1, State::Up, 60);
@@ -554,7 +553,7 @@ fn dropped_check_results_mark_the_history_as_partial() {
 }
 
 #[test]
-fn an_outage_in_the_status_always_lowers_the_uptime_unless_maintenance_excluded_it() {
+fn reconcile_adds_an_outage_that_the_history_lacks_unless_maintenance_excluded_it() {
     let status = Status::new(Wall(0))
         .changed(State::Down, Wall(BEGIN + 10_000), Reason::Refused, None, 1)
         .changed(State::Up, Wall(BEGIN + 40_000), Reason::None, None, 2);
@@ -597,7 +596,7 @@ fn syncing_a_damaged_file_with_a_new_peer_leaves_the_history_partial_on_both() {
 }
 
 #[test]
-fn targets_appended_to_an_export_are_restored_and_supersede_stale_copies() {
+fn history_appended_to_an_export_replaces_the_exported_history_of_the_same_target() {
     let year = Keeper::after_a_year().read_history(0, &Ring::ALL);
     let mut node = Keeper::new();
     node.check(0..2, State::Down, 7);
@@ -638,8 +637,8 @@ fn standalone_node() -> Keeper {
 
 #[test]
 fn a_crash_or_sleep_marks_history_partial_only_if_a_result_may_have_expired() {
-    // A check result is valid for 10 s. A crashed node assumes that its last check ran a whole interval
-    // before the crash, so 8 s of downtime already make the history partial.
+    // Each case is (seconds away, partial after a sleep, partial after a crash). A result is valid for 10 s.
+    // After a crash, 8 s suffice, because the node assumes that its last check ran one interval earlier.
     for (seconds, after_sleep, after_crash) in [
         (0, false, false),
         (5, false, false),

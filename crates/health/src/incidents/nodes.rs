@@ -21,7 +21,7 @@ const UNSTEADY_FOR: Duration = Duration::from_mins(1);
 pub(super) struct Unsteady {
     until: Time,
     is_absent: bool,
-    /// How often the member has gone missing. Resets once the member has been present for [`UNSTEADY_FOR`].
+    /// How many times the member has gone missing. Resets after it has been present for [`UNSTEADY_FOR`].
     absences: u32,
 }
 
@@ -96,8 +96,8 @@ impl Incidents {
                     continue;
                 }
                 true => Subject::returned_node(&name, wall),
-                // The absent node is unknown, but this node has just started and may not know all members
-                // yet. Keep the incident open.
+                // The node with the incident is not a known member. But this node has just started, and may
+                // not know all members yet, so keep the incident open.
                 false if has_just_started => continue,
                 false => Subject::forgotten(&id, wall),
             };
@@ -148,7 +148,8 @@ impl Incidents {
             let (text, zone) = (Some(text.into()), zone.cloned());
             absent.insert(Arc::clone(name), Why { text, zone });
         };
-        // Alert about a live node only if another node is alive. A lone node alerts about its targets' gaps.
+        // A live node with overdue checks or no reachable target counts as absent only if a second node is
+        // alive. A lone node raises alerts about the gaps in its targets' checks instead.
         let is_live_peer =
             |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
         for name in presence.late.iter().filter(|name| is_live_peer(name)) {

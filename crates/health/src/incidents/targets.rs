@@ -20,8 +20,8 @@ use crate::row::OpenRow;
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// If a node first learns of an outage when it is this old, a partition or restart delayed the news. The
-/// outage may already be over.
+/// The age from which an outage is old news. If a node first learns of an outage this late, a partition or
+/// restart delayed the news, and the outage may already be over.
 const OLD: Duration = Duration::from_secs(10);
 /// How long to wait for a check to confirm an [`OLD`] outage. After that, sinks are notified anyway.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);
@@ -36,13 +36,13 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
-        // Store when each absent peer went missing, but only if the live nodes are not a majority. In a
-        // majority, the other live nodes remember those times while this node restarts.
+        // Store the time at which each absent peer went missing, but only if the live nodes are not a
+        // majority. In a majority, the other live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
         let servers = verdicts.uplink().responded_servers();
         let servers = servers.map(|hash| (SERVERS_RESPONDED.into(), Wall(hash.cast_signed())));
-        // Store when each absent zone was lost. The zone's nodes read this time when they return.
+        // Store the time at which each absent zone was lost, so that its nodes can read it when they return.
         let zones =
             (self.absences.starts()).filter(|(id, _)| alerts::node_as_zone(&id[1..]).is_some());
         let zones =
@@ -159,9 +159,9 @@ impl Incidents {
             return cause;
         };
         let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
-        // The owner's report of a zone's failure is late. This keeps an open gap open, because over a lossy
-        // link the gap's first cause comes and goes. The failure must be current, because a zone that was
-        // absent may still show a failure that ended long ago.
+        // A late report from the owner keeps an open gap open, because over a lossy link the gap's first
+        // cause comes and goes. This applies only if the zone's failure is current: a zone that was absent
+        // may still show a failure that ended long ago.
         let is_current = verdicts.has_current_failure(cx, slot);
         let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
@@ -242,7 +242,8 @@ impl Incidents {
                     || !self.core.has_outage(row.name())
                     || self.core.has_gap(row.name())
                     || is_reconnected && cx.owns(slot));
-            // A target that passed a check on this node counts as recovering, even after a handover.
+            // Once a down target has passed a check on this node, treat the target as recovering. Keep doing
+            // so after this node has handed the target over (`Role::None`).
             let active = &cx.active[slot.index()];
             let has_passed =
                 active.counters.successes > 0 || was_recovering && active.role == Role::None;
@@ -326,7 +327,7 @@ fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
         && (active.last_start < since || active.counters.successes > 0)
 }
 
-/// The earliest time at which a gap can have begun: the last state change due to a result or a pause.
+/// Returns the earliest possible start of a gap: the time of the last state change by a result or a pause.
 fn gap_floor(row: &OpenRow) -> Wall {
     let mut transitions = row.status.recent.iter();
     let last = transitions.rfind(|it| it.to != State::Unknown || it.reason != Reason::None);

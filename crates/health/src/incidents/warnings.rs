@@ -76,7 +76,7 @@ impl Incidents {
             match warning {
                 Warning::Certificate(..) => certificate = Some(warning),
                 Warning::Slow(..) => slow = Some(warning),
-                // Drop a partial-outage warning. It dates from when the target was checked from each zone.
+                // This warning is left over from when the target was checked from each zone, so drop it.
                 Warning::Partial(_) => {}
             }
         }
@@ -124,7 +124,8 @@ impl Incidents {
             }
             Some(Warning::Certificate(_, now)) => now > steps,
             // The certificate is unchanged, but no longer causes a warning. End the warning only if
-            // `cert_valid_for` has changed. If it has not, this node's clock is behind the one that warned.
+            // `cert_valid_for` has changed. With an unchanged setting, the only cause is that this node's
+            // clock is behind the clock of the node that raised the warning.
             _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for)),
         };
         if is_replaced { found } else { stored }
@@ -154,7 +155,8 @@ impl Incidents {
             return stored.filter(|_| !passed);
         };
         let Some(took) = probed.latency.filter(|_| passed) else {
-            // A failed check resets a run of fast responses, but not a run of slow ones.
+            // The check failed or has no latency. Reset a run of fast checks, so that only consecutive fast
+            // checks end a warning. A run of slow checks continues.
             if !streak.0 {
                 streak.1 = 0;
             }

@@ -23,7 +23,8 @@ pub enum Key {
 }
 
 impl Key {
-    /// Marks a store that was restored from a backup. Every release, old or new, deletes this key at startup.
+    /// The key whose presence shows that the disk was restored from a backup. Every release, old or new,
+    /// deletes this key at startup.
     pub const RESTORED: Self = Self::Alert(Vec::new());
 
     /// The key's bytes on disk: a letter for the kind, then the name. This encoding must never change.
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_key_is_read_from_disk_as_it_was_written() {
+    fn keys_round_trip_through_their_disk_encoding() {
         let keys = [
             Key::Origin,
             Key::Status("a".into()),

@@ -17,8 +17,8 @@ use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
 impl Node {
-    /// Begins the boot from the stored records. They include the targets created through the API and, in a
-    /// cluster, those of the config file.
+    /// Begins the boot from the stored records. The records hold the targets that were created through the
+    /// API. In a cluster, they also hold the targets of the config file.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records, &self.config_sync);
         let is_first_boot = saved.members.is_none();
@@ -86,7 +86,7 @@ impl Node {
                 Some(Kind::Definition(Source::Api, name)) => api.extend(self.api_definition(&name)),
                 Some(Kind::Unable(_, target)) => {
                     self.stored(&key);
-                    // Take back a target that this node yielded. The restart may have fixed the cause.
+                    // If this node yielded the target, take it back: the restart may have fixed the cause.
                     self.verdicts(|it, cx| it.take_back_target(cx, &target));
                 }
                 // Skip statuses. Each status is read later, when its target is added.

@@ -21,8 +21,8 @@ pub struct Config {
     pub fresh_origin: Origin,
     /// The minimum time between two published views, unless a request is waiting. Default 50 ms.
     pub view_every: Duration,
-    /// The most targets that one input processes for a revision or a change of members. At least 1. Default
-    /// 1,000.
+    /// The most targets that are processed per input while a revision or a change of members is applied. At
+    /// least 1. Default 1,000.
     pub slice: usize,
     /// Name, address and peers. Default: a standalone node.
     pub cluster: ClusterConfig,

@@ -154,7 +154,8 @@ impl Node {
 
     fn acquired(&mut self, slot: Slot) {
         self.pause_or_resume(slot);
-        // Merge concurrent versions of the status. Only an owner can, and the previous owner may not have.
+        // Only an owner can merge concurrent versions of a status, and the previous owner may have left some
+        // unmerged. Merge them now.
         self.verdicts(|it, cx| it.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
         let (active, defect) = (&self.shared.active[slot.index()], self.shared.defect);

@@ -31,8 +31,8 @@ impl Node {
         if before.is_none() && winner.is_none() {
             return;
         }
-        // The owner deletes a removed target's store entries. For a push target, so does the first standby,
-        // in case the owner has just died. Otherwise a new job with the same name could inherit the entries.
+        // The owner deletes a removed target's store entries. For a push target, the first standby deletes
+        // them too, in case the owner has just died. A new job of the same name would inherit leftovers.
         let cleans_up = self.push_targets.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = cleans_up || self.owns(slot);
         self.push_targets.define(slot, winner);
@@ -133,8 +133,8 @@ impl Node {
             return;
         }
         let bytes = targets::encode(&mut self.shared.cluster, &after);
-        // The definition is unchanged, but the store may have rewritten it into a new allocation. Return only
-        // if the row shares the current allocation. Updating the row frees the old allocation.
+        // The store may have rewritten an unchanged definition into a new allocation. Return if the row
+        // already shares that allocation. If not, the row is updated below, which frees the old allocation.
         if *before == after && self.row(slot).keeps(&bytes) {
             return;
         }
@@ -215,7 +215,7 @@ impl Node {
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
-        // Clear the target's votes on any node, because a former owner may collect votes during a handover.
+        // Clear the votes even if this node is not the owner: a former owner collects votes in a handover.
         self.verdicts(|it, cx| it.remove(cx, slot));
         self.shared
             .cluster
@@ -243,7 +243,7 @@ impl Node {
     /// Applies a status that was added, changed or deleted in the store.
     pub(super) fn status_stored(&mut self, name: &Arc<str>) {
         let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
-            // A status can arrive before its definition, or after the definition's deletion.
+            // The target is unknown, because the status arrived before the definition or after its deletion.
             if !self.orphans.status_stored(&self.shared.context(), name) {
                 self.events.remove(name);
             }
@@ -351,7 +351,8 @@ impl Node {
     /// Makes a target's status agree with whether it is paused.
     pub(super) fn pause_or_resume(&mut self, slot: Slot) {
         let row = self.row(slot);
-        // Do nothing if the row does not show the latest pause change yet. It is updated later this turn.
+        // Do nothing during the boot, or while the row lacks the latest pause change. In the second case,
+        // `apply_pauses` updates the row later in this turn.
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
@@ -483,8 +484,8 @@ impl Node {
     fn replace_row(&mut self, row: Row) {
         let slot = row.slot;
         self.put(row);
-        // Update the checksum of the owner's targets, which includes the node that wrote each status. A row
-        // that is masked as `unknown`, because its zones have no live node, does not record that node.
+        // The checksum of an owner's targets includes the node that wrote each status. A row that is masked
+        // as `unknown` (its zones have no live node) does not name that node, so update the checksum.
         self.scheduler(|it, cx| it.count_assignment(cx, slot));
     }
 }

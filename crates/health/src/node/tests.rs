@@ -257,7 +257,7 @@ fn many(n: u32) -> Vec<Arc<Definition>> {
 }
 
 #[test]
-fn a_target_goes_up_on_its_first_pass_down_after_fall_failures_and_up_after_rise_passes() {
+fn a_targets_state_follows_the_fall_and_rise_thresholds() {
     let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     assert_eq!(harness.state("web"), State::Up);
@@ -344,7 +344,7 @@ fn the_status_of_a_removed_target_is_deleted_from_disk() {
 }
 
 #[test]
-fn an_api_response_follows_the_disk_write_and_the_view_update() {
+fn an_api_response_is_sent_only_once_the_write_is_on_disk_and_in_the_view() {
     let mut harness = Harness::fresh();
     harness.disk_works = false;
     harness.handle(Input::Put(Request(7), every_second("web")));
@@ -389,7 +389,7 @@ fn the_api_can_replace_and_delete_only_targets_that_it_created() {
 }
 
 #[test]
-fn a_file_target_shadows_an_api_target_until_it_is_removed_from_the_file() {
+fn an_api_target_is_shadowed_only_while_the_file_defines_the_same_name() {
     let mut harness = Harness::fresh();
     harness.handle(Input::Put(Request(1), every_second("web")));
     harness.load(&[definition("web")]);
@@ -461,7 +461,7 @@ fn an_outcome_of_a_removed_target_is_dropped() {
 }
 
 #[test]
-fn at_the_concurrency_limit_targets_take_turns_and_skipped_checks_are_counted() {
+fn at_the_concurrency_limit_all_targets_are_checked_about_equally_often() {
     let config = Config {
         in_flight_max: 10,
         ..Config::default()
@@ -518,7 +518,7 @@ fn a_stall_of_the_process_causes_no_burst_of_checks() {
 }
 
 #[test]
-fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
+fn after_a_clock_jump_every_target_is_checked_at_least_half_an_interval_apart() {
     for jump in [3_600_000, -3_600_000, 350, -350] {
         let mut harness = Harness::with(&many(100));
         harness.run_for(3 * SECOND);
@@ -540,7 +540,7 @@ fn the_wall_clock_may_jump_without_extra_checks_or_lost_targets() {
 }
 
 #[test]
-fn no_target_goes_down_when_all_time_out_because_the_uplink_may_be_lost() {
+fn a_standalone_node_marks_no_target_down_while_every_target_times_out() {
     let mut harness = Harness::with(&many(100));
     harness.run_for(3 * SECOND);
     (0..100).for_each(|i| harness.set(&format!("t{i}"), TIMEOUT));
@@ -579,7 +579,7 @@ fn a_concurrency_limit_of_zero_is_rejected() {
 }
 
 #[test]
-fn unreadable_records_are_counted_and_the_rest_is_used() {
+fn an_unreadable_record_does_not_prevent_restoring_the_other_records() {
     let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
@@ -615,7 +615,7 @@ fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check()
     harness.run_for(2 * SECOND);
     harness.starts.clear();
     harness.hang = true;
-    // The timeout equals the interval, so each outcome arrives 2 ms after the next due time.
+    // Simulate checks whose timeout equals the interval: each result arrives just after the next due time.
     for _ in 0..4 {
         while harness.hung.is_empty() {
             harness.run_for(Duration::from_millis(1));
@@ -640,7 +640,7 @@ fn loading_many_rarely_checked_targets_does_not_delay_frequently_checked_ones() 
         })
     });
     harness.load(&many(10).into_iter().chain(rare).collect::<Vec<_>>());
-    // Every tick is late, so all checks are queued.
+    // Tick only every 50 ms. Every tick is then late, so all checks go through the queue.
     harness.starts.clear();
     for _ in 0..200 {
         harness.now += Duration::from_millis(50);
@@ -745,7 +745,7 @@ fn a_restart_during_an_uplink_outage_marks_no_target_down() {
 }
 
 #[test]
-fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
+fn a_lasting_new_kind_of_failure_changes_the_reason_of_an_outage_but_not_its_start() {
     let mut harness = Harness::with(&[every_second("web")]);
     harness.run_for(2 * SECOND);
     harness.set("web", CheckResult::Failed(Reason::CertExpired));
@@ -753,7 +753,7 @@ fn a_new_kind_of_failure_emits_an_event_and_keeps_the_start_of_the_outage() {
     let status = |harness: &Harness| harness.row("web").status();
     let since = status(&harness).since;
     harness.events.clear();
-    // Two cases must not change the reason: a brief failure of another kind, and 502 turning into 503.
+    // The outage's reason must not change for a brief failure of another kind, or when 502 turns into 503.
     harness.set("web", REFUSED);
     harness.run_for(2 * SECOND);
     harness.set("web", CheckResult::Failed(Reason::CertExpired));

@@ -79,7 +79,7 @@ fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
         }
     }
     assert!(owned.iter().all(|n| *n > 2), "{owned:?}");
-    // Only the owner checks a target, once a second.
+    // Only the owner checks a target, once a second, so the last 5 s hold exactly five checks.
     let (from, to) = (Time(cluster.now().0 - 5_000 * MS), cluster.now());
     for i in 0..30 {
         assert_eq!(cluster.probes_of(&format!("t{i}"), from, to), 5, "t{i}");
@@ -87,7 +87,7 @@ fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
 }
 
 #[test]
-fn a_confirmed_outage_is_down_on_every_node_and_each_emits_one_event() {
+fn every_node_emits_one_down_event_for_a_confirmed_outage() {
     let mut cluster = TestCluster::settled(3, 6);
     cluster.all_see("t1", REFUSED);
     cluster.run(6);
@@ -146,7 +146,7 @@ fn an_isolated_owner_reports_unconfirmed_while_the_majority_keeps_the_target_up(
 }
 
 #[test]
-fn a_dead_nodes_targets_are_taken_over_and_keep_their_check_times() {
+fn a_target_keeps_its_check_schedule_when_it_is_taken_over_from_a_dead_node() {
     let mut cluster = TestCluster::settled(3, 20);
     let name = cluster.first_owned_by(2);
     let phase = |cluster: &TestCluster| {
@@ -251,7 +251,7 @@ fn a_graceful_leave_misses_no_check() {
 }
 
 #[test]
-fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
+fn a_node_that_restarts_with_the_old_file_does_not_undo_a_new_revision() {
     let mut cluster = TestCluster::new(3, 5);
     cluster.run(8);
     let old = cluster.file.clone();
@@ -279,7 +279,7 @@ fn a_new_revision_takes_effect_everywhere_and_a_restart_does_not_undo_it() {
 }
 
 #[test]
-fn a_confirmed_timeout_keeps_its_phase_in_the_reason() {
+fn the_reason_of_a_confirmed_timeout_names_the_phase_that_timed_out() {
     let mut cluster = TestCluster::new(2, 2);
     cluster.run(8);
     cluster.all_see("t0", TIMEOUT);

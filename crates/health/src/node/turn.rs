@@ -134,8 +134,8 @@ impl Node {
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
         self.verdicts(Verdicts::decide_alone);
-        // Publish the list of this node's origins before its watermarks, so that a peer that receives a
-        // watermark also waits for the list.
+        // Publish the list of this node's origins before the watermarks. A peer that receives a watermark
+        // then waits for the list before it trusts that watermark.
         self.origins
             .publish(&mut self.shared.context(), self.config.release);
         self.incidents
@@ -384,7 +384,7 @@ impl Node {
         }
     }
 
-    /// An injected bug, for tests: runs the checks that were skipped while the process stalled.
+    /// Implements the injected bug `BurstAfterPause`: after a stall, checks all owned targets at once.
     fn check_all_owned(&mut self) {
         for slot in self.shared.targets.slots() {
             let (now, is_owner) = (self.shared.now, self.owns(slot));

@@ -93,14 +93,14 @@ impl Ledger {
     fn delete(&mut self, id: &str) -> Vec<Write> {
         let removed = self.entries.remove(id).into_iter();
         let mut updates: Vec<u64> = removed.flat_map(|(a, _)| a.updates).map(|u| u.id).collect();
-        // Sort so that the first update is deleted first. A notice without its first update is hidden.
+        // Delete the notice's first update first, because that one write hides the whole notice.
         updates.sort_unstable();
         self.is_changed = true;
         let write = |update| (update_key(id, update), None);
         updates.into_iter().map(write).collect()
     }
 
-    /// Records the stored value of one update.
+    /// Sets one update of the notice `id`, or removes that update if `value` is `None`.
     pub(crate) fn set(&mut self, now: Time, id: &Arc<str>, update: u64, value: Option<Update>) {
         let held = self.entries.get(id).map_or(&[][..], |(a, _)| &a.updates);
         if held.iter().find(|u| u.id == update).map(|u| &**u) == value.as_ref() {
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_refuse_new_posts_but_an_open_notice_can_always_be_resolved() {
+    fn a_post_beyond_a_limit_is_refused_unless_it_resolves_an_open_notice() {
         let ledger = &mut Ledger::default();
         assert!((0..OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
         assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), None);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn notices_never_expire_while_open_or_by_the_wall_clock_alone() {
+    fn a_resolved_notice_expires_once_it_is_30_days_old_and_was_held_unchanged_for_a_day() {
         let remaining = |held_days: u64, wall_days: i64| {
             let mut ledger = Ledger::default();
             post(&mut ledger, 0, 0, Investigating);

@@ -17,9 +17,9 @@ use crate::verdicts::Verdicts;
 
 /// The longest time between two tests of the uplink while a heartbeat is due.
 const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// How long a target stays down after its job reports a failed run, even if a successful run follows. Once an
-/// alert is being sent, `HOLD_MIN` applies, so that every node that sends alerts can see the outage. Before
-/// the alert, `HOLD_MAX` applies, which is longer than any delay for batching alerts.
+/// After a job reports a failed run, its target stays down for a time, even if a successful run follows. Once
+/// an alert is being sent, that time is `HOLD_MIN`, so that every node that sends alerts sees the outage.
+/// Until then, that time is `HOLD_MAX`, which is longer than any delay for batching alerts.
 const HOLD_MIN: Duration = Duration::from_secs(2);
 const HOLD_MAX: Duration = Duration::from_secs(20);
 /// How much later than requested the check of an [`Effect::Retry`] may run.
@@ -59,8 +59,8 @@ impl PushTargets {
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
-            // Voters on older releases do not see a failed run that a successful run has followed, so they
-            // vote that the target is up. After losing two votes, stop reporting the failed run.
+            // If a successful run follows a failed run, voters on older releases see only the success and
+            // vote that the target is up. After two lost votes, stop reporting the failed run.
             let is_outvoted = verdicts.times_outvoted(slot) > 1;
             self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
         }
@@ -159,7 +159,7 @@ impl PushTargets {
         let record = match (self.jobs.get_mut(name), defined) {
             (None, _) => Record::expecting(now.wall),
             (Some(_), None) => return,
-            // A record that predates the target belongs to a deleted target of the same name.
+            // Replace a record that predates the target, as it belongs to a deleted target of the same name.
             (Some(job), Some(defined)) => {
                 let is_older = job.arrived(now).is_some_and(|at| at + REJOIN < defined);
                 if !is_older && job.overdue(push, now).is_zero() {
@@ -247,7 +247,7 @@ impl PushTargets {
         match outcome.result {
             _ if status.state != State::Up => {}
             CheckResult::Inconclusive(InconclusiveReason::Waiting) if is_settled => {
-                // Set no `Reason`, because all releases treat `unknown` with a reason as an outage.
+                // Give `unknown` no `Reason`, because all releases would then treat the status as an outage.
                 self.effects.push_back(Effect::Unknown(slot, detail));
             }
             CheckResult::Passed if is_first(&detail) != is_first(&status.detail) => {

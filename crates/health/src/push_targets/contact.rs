@@ -33,8 +33,8 @@ pub(super) struct Missing {
     returned: Option<Time>,
     /// Whether the member has left the cluster gracefully, in which case no job can send it a heartbeat.
     has_left: bool,
-    /// Whether the member went missing again soon after a return. If so, the heartbeats that the member
-    /// received may not have been replicated.
+    /// Whether the member has relapsed: it went missing again soon after a return. If so, the heartbeats that
+    /// the member received may not have been replicated.
     has_relapsed: bool,
 }
 
@@ -44,8 +44,8 @@ impl PushTargets {
         let missing = &self.missing;
         let job = self.jobs.get(name)?;
         let receiver = job.record.receiver;
-        // If a job always reports to one node, that node was reachable at the last heartbeat. `arrived` is
-        // the time of that heartbeat, and rules out the members that were already missing then.
+        // If a job always reports to the same node, that node was reachable at the last heartbeat
+        // (`arrived`). A member that was already missing at that time cannot be that node, so ignore it.
         let arrived = job
             .arrived(self.clocks(cx))
             .filter(|_| job.record.has_one_receiver());
@@ -78,7 +78,7 @@ impl PushTargets {
         if cx.is_booting {
             return;
         }
-        // While the store is being resynchronized from a peer, it ignores newly replicated heartbeats.
+        // A store that is being resynchronized ignores peers' heartbeats, so treat that time like a stall.
         if idle > STALL || cx.cluster.store.is_resetting() {
             self.catching_up_until = cx.now + CATCH_UP;
             // Wait longer for delayed heartbeats in a cluster. A peer may have received a heartbeat and then
@@ -151,7 +151,8 @@ impl PushTargets {
                 reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
             }
             true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
-            // In a cluster, a job that has never reported may send to any node, so do not assume this node.
+            // This node has refused requests, which matters only if the job reports to this node. In a
+            // cluster, that is not known before the job's first heartbeat.
             false => reports_here && (is_alone || job.record.last.is_some()),
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
@@ -206,7 +207,7 @@ impl PushTargets {
             let reachable = &mut self.reachable;
             reachable.insert(key(&member.name), since.unwrap_or(now));
         }
-        // Wait for heartbeats held by peers that have just gone silent or have just returned.
+        // A peer that has just gone silent or returned may have unreplicated heartbeats, so wait for those.
         let is_silent = living > 1 && now.since(cx.cluster.last_packet) > STALL;
         if is_silent || !before.is_empty() && self.reachable.len() > before.len() {
             self.draining_until = now + CATCH_UP;

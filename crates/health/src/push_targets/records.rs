@@ -103,12 +103,12 @@ impl PushTargets {
         }
     }
 
-    /// Merges the job's records from peers into `self.jobs`, even if the records are not on disk yet. If this
-    /// waited for a stalled disk, the node would miss a heartbeat and overwrite it with its next write.
+    /// Merges the job's records from peers into `self.jobs`, even if the records are not on disk yet. A node
+    /// that waited for a stalled disk would miss a heartbeat, and overwrite it with the next write.
     pub(super) fn refresh_job(&mut self, cx: &Context<'_>, target: &Arc<str>) {
         let known = self.jobs.get(target);
         if known.is_none() && self.pending.contains(target) {
-            // This node has deleted the record, but the store returns it until the deletion is on disk.
+            // Ignore the store's copy of a deleted record. That copy remains until the deletion is on disk.
             return;
         }
         let held = cx.cluster.store.entries(&key_of(target));
@@ -138,7 +138,7 @@ impl PushTargets {
             let is_old = may_be_old && job.is_delayed(&record, now);
             let is_first = job.record.last.is_none() && record.last.is_some();
             job.update(record, now, is_live && !is_old);
-            // Until the next check, the status says that no heartbeat has arrived, so check the target now.
+            // Check at once after the first heartbeat, because the status says that none has arrived.
             if is_first && let Some(entry) = cx.known(target) {
                 self.effects.push_back(Effect::CheckNow(entry.slot));
             }

@@ -15,8 +15,8 @@ use crate::input::{Check, Probed};
 use crate::status::State;
 use crate::verdicts::Verdicts;
 
-/// A check outside the schedule may replace a scheduled check that is due within this time. The limit bounds
-/// how far the time between two checks of a target can exceed the interval.
+/// A scheduled check may be skipped if an extra check of the target started less than this long before. This
+/// limit bounds how far the time between two checks of a target can exceed the interval.
 const REPLACES_FOR: Duration = Duration::from_secs(5);
 /// A new target whose interval is longer than this gets its first check ahead of the schedule.
 const FIRST_CHECK_AFTER: Duration = Duration::from_secs(1);
@@ -30,8 +30,8 @@ pub(crate) enum Start {
     Overall(Slot),
 }
 
-/// Whether a target's last check is so recent that the check that is due now can be skipped. `jumped` is the
-/// time of the last clock jump, which can make the same due time occur twice.
+/// Whether a target's last check is recent enough to cover the check that is due now, which is then skipped.
+/// `jumped` is the time of the last clock jump, which can make the same due time occur twice.
 fn is_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
     if active.last_start == Time::ZERO {
         return false;
@@ -138,7 +138,7 @@ impl Scheduler {
         while let Some((slot, due)) = self.pace.release(now) {
             let active = &mut checks[slot.index()];
             active.is_overdue &= due.is_none();
-            // The target may have been deleted, moved or paused while it was queued.
+            // Drop the queued check if its target has been deleted, moved or paused in the meantime.
             let is_checked = active.is_live && active.role != Role::None;
             let is_wanted = is_checked && active.counters.state != State::Paused;
             if std::mem::take(&mut active.waits) && is_wanted && !active.in_flight {
@@ -154,7 +154,7 @@ impl Scheduler {
     /// Whether a check that is due may start now. If not, it is queued or skipped.
     fn admit(&mut self, now: Time, active: &mut ActiveCheck, slot: Slot, due: Time) -> bool {
         if active.role == Role::None {
-            // The target is being removed from the schedule.
+            // Drop the check, because the target is being removed from the schedule.
         } else if active.in_flight {
             // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
             active.owed = true;
@@ -163,8 +163,8 @@ impl Scheduler {
                 self.overload.skipped();
             }
         } else if active.was_checked && is_covered(now, active, self.jumped) {
-            // Skip the due check, because the last check is too recent after a late or early start or a clock
-            // jump.
+            // The target's last check is very recent, so skip the due check. This happens when the last check
+            // started late or early, or when the clock has jumped.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.skipped();
@@ -244,7 +244,8 @@ impl Scheduler {
         let next = next_due(cx.clock.node(now), interval, phase(name, interval));
         let due = cx.clock.time(next) - interval;
         if now.since(due) > TOO_LATE {
-            // If the previous check was late, the node is overloaded and an extra check would make it worse.
+            // The owed check is too late to start now, so queue it. Drop it instead if the previous check was
+            // recent, or started late: the node is then overloaded, and an extra check would add load.
             if !active.was_late && due.since(active.last_start) >= REPLACES_FOR {
                 self.totals.skipped -= 1;
                 self.check_soon(cx.active, slot);
@@ -342,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_targets_first_check_after_boot_is_never_skipped_as_too_soon_after_the_previous_one() {
+    fn a_due_check_is_skipped_as_too_soon_only_if_the_target_was_checked_before() {
         let mut active = ActiveCheck {
             interval: Duration::from_secs(10),
             ..ActiveCheck::default()

@@ -34,7 +34,7 @@ pub(crate) struct Lapse {
     pub(super) until: NodeTime,
 }
 
-/// Whether a streak that the target's owner sent `age` ago is still current: no check has been due since.
+/// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
     let next = next_due(now, interval, phase(row.name(), interval));
@@ -71,8 +71,8 @@ impl Lapse {
         Self { from, until }
     }
 
-    /// Returns the last due time of a newly acquired target, if that check was missed and must be made up
-    /// for. `reported` is the age of the last streak that the previous owner sent.
+    /// If a newly acquired target missed its last check and this node must run it now, returns the time at
+    /// which the check was due. `reported` is the age of the last streak that the previous owner sent.
     pub(super) fn missed(
         self,
         cx: &Context<'_>,

@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn lasting_overload_is_reported_with_the_missing_capacity_until_it_ends() {
+    fn the_overload_warning_changes_only_after_four_consecutive_windows_agree() {
         let reports = reports(&[100, 100, 100, 100, 0, 0, 0, 0]);
         let warning = reports[3].clone().flatten().expect("a warning");
         assert!(warning.starts_with("it needs 50% more capacity: 100 of 300 checks in 10 s"));

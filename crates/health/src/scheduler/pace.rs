@@ -13,12 +13,12 @@ use base::{Duration, Slot, Time};
 
 use crate::clock::micros;
 
-/// A busy node delays due checks so that it can start up to `GROUP` checks together. The longest delay grows
-/// with the mean check interval, within the range `GROUPING_MAX`.
+/// A busy node delays due checks so that it can start them in groups of up to this size.
 const GROUP: u64 = 64;
+/// The longest delay for grouping checks grows with the mean check interval, but stays within this range.
 const GROUPING_MAX: RangeInclusive<Duration> =
     Duration::from_millis(16)..=Duration::from_millis(50);
-/// A check that is later than this is queued and rate-limited, so that late checks do not start in a burst.
+/// A check that is overdue by more than this is queued, so that late checks do not start in a burst.
 const ON_TIME: Duration = Duration::from_millis(10);
 
 /// If a queued check is released this much later than it could have been, the process was stalled.
@@ -55,7 +55,7 @@ pub(super) struct Pace {
     /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
     /// reload does not delay other targets.
     first: VecDeque<Slot>,
-    /// Set from when the concurrency limit is reached until `due` is empty. While set, all new checks queue.
+    /// Whether new checks must queue because the concurrency limit was hit. Cleared once `due` is empty.
     is_crowded: bool,
     /// The steady rate: the checks per second that the schedule needs, in millionths.
     steady: u64,
@@ -127,7 +127,8 @@ impl Pace {
         self.in_flight += 1;
     }
 
-    /// How many probes for other nodes may start now. A quarter of the limit is kept for checks.
+    /// How many probes for peers' vote requests may start now. They may not use the last quarter of the
+    /// concurrency limit, which is reserved for this node's own checks.
     pub(super) const fn spare(&self) -> u32 {
         (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
     }
@@ -139,7 +140,7 @@ impl Pace {
             .expect("every check ends once");
     }
 
-    /// The next waiting check that may start now.
+    /// Dequeues a check that may start now. Returns its slot, and its due time if it is a scheduled check.
     pub(super) fn release(&mut self, now: Time) -> Option<(Slot, Option<Time>)> {
         self.fill(now);
         if self.bucket < ONE || self.in_flight >= self.in_flight_max {
@@ -231,7 +232,7 @@ impl Pace {
     }
 
     fn fill(&mut self, now: Time) {
-        // One second refills even the emptiest bucket, so longer times can be capped.
+        // One second refills even an empty bucket, so cap the elapsed time at one second.
         let passed = micros(now.since(self.filled)).min(1_000_000);
         let gained = u128::from(self.gain()) * u128::from(passed) / 1_000_000;
         self.bucket = (self.bucket + i64::try_from(gained).unwrap_or(i64::MAX)).min(self.depth());
@@ -286,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn checks_missed_by_a_previous_owner_precede_new_targets_and_raise_the_rate_by_a_quarter() {
+    fn checks_missed_by_a_previous_owner_start_at_a_raised_rate_before_first_checks() {
         let mut pace = pace_of(1_000, u32::MAX);
         (0..500).for_each(|i| pace.queue_early(Slot(i)));
         (500..3_000).for_each(|i| pace.catch_up(Slot(i)));
@@ -304,7 +305,7 @@ mod tests {
         }
         assert_eq!(order[..3], [3_000, 500, 501]);
         assert_eq!(order.last(), Some(&499));
-        // The first second also gets the bucket's initial tokens, which add a twentieth.
+        // The bucket starts full, which adds 50 ms worth of checks to the first second.
         assert!((1_300..1_420).contains(&by_second[0]), "{by_second:?}");
         assert_eq!(by_second.iter().sum::<i32>(), 3_001);
         assert!(by_second.iter().all(|n| *n < 1_420), "{by_second:?}");
@@ -333,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_that_is_on_time_is_subject_only_to_the_concurrency_limit() {
+    fn a_punctual_check_starts_at_once_unless_the_concurrency_limit_holds_checks_back() {
         let mut pace = pace_of(10, 2);
         assert!(pace.has_capacity(Duration::ZERO));
         pace.started(Time(0));
@@ -352,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_concurrency_limit_the_most_overdue_check_starts_first_and_new_targets_get_a_share() {
+    fn at_the_concurrency_limit_a_new_target_is_checked_after_the_15_most_overdue_targets() {
         let mut pace = pace_of(1_000, 1);
         pace.started(Time(0));
         assert!(!pace.has_capacity(Duration::ZERO));

@@ -64,7 +64,7 @@ impl Progress {
                 let oldest = found.remove(&interval)?.into_sorted_vec();
                 let is_late = |(at, _): &(Dated, Slot)| at.age(now) > Rounds::age_max(interval);
                 let late = oldest.partition_point(is_late).min(EXCEPTIONS_MAX);
-                // A target may have been removed during the pass.
+                // Skip any target that was removed during the scan, and so has no row.
                 let rows = oldest[..late]
                     .iter()
                     .filter_map(|it| cx.targets.rows().get(it.1));

@@ -32,8 +32,8 @@ fn my_place(cx: &mut Context<'_>) -> u16 {
 }
 
 impl Scheduler {
-    /// Returns the period before a change of owners in which the target may not have been checked. Returns
-    /// `None` if the change cannot affect this node's role, as with nearly all changes in a large cluster.
+    /// After a change of a target's owners, returns the period in which the target may have gone unchecked.
+    /// Returns `None` if the change cannot affect this node's role, as with most changes in a large cluster.
     pub(crate) fn lapse_after(
         &self,
         cx: &mut Context<'_>,
@@ -172,8 +172,8 @@ impl Scheduler {
     /// Drops the state that only a target's owner has.
     pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.leave_round(cx, cx.row(slot));
-        // A node that is draining (handing over all its targets) keeps the streak on its disk, because the
-        // new owner may be about to stop too.
+        // Delete the saved streak if the target has a new owner. A draining node, which hands over all its
+        // targets, keeps the streak instead, because the new owner may be about to stop too.
         if !cx.cluster.is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
             self.delete_streak(cx.row(slot).name());
         }
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_turn_forgets_a_limited_number_of_the_targets_that_this_node_stopped_checking() {
+    fn one_turn_drops_a_limited_number_of_expired_entries_for_stopped_targets() {
         let mut scheduler = Scheduler::new(1, 1);
         for n in 0..1_000 {
             scheduler.stopped.insert(Slot(n), Time(n.into()));

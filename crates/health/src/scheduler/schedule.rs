@@ -13,13 +13,13 @@ use super::Timing;
 use crate::clock::{NodeTime, micros};
 pub(crate) use crate::definition::phase;
 
-/// A check that would start later than this is skipped, because the process must have stalled.
+/// A check that is overdue by more than this may be skipped, because the process must have stalled.
 pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
-/// The lateness that a check may have before it is skipped grows by this many microseconds per scheduled
-/// target, up to a tenth of the interval. A large node can be busy for longer than `TOO_LATE` during a reload
-/// or a mass outage.
+/// Each scheduled target adds this many microseconds to the delay that is tolerated before a check is
+/// skipped, up to a tenth of the interval. The reason is that a node with many targets can be busy for longer
+/// than `TOO_LATE` during a reload or a mass outage.
 const LATE_PER_TARGET: u64 = 20;
-/// A late check is skipped only if the target's next check is due within this time.
+/// The most time that skipping a late check may cost. The check is skipped only if the next is due this soon.
 pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
 
 /// The maximum size of a block of entries in a [`Ring`]. It bounds the entries moved by an insert or removal.
@@ -57,7 +57,7 @@ struct Entry {
     slot: Slot,
 }
 
-/// The result of [`Schedule::next`].
+/// A due check or a count of missed checks, as returned by [`Schedule::next`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// A target that is due, and its due time.
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_node_skips_no_check_while_it_is_briefly_busy() {
+    fn a_node_with_many_targets_skips_no_check_after_a_short_stall() {
         let targets = |from| (from..100_000).map(|n| (Slot(n), 25 * SECOND, u64::from(n) * 250));
         let mut schedule = Schedule::default();
         schedule.add(at(0), targets(0));
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missed_check_is_made_up_for_unless_the_next_is_due_within_30_seconds() {
+    fn a_late_check_is_skipped_only_if_the_next_check_is_due_within_30_seconds() {
         let hourly = |slot, second: u64| (Slot(slot), 3_600 * SECOND, second * 1_000_000);
         let mut schedule = Schedule::default();
         schedule.add(at(0), [hourly(1, 10), hourly(2, 100)]);
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn every_due_time_is_either_returned_once_or_counted_as_missed() {
+    fn the_returned_and_the_missed_checks_add_up_to_the_number_of_due_times() {
         for seed in 0..300 {
             let mut rng = base::Rng::new(seed);
             let mut schedule = Schedule::default();

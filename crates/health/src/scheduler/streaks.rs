@@ -34,7 +34,7 @@ const REPEAT_AFTER: Duration = Duration::from_secs(5);
 /// How long another owner's report of a failure is considered current.
 const CURRENT_FOR: Duration = Duration::from_secs(5);
 
-/// The streak of a target that this node does not own.
+/// A streak that this node holds for a target that it does not own, in case it takes the target over.
 #[derive(Clone, Debug)]
 struct Held {
     streak: Streak,
@@ -237,7 +237,7 @@ impl Scheduler {
             is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
         };
         let held = self.streaks.held.get(row.name()).filter(|it| {
-            // A streak is valid only until the target's status changes.
+            // Ignore a streak that was counted before the target's last change of state.
             it.streak.transition == row.transition()
                 && is_valid(interval, cx.now.since(it.since))
                 && (!it.is_restored || has_lasted(it))
@@ -326,7 +326,7 @@ impl Scheduler {
         }
     }
 
-    /// Queues an early check of each target that has begun to fail, unless the target's interval is short.
+    /// Queues an early check of each target that has begun to fail, if its interval is longer than 10 s.
     pub(crate) fn check_failing(&mut self, checks: &mut ActiveChecks) {
         for slot in self.streaks.failing.clone() {
             if checks[slot.index()].interval > SAVE_AFTER * 2 {
@@ -360,7 +360,7 @@ impl Scheduler {
         }
     }
 
-    /// Schedules an update of a target's saved streak, which its new status has made obsolete.
+    /// Handles a new status, which resets the target's streak. Schedules an update of any copy of it on disk.
     pub(crate) fn streak_reset(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.update_failing(cx.active, slot);
         if self.streaks.saved.contains(cx.row(slot).name()) {

@@ -19,11 +19,12 @@ use crate::defect::Defect;
 use crate::row::Row;
 use crate::status::State;
 
-/// A search for the targets whose unfinished checks or verdicts keep a watermark from advancing.
+/// A search for hanging targets, whose unfinished checks or verdicts keep a watermark from advancing.
 #[derive(Debug, Default)]
 pub(super) struct Hanging {
     round: Stamp,
-    /// Whether to collect every target that the watermark waits for, not only those with a pending verdict.
+    /// Whether the round of checks is overdue. If so, the search collects every target that the watermark
+    /// waits for. If not, the search collects only the targets with a pending verdict.
     is_overdue: bool,
     /// The targets found so far, at most one more than a watermark can list as exceptions.
     slots: Vec<Slot>,

@@ -46,7 +46,7 @@ impl Hosts {
         }
     }
 
-    /// Stops using a host that has timed out as a witness, since probing it proves nothing about the uplink.
+    /// Removes a timed-out host from the witnesses, because probing it would prove nothing about the uplink.
     pub(super) fn timed_out(&mut self, address: Option<IpAddr>) {
         for host in &mut self.responsive {
             host.take_if(|host| Some(host.0) == address);

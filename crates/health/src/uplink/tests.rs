@@ -122,7 +122,7 @@ fn configured_servers_prove_the_uplink_for_all_targets() {
 }
 
 #[test]
-fn a_target_that_responds_while_the_witnesses_are_silent_needs_no_witness() {
+fn a_timeout_counts_if_its_target_kept_responding_while_the_witnesses_were_silent() {
     let mut harness = Harness::with([sinks(&["chat"])]);
     harness.silent = vec![server("chat")];
     let mut responses = Responses::default();
@@ -158,7 +158,7 @@ fn a_timeout_counts_after_a_minute_if_the_only_sink_has_never_responded() {
 }
 
 #[test]
-fn without_witnesses_timeouts_of_one_host_count_but_those_of_several_indicate_a_lost_uplink() {
+fn without_witnesses_a_timeout_counts_only_while_no_second_host_times_out() {
     let mut harness = Harness::with([sinks(&["lan-mail"])]);
     assert!((0..20).all(|_| harness.counts(PUBLIC)));
     harness.uplink.responded(
@@ -206,7 +206,7 @@ fn reachable_sinks_are_tested_only_once_while_no_check_times_out() {
 }
 
 #[test]
-fn after_a_restart_a_silent_sink_means_a_lost_uplink_only_if_it_responded_before() {
+fn a_silent_sink_means_a_lost_uplink_only_if_the_sink_responded_before_the_restart() {
     let before = Harness::with([sinks(&["chat"])]).uplink.responded_servers();
     for (sink, is_disconnected) in [("chat", true), ("blocked", false)] {
         let mut harness = Harness {

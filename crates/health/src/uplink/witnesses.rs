@@ -18,9 +18,9 @@ const URGENT_ROUND_EVERY: Duration = Duration::from_millis(150);
 const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// How long peers have to respond.
 const PEER_TIMEOUT: Duration = Duration::from_secs(1);
-/// On a lossy link, a test may pass by chance, so this many consecutive passed tests are treated as slow.
+/// After packet loss, this many passed tests in a row count as slow, because a test may pass by chance.
 const PROBATION: u8 = 2;
-/// A server that has failed for this long gets no notifications for [`SETTLE`] after it returns.
+/// After an outage of at least this length ends, a server gets no notifications for [`SETTLE`].
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The time that a reconnected node needs to find its peers and to check its targets again.
 const SETTLE: Duration = Duration::from_secs(20);
@@ -97,7 +97,8 @@ impl Rank {
 /// Whether a server accepts connections. Used to detect a router that resets all connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acceptance {
-    /// A refusal counts as a response, because the server itself refuses or is on this side of the uplink.
+    /// The server is not known to accept connections across the uplink. A refusal counts as a response,
+    /// because the server itself refuses connections or is on this side of the uplink.
     Unknown,
     /// The server accepts connections. This is also the initial state, so that a router which is already
     /// resetting connections at startup is detected.
@@ -127,7 +128,7 @@ pub(super) struct Tests {
     losses: u8,
     /// Since when, and until when, the link counts as lossy: it loses most packets, but not all.
     lossy: Option<(Time, Time)>,
-    /// The start of the first of consecutive failed tests.
+    /// If the latest test failed, when the first test in that series of failures started.
     failing_since: Option<Time>,
     /// After an outage, the time until which the server gets no notifications, and the outage's last error.
     settling: Option<(Time, Arc<str>)>,
@@ -288,7 +289,7 @@ impl Witnesses {
         is_contradicted
     }
 
-    /// Records the result of a test.
+    /// Ends the running test of `witness`, and records `connection` as its result.
     pub(super) fn finish(&mut self, now: Time, witness: &Witness, connection: Connection) {
         let Some(tests) = self.all.get_mut(witness) else {
             return;
@@ -343,7 +344,7 @@ impl Witnesses {
             (connection, acceptance) => {
                 let accepts = is_beyond && matches!(connection, Connection::Prompt(_));
                 // The connection was not refused, so the router is not resetting connections: such a router
-                // refuses at once. Reset `acceptance` if it was `Refuses` or `Contradicted`.
+                // refuses at once. `acceptance` therefore becomes `Accepts` or `Unknown` below.
                 tests.has_accepted |= accepts;
                 let is_expected =
                     accepts || tests.has_accepted && acceptance != Acceptance::Unknown;
@@ -359,13 +360,14 @@ impl Witnesses {
         } else if let Some(since) = tests.failing_since.take()
             && now.since(since) >= OUTAGE_MIN
             && let Some(Connection::Failed(_, error)) = tests.last.take()
-            // A server that returns gets no notifications during the `settling` wait. On a lossy link
-            // (`probation > 0`), start that wait only after several failures, and never extend the wait.
+            // After a server's outage, its notifications are held back for a time (`settling`). On a lossy
+            // link (`probation > 0`), one failed test is not an outage, so require several. Do not restart a
+            // running wait on such a link, or repeated failures would prolong the wait forever.
             && (tests.probation == 0 || tests.losses > LOSS_PER_FAILURE && tests.settling.is_none())
         {
-            // If the uplink failed again during the previous `settling` wait, halve the wait. Failures are
-            // noticed only when a check times out, so also count a failure that is noticed up to `SETTLE_MIN`
-            // after the previous wait ended.
+            // `wait` is how long notifications are held back. Halve it if the uplink failed again during the
+            // previous wait. A failure is noticed only when a check times out, so also count a failure that
+            // is noticed up to `SETTLE_MIN` after the previous wait ended.
             let interrupted = tests.settled.filter(|(end, _)| since <= *end + SETTLE_MIN);
             let wait = interrupted.map_or(SETTLE, |(_, wait)| SETTLE_MIN.max(wait / 2));
             (tests.settling, tests.settled) = (Some((now + wait, error)), Some((now + wait, wait)));

@@ -31,7 +31,8 @@ pub(super) struct Amendments {
     /// The targets whose owner was outvoted. The set is read from the store, so it survives restarts and
     /// changes of owner.
     contested: BTreeSet<Slot>,
-    /// Maps the id of each vote round that was decided with votes missing to (target, `age_of` its status).
+    /// The vote rounds that were decided before all votes had arrived. Maps a round's id to its target and
+    /// the sort key (`age_of`) of the target's status after the decision.
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
@@ -67,7 +68,7 @@ fn is_contested(entry: &StatusEntry) -> bool {
 }
 
 impl Verdicts {
-    /// Clears the `contested` votes of a target, because the owner's check now passes too.
+    /// Removes the votes from a status on which the owner was outvoted, as the owner's check now passes too.
     pub(super) fn clear_contested(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if !self.amendments.contested.contains(&slot) || !cx.owns(slot) {
             return;
@@ -77,7 +78,7 @@ impl Verdicts {
         }
     }
 
-    /// Remembers a round that has just been decided if some of its votes are missing.
+    /// Remembers a decided vote round if some of its votes are missing, so that they can be added later.
     pub(super) fn expect_late_votes(&mut self, cx: &mut Context<'_>, round: &VoteRound) {
         if round.voters.values().all(Option::is_some) {
             return;

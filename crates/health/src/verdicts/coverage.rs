@@ -26,7 +26,7 @@ const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
 const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
 
 impl Verdicts {
-    /// Notes the owners whose watermarks are overdue.
+    /// Records the owners whose watermarks are overdue, and triggers a review of all gaps if one is due.
     pub(crate) fn set_late(&mut self, cx: &Context<'_>, owners: &[Arc<str>]) {
         self.late_since.retain(|name, _| owners.contains(name));
         for name in owners {
@@ -50,7 +50,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether a target's owner is alive, but its results do not arrive.
+    /// Whether the target is stale and its owner's watermarks have been overdue for at least `LATE_MIN`.
     fn lacks_results(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let mut late = self.late.0.iter();
         let is_stale = || {
@@ -104,7 +104,7 @@ impl Verdicts {
         Some(cause)
     }
 
-    /// For how long a target has been failing according to the peer that owns it.
+    /// Returns how long a target has been failing, according to the peer that owns the target.
     fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
         // Ignore an old report. The target may have passed since then, and that update may have been lost.
@@ -133,7 +133,7 @@ impl Verdicts {
         let checks = self.overalls.zone_checks(slot).iter();
         if checks.len() > 0 {
             // A target that is checked from several zones has a gap only if every zone has a gap. If the
-            // target is up overall, skip the zones that see an outage: their results cannot confirm `up`.
+            // combined state is `up`, skip the zones that see an outage, as they cannot confirm that state.
             let is_up = row.state() == State::Up;
             let checks = checks.filter(|check| {
                 !is_up || !cx.row(**check).is_outage() || cx.masked(**check).is_some()
@@ -159,7 +159,7 @@ impl Verdicts {
         self.yields.with_relay(cx.now, slot, cause)
     }
 
-    /// Whether a recent check has confirmed a target's status. If another node owns the target, its check
+    /// Whether a recent check has confirmed a target's status. If another node owns the target, that check
     /// must also have run at or after `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
         let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));

@@ -16,7 +16,7 @@ use crate::verdict;
 /// A failed check waits at most this long for an uplink test, after which the target is checked again. Only a
 /// stalled process reaches this limit.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
-/// With `fall: 1`, the uplink is tested once a check has run this long.
+/// For a target that goes down at its first failure, the uplink is tested once a check has run this long.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
 /// A node gets an input every second, so a longer pause than this suggests that the machine was asleep.
 const SLEEP_MIN: Duration = Duration::from_secs(5);
@@ -112,7 +112,7 @@ impl Verdicts {
             _ if probed.local => return Proof::Given,
             CheckResult::Inconclusive(_) => return Proof::Given,
             _ if is_timeout || is_refusal && self.uplink.needs_test_for_refusal(location) => {}
-            // Plugins and failed DNS lookups report no address. The uplink may have caused such a failure.
+            // Plugins and DNS failures report no address. The uplink may be the cause, so go on to test it.
             CheckResult::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
             CheckResult::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
             _ if probed.address.is_none() => {
@@ -162,9 +162,9 @@ impl Verdicts {
             proof => return proof,
         }
         // Isolated timeouts are common, so only the last two failures before a `down` trigger an uplink test.
-        // The last failure (`decides`) also waits for the test's result. After a check without a result, even
-        // the first failure waits (`confirms`) if the target is already down. It also waits if a node has
-        // yielded the target, because this node may then have to yield the target without delay too.
+        // Only the last failure (`decides`) waits for the test's result. If the previous check had no result,
+        // even the first failure waits (`confirms`) in two cases: the target is already down, or a node has
+        // yielded the target. In the second case, this node may have to yield the target promptly too.
         let has_result = active.has_result;
         let is_yielded = || {
             self.yields
@@ -248,7 +248,6 @@ impl Verdicts {
         result
     }
 
-    /// Passes an input, such as a config change, to the uplink.
     pub(crate) fn update_uplink(&mut self, now: Time, input: uplink::Input) {
         self.uplink.handle(now, input);
     }
@@ -276,7 +275,8 @@ impl Verdicts {
         let input = uplink::Input::Peers { any, other_zones };
         self.uplink.handle(cx.now, input);
         if cx.cluster.missing().next().is_some() {
-            // A member may be missing because this node's uplink is down. Test the uplink before it recovers.
+            // A member may be missing because this node's uplink is down. Test the uplink now, because a
+            // later test would miss an uplink outage that has ended by then.
             self.suspect_uplink(cx);
         }
     }
@@ -336,7 +336,7 @@ impl Verdicts {
             self.apply_result(cx, slot, result, probed.detail);
         }
         if !self.unproven.is_empty() {
-            // The remaining checks may have started after the last test did, so they need a new test.
+            // The checks that still wait may have started after the last uplink test, so request a new test.
             self.suspect_uplink(cx);
         }
     }

@@ -11,7 +11,6 @@ use crate::context::Context;
 const SLEEP: Duration = Duration::from_secs(10);
 
 impl Verdicts {
-    /// Owners with a late watermark.
     pub(crate) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
         self.late_watermarks.iter().map(|(owner, _)| *owner)
     }
@@ -58,8 +57,9 @@ impl Verdicts {
                 continue;
             }
             let age = held.at.age(now);
-            // Cap the watermark's age at the owner's uptime, unless the owner already has an alert. A
-            // member's SWIM incarnation number is roughly its boot time in milliseconds.
+            // An owner cannot have been late for longer than it has been running, so cap the watermark's age
+            // at the owner's uptime. Skip the cap if the owner already has an alert. The uptime is derived
+            // from the owner's SWIM incarnation number, which is roughly its boot time in milliseconds.
             let booted = cx
                 .cluster
                 .membership
@@ -71,8 +71,8 @@ impl Verdicts {
                 _ => age,
             };
             let counted = excused.map_or(counted, |at| counted.min(now.since(at)));
-            // Pass the interval as the check timeout too, since no timeout is longer. A watermark then counts
-            // as late only when all the targets that it covers are stale.
+            // `is_stale` takes (interval, timeout). Pass the longest possible timeout, which equals the
+            // interval, so that a watermark is late only when all the targets that it covers are stale.
             let is_late = is_stale(Some(counted), (interval, interval), spacing);
             let was_late = late.remove(&place);
             if is_late {

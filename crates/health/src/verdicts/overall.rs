@@ -19,7 +19,7 @@ use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::overall::{Data, ZoneState, by_fresh, decide, describe, lasts};
 use crate::status::{State, Status};
 
-/// How long the overall status waits for a zone that has no live node: long enough for a restart.
+/// If a zone has no live node, the overall status waits this long for the zone, which allows for a restart.
 const RESTART: Duration = Duration::from_secs(20);
 /// The time allowed for a status to reach the other zones.
 const SPREAD: Duration = Duration::from_secs(2);
@@ -58,7 +58,7 @@ struct Rules {
 }
 
 impl Rules {
-    /// The longest time that a zone with a live node needs for a verdict. Evaluations wait that long for it.
+    /// The longest time that a zone with a live node needs for a verdict. The overall status waits this long.
     fn verdict_time(self, (interval, timeout): (Duration, Duration)) -> Duration {
         RESTART.max(interval * (u32::from(self.checks) + 1) + timeout)
     }
@@ -148,7 +148,7 @@ impl Verdicts {
         {
             return None;
         }
-        // Count only the time since this node started or woke up, as other zones' data may be in transit.
+        // Exclude the time before this node started or woke up, since a report may not have arrived yet.
         Some(lasted.min(cx.cluster.awake_for()))
     }
 
@@ -168,8 +168,8 @@ impl Verdicts {
         checks.any(|it| cx.row(*it).state() == State::Down && self.has_result(cx, *it, None))
     }
 
-    /// If a zone sees an outage that the target's owner, a peer, has not reported, returns (time waited,
-    /// limit). Past the limit the target has a gap, because an owner on a lossy link may never report.
+    /// If a zone sees an outage that the owning peer has not reported yet, returns (time waited, time limit).
+    /// After the limit, the target has a gap, because an owner on a lossy link may never report the outage.
     pub(crate) fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -187,12 +187,12 @@ impl Verdicts {
         ))
     }
 
-    /// Schedules an evaluation of a target if it has `each`.
+    /// Schedules an evaluation of a target's overall status, if the target has per-zone checks (`each`).
     pub(crate) fn touch_overall(&mut self, slot: Slot) {
         self.overalls.touch(slot);
     }
 
-    /// Schedules an evaluation of the target with per-zone checks (`each`) that a changed row belongs to.
+    /// Schedules an evaluation of the overall status to which the changed row in `slot` belongs, if any.
     pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
         if !self.overalls.all.is_empty()
             && let Some(entry) = cx.known(split_zone(cx.row(slot).name()).0)
@@ -208,16 +208,16 @@ impl Verdicts {
         }
     }
 
-    /// Evaluates a target with `each` at its scheduled time.
+    /// Evaluates the overall status of a target with per-zone checks (`each`) when its check is due.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         if self.evaluate_overall(cx, slot, warnings) {
-            // The evaluation wrote to the store at the end of a turn, too late for the write to be sent.
-            // Schedule another evaluation, which forces another turn.
+            // The evaluation wrote to the store too late for the write to be sent in this turn. Schedule
+            // another evaluation, only to force another turn that sends the write.
             self.overalls.touch(slot);
         }
     }
 
-    /// Evaluates a target with `each`, and returns whether it wrote a status or warnings.
+    /// Combines a target's per-zone checks into its overall status. Returns whether anything was written.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let overall = self.overalls.all.get(&slot);
         let is_mine = overall.is_some() && cx.owns(slot) && !cx.row(slot).is_paused();
@@ -373,7 +373,8 @@ impl Verdicts {
         let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
         let reason = down.map(|zone| zone.reason).min_by_key(|it| it.is_silent());
         match (decide(down_if, zones), reason) {
-            // An outage in only some zones stays partial if the healthy zones merely stop sending data.
+            // The healthy zones have stopped sending data, so only failing zones remain. Keep the target up,
+            // unless another zone has gone down since the partial outage was reported.
             (Some(State::Down), _)
                 if !is_complete
                     && partial_since
@@ -436,8 +437,8 @@ impl Verdicts {
     ) {
         let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
         let state = cx.active[slot.index()].counters.state;
-        // If the zones with fresh data amount to `down`, the verdict may be waiting for another zone. Do not
-        // warn about a partial outage in that case, because the outage may turn out to be a full one.
+        // The zones with fresh data may already justify an overall `down`, while the verdict waits for
+        // another zone. Do not warn about a partial outage then, because it may turn out to be a full one.
         let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down)
             && !self.awaits_only_watermarks(cx, slot, rules, zones);
         let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
@@ -522,7 +523,7 @@ impl Verdicts {
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        // The `lasted` timer restarts when the owner changes. `down_for` uses stored times and does not.
+        // `lasted` restarts when the owner changes, so also use `down_for`, which comes from stored statuses.
         lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD
             && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
             && !Defect::PartialIsSilent.is_in(cx.defect)

@@ -44,9 +44,9 @@ impl Verdicts {
         if failed.contains(&me) {
             return None;
         }
-        // Leave the recovery to the nodes that saw the failure, if they can check the target or may be
-        // restarting. If this node voted "passed" during the outage, another pass here proves no recovery. In
-        // that case, wait even for dead nodes.
+        // Only the nodes that saw the failure (`failed`) may end the outage. Wait for those that can check
+        // the target or may be restarting. If this node voted "passed" during the outage, another pass here
+        // proves no recovery, so wait even for dead nodes.
         let has_passed = (votes.iter()).any(|it| it.node == *me && it.passed == Some(true));
         failed.retain(|name| {
             let mut members = cx.cluster.ownership.members();

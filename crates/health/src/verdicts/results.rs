@@ -57,8 +57,8 @@ impl Verdicts {
         // A failed check ends a gap only if the target already has an outage. Ending the gap earlier would
         // resolve the gap's alert before the outage's alert is raised.
         let ends_gap = has_result || next == Some(State::Up) || cx.row(slot).is_outage();
-        // This node may be a standby for a target that it has yielded. If the target fails, this node takes
-        // it back only at the second verdict, so that the current owner can finish its own verdict first.
+        // This node may be checking a yielded target as a standby. If the target fails, take it back only
+        // when this node reaches a `down` verdict for the second time, so the owner can finish its own first.
         let is_overdue = next.is_some() && !cx.owns(slot) && self.yields.repeats_verdict(slot);
         if ends_gap {
             self.end_gap(cx, slot);
@@ -86,7 +86,7 @@ impl Verdicts {
         let rule = active.rule;
         match (active.role, next) {
             (Role::None, _) => {}
-            // A standby never writes a status, so set its counters back to one result before the transition.
+            // A standby never writes a status, so keep its counters from changing to the new state.
             (Role::ActiveStandby, Some(State::Down)) => active.counters = before.held(rule),
             (Role::ActiveStandby, Some(_)) => active.counters = before,
             (Role::ActiveStandby, None) => {}
@@ -131,8 +131,8 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         active.checked.raise(Dated::of(active.last_start));
         let active = &cx.active[slot.index()];
-        // If too few voters confirmed a failure, the streak stays open. No verdict is pending in that case,
-        // because the status `unknown` is already written.
+        // A failure that too few voters confirmed leaves the streak open. Advance the watermark despite that
+        // streak, because its verdict, the state `unknown`, has already been written.
         let is_written = active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot);
         let ignores = Defect::WatermarkIgnoresPending.is_in(cx.defect);
         if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {

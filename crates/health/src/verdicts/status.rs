@@ -76,7 +76,7 @@ impl Verdicts {
             self.end_gap(cx, slot);
         }
         if newest.state == to && newest.transition > cx.row(slot).transition() {
-            // Another node wrote this transition already; it is shown once it is on disk.
+            // Another node has already written this transition. Wait until that write is on the local disk.
             self.awaited.insert(slot);
             return;
         }

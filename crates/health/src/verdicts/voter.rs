@@ -29,11 +29,11 @@ use crate::verdict;
 
 /// The maximum number of queued vote requests. Further requests are dropped.
 const REQUESTS_MAX: usize = 10_000;
-/// The minimum rate limit for probes that peers request, in probes per second.
+/// The rate limit for probes that peers request never falls below this many probes per second.
 const CONFIRMATION_PROBES: u64 = 50;
-/// The queue is served at least this many times per second.
+/// The queue of vote requests is served at least this many times per second.
 const TURNS: u64 = 50;
-/// After a request has waited this long, other voters may have decided its round.
+/// A vote request that has waited this long is dropped if its target is already down.
 const OLD: Duration = Duration::from_millis(500);
 /// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
 const CONFIRMATION: u32 = 1 << 31;
@@ -163,7 +163,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether the status is already down, so that no further vote is needed.
+    /// Whether the target is already down, so that no further vote is needed.
     fn is_decided(&self, cx: &Context<'_>, target: &str) -> bool {
         let entry = cx.known(target);
         entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_request_keeps_its_position_and_gets_a_vote_for_its_newest_round() {
+    fn a_repeated_vote_request_replaces_the_queued_one_but_keeps_its_arrival_time() {
         let mut confirmation_probes = ConfirmationProbes::default();
         for vote_round in 0..10 {
             request(&mut confirmation_probes, vote_round, 1, "a", vote_round);

@@ -21,7 +21,7 @@ use crate::verdict::Counters;
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
-/// For targets with a longer interval than this, missing votes are requested again when a round expires.
+/// If a target's check interval exceeds this, missing votes are requested again when its vote round expires.
 const REPEAT_ABOVE: Duration = Duration::from_secs(10);
 /// How long to wait for votes when a push target has missed its heartbeat. A silent voter may be the node
 /// that received the heartbeat, so the wait allows that voter to respond or be detected as missing.
@@ -91,7 +91,7 @@ impl Verdicts {
         // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
         voters.sort_by_key(|id| !cluster.may_answer(*id, open));
         voters.truncate(voters_wanted);
-        // The time of the streak's first failure is not stored; derive it from the rule.
+        // The time of the streak's first failure is not stored, so estimate it from the `fall` rule.
         let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
             .0
@@ -241,7 +241,8 @@ impl Verdicts {
                     let why = (Reason::Unconfirmed, Some(reason.description().into()));
                     self.declare_with(cx, slot, State::Unknown, why, Some(votes));
                 }
-                // The round stays open for late votes. Keep the streak full, so the next failure asks again.
+                // The round stays open for late votes. Leave `failures` at the `fall` threshold, so that the
+                // next failed check requests votes again.
                 let active = &mut cx.active[slot.index()];
                 active.counters.failures = active.rule.fall;
                 self.advance_watermark(cx, slot);
@@ -264,7 +265,7 @@ impl Verdicts {
         let agrees = Defect::SilenceAgrees.is_in(cx.defect);
         match decision {
             Decision::Unconfirmed if agrees => Decision::Down,
-            // One node has already declared the target down alone, and no peer contradicts it.
+            // One node has already declared the target down alone. No peer saw a pass, so the `down` stands.
             Decision::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Decision::Alone,
             // The peer contradicts a `down` that one node declared alone, so the target must not stay down.
             Decision::Outvoted if is_down => Decision::Unconfirmed,
@@ -274,7 +275,8 @@ impl Verdicts {
                 cx.cluster.vote_rounds.drop(slot);
                 Decision::Outvoted
             }
-            // A peer has received the push target's heartbeat, which has not been replicated here yet.
+            // A peer has received the push target's heartbeat, which has not been replicated here yet. The
+            // heartbeat was therefore not missed, so treat this node as outvoted.
             Decision::Unconfirmed
                 if !is_down
                     && vote_round.reason == Reason::Missed
@@ -347,10 +349,10 @@ impl Verdicts {
         Votes { votes, contested }
     }
 
-    /// Keeps the status of a target that the peers see pass, and marks it as contested.
+    /// Handles a lost vote round: keeps the target's state, and marks its status as `contested`.
     fn outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
         let active = &mut cx.active[slot.index()];
-        // Reset the streak, so that the next vote round takes `fall` new failures.
+        // Reset the streak, so that the target must fail `fall` more times before the next vote round.
         active.counters = Counters::new(active.counters.state);
         self.effects.push_back(Effect::CountersReset(slot));
         let times = self.outvoted.entry(slot).or_default();

@@ -29,7 +29,7 @@ const AFTER_RETURN: Duration = Duration::from_mins(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// After this long without a packet from any peer, a node does not yield, as no peer would learn of it.
 const CONTACT: Duration = Duration::from_millis(2_500);
-/// The longest time, excluding the check's timeout, that a new owner without results needs to yield in turn.
+/// A new owner that gets no result either yields the target within this time plus the check's timeout.
 const PASS_ON_MAX: Duration = Duration::from_secs(20);
 /// If one owner after another yields a target, the target has a gap after this time plus the time that a
 /// verdict normally takes.
@@ -53,7 +53,7 @@ struct Relay {
     /// The time of the first yield, and its cause.
     began: Time,
     cause: Cause,
-    /// When to stop tracking the target, unless its current owner yields it too.
+    /// The time at which tracking ends. Each further yield of the target postpones this time.
     until: Time,
     /// Whether the target had been without a result for long enough to have a gap, as of the latest yield.
     is_long: bool,
@@ -64,16 +64,17 @@ struct Relay {
 pub(crate) struct Yields {
     /// For each target, the nodes that have yielded it.
     unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// The targets that this node has yielded: until when, and why.
+    /// Maps each target that this node has yielded to the yield's expiry time and reason.
     yielded: BTreeMap<Arc<str>, (Time, Unable)>,
-    /// The targets that have had no result here since an inconclusive check: since when, and why.
+    /// Maps each target whose checks here are inconclusive to the time of the first such check, and the
+    /// cause.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
     relays: BTreeMap<Slot, Relay>,
     /// Targets for which this node, as a standby, has reached a verdict since the last inconclusive check.
     failed: BTreeSet<Slot>,
-    /// Extra checks ahead of the schedule, by the time at which they are due.
+    /// The extra checks that run ahead of the schedule, sorted by due time.
     retries: BTreeSet<(Time, Slot)>,
-    /// The yielded target that was probed last. Such probes detect when this node's route works again.
+    /// The yielded target probed last. Yielded targets are probed in turn until a broken route works again.
     tried: Arc<str>,
 }
 
@@ -88,8 +89,8 @@ impl Yields {
         self.relays.remove(&slot).is_some()
     }
 
-    /// Extends `cause.delay`, the time without a result, to cover the time in which one owner after another
-    /// yielded the target. If `cause` is `None` but that time is too long, returns the first yield's cause.
+    /// If successive owners have yielded the target, extends `cause.delay` (the time without a result) to
+    /// cover all of them. If `cause` is `None` but that time amounts to a gap, uses the first yield's cause.
     pub(super) fn with_relay(&self, now: Time, slot: Slot, cause: Option<Cause>) -> Option<Cause> {
         let Some(relay) = self.relays.get(&slot) else {
             return cause;
@@ -139,8 +140,8 @@ impl Yields {
     }
 }
 
-/// Encodes a yield's value in the store. Older releases write an empty value and never read it. `cause.delay`
-/// is the time since results stopped, so it is omitted if this node has never had a result.
+/// Encodes the cause of a yield for the store. Older releases write an empty value and never read it.
+/// `cause.delay` is the time since results stopped, so it is omitted if this node has never had a result.
 fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(cause.reason.as_bytes());
@@ -192,7 +193,7 @@ impl Verdicts {
         if let Some(entry) = cx.known(target) {
             let slot = entry.slot;
             if !is_unable && self.yields.end_relay(slot) {
-                // The node has withdrawn its yield, so it has probably got a result for the target.
+                // The node withdrew its yield, so it probably has a result again. Re-evaluate the gap.
                 self.effects.push_back(Effect::GapChanged(slot));
             }
             if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
@@ -390,8 +391,8 @@ impl Verdicts {
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
         let now = cx.now;
         let name = cx.row(slot).title();
-        // Yield even if only nodes of other zones exist. They cannot take the target over, but the yield
-        // tells the nodes that send alerts about the gap.
+        // Yield if this node has any peer, even one in another zone. Such a peer cannot take the target over,
+        // but it may send the alerts, and the yield informs it of the gap.
         if cx.cluster.others() == 0 || self.yields.yielded.contains_key(&name) {
             return;
         }

@@ -22,7 +22,7 @@ use crate::{Row, State};
 use counters::Counters;
 use evidence::{Evidence, UpdateContext};
 
-/// Up to this many stale targets are re-evaluated in every update.
+/// If at most this many targets are stale, every update checks whether they have become fresh again.
 const FEW_STALE: usize = 1_000;
 /// If more than [`FEW_STALE`] targets are stale, the unchanged stale targets are not re-evaluated in every
 /// update. The pause between evaluations is this duration times the number of stale targets.
@@ -36,7 +36,7 @@ pub struct Census {
     flags: Vec<Flags>,
     counters: Counters,
     evidence: Evidence,
-    /// Maps a target that is checked from several zones to the per-zone check that last had a recent result.
+    /// Maps a target with per-zone checks to the one check that last proved that the target is not stale.
     supporters: BTreeMap<Slot, Slot>,
     /// When the stale targets were last evaluated.
     evaluated_at: Time,
@@ -117,7 +117,6 @@ impl Census {
         }
     }
 
-    /// Updates which targets are stale.
     fn update_staleness(&mut self, context: &UpdateContext<'_>) {
         let (view, stale) = (context.view, self.counters.stale());
         let rechecks_stale =

@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_visits_only_matching_targets_and_only_a_changed_definition_rebuilds_the_index() {
+    fn the_index_finds_the_targets_of_a_group_or_label_as_definitions_change() {
         let visited = |view: &View, after, group, (key, value): (&str, &str)| -> Vec<u32> {
             let rows = view.candidates(after, group, &[(key.into(), value.into())]);
             rows.map(|row| row.slot.0).collect()

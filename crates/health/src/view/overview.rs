@@ -192,7 +192,7 @@ struct Matches<'a> {
     overview: &'a Overview,
     slots: std::slice::Iter<'a, Slot>,
     wanted: ByFlags<bool>,
-    /// An upper bound of the remaining matches.
+    /// At most this many matching targets remain.
     left: usize,
 }
 

@@ -85,8 +85,8 @@ impl<'a> Recency<'a> {
         if !row.is_overall() {
             return !self.has_recent_check(row);
         }
-        // The target's state combines several zones. The owner re-evaluates that state whenever a zone
-        // changes, so the state is always current on the owner.
+        // The target's state combines several zones. Its owner re-evaluates that state whenever a zone
+        // changes, so only other nodes need evidence of a recent evaluation.
         let is_evaluated = self.is_checked_here(row) || self.has_recent_check(row);
         let supports = |zone: &Row| row.state() != State::Up || zone.state() == State::Up;
         let mut zones = self.view.zone_rows(row);
@@ -121,8 +121,8 @@ impl<'a> Recency<'a> {
             trusts_last_run: false,
             ..*self
         };
-        // After a restart, the node assumes that its stored states were valid when it stopped. That is wrong
-        // for a target that is stored as up while its checks are inconclusive, so return false for one.
+        // After a restart, the node assumes that its stored states were valid when it stopped. That does not
+        // hold for a target that is stored as up while its checks are inconclusive, so look for such targets.
         let has_gap = |row: &Row| {
             row.state() == State::Up
                 && self.is_checked_here(row)
@@ -137,7 +137,7 @@ impl<'a> Recency<'a> {
     fn has_recent_check(&self, row: &Row) -> bool {
         let (view, observer) = (self.view, self.observer);
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
-        // `at` may come from a fast clock. `abs_diff` makes a time far in the future count as old.
+        // `at` may come from a clock that runs ahead. `abs_diff` makes a time far in the future count as old.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));
         let last_run = || {
             observer

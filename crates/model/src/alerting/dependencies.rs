@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Targets, numbered in the order given, with edges to the targets that they depend on.
+/// A dependency graph. Targets are numbered in the order in which they are passed to `new`, and each has
+/// edges to the targets that it depends on.
 #[derive(Debug)]
 pub struct Graph(Vec<Vec<usize>>);
 
@@ -27,7 +28,7 @@ impl Graph {
         }
     }
 
-    /// The numbers of the targets that the target with number `node` depends on.
+    /// Returns the parents of target number `node`: the numbers of the targets that it depends on.
     pub fn parents(&self, node: usize) -> &[usize] {
         &self.0[node]
     }

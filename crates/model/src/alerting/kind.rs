@@ -80,7 +80,8 @@ macro_rules! kinds {
     };
 }
 
-// Columns: stored number, name, name in Alertmanager, and the title phrases for the beginning and the end.
+// Each row has the kind's stored number, its name, its name in Alertmanager, and the phrases that a message
+// title uses when the incident begins and when it ends.
 kinds! {
     targets {
         /// A target is down or cannot be checked, or a node is missing.
@@ -99,7 +100,7 @@ kinds! {
             "are down from some zones", "are no longer reported down from any zone"),
     }
     pauses {
-        /// A target has been paused for a week, without an expiry.
+        /// A target has been paused for a week, and the pause has no end time.
         LongPause(6, "pause", "TargetPausedTooLong",
             "have been paused for over a week", "no longer have a week-old pause"),
     }

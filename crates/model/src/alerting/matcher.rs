@@ -15,7 +15,7 @@ pub struct Matcher {
     pub value: Box<str>,
     /// Whether `value` is a regular expression for the whole label value.
     pub is_regex: bool,
-    /// `false` negates the condition.
+    /// Whether the label must match `value`, as with `=` and `=~`. If `false`, the label must not match.
     pub is_equal: bool,
 }
 
@@ -36,7 +36,7 @@ impl std::fmt::Debug for Patterns {
     }
 }
 
-/// Always equal, because function pointers cannot be compared reliably.
+/// All values compare as equal, because function pointers cannot be compared reliably.
 impl PartialEq for Patterns {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -18,7 +18,7 @@ pub struct Message {
     pub act: Act,
     /// The alerts, oldest first. Never empty, and all of one [`Kind`].
     pub items: Vec<Item>,
-    /// The recipients that got this message in an earlier attempt, as reported by [`Answer::Partial`].
+    /// The recipients that an earlier attempt to send this message reached; see [`Answer::Partial`].
     pub reached: Vec<u64>,
 }
 
@@ -44,7 +44,7 @@ pub struct Item {
     pub began: Wall,
     /// How many times this incident was sent before.
     pub times: u16,
-    /// Identifies the message that first reported the incident.
+    /// The id of the group of incidents that were first reported together, in one message.
     pub group: u64,
     /// Whether this recovery ends the last open incident with this `group`.
     pub closes_group: bool,

@@ -15,7 +15,7 @@ use super::quiet::Silence;
 pub struct Plan {
     /// The sinks, with unique names.
     pub sinks: Vec<Sink>,
-    /// Sinks of the cluster that this node cannot send to, because it lacks a secret or a file.
+    /// The names of the sinks that this node leaves to other nodes, because it lacks a secret or a file.
     pub elsewhere: Vec<Arc<str>>,
     /// The maintenance windows that have just closed, are open or come next.
     pub windows: Vec<Silence>,
@@ -30,7 +30,7 @@ pub struct Sink {
     pub name: Arc<str>,
     /// Which kinds of alerts the sink receives.
     pub subscriptions: Subscriptions,
-    /// The labels that an alert must have; empty for all alerts.
+    /// The matchers that an alert must satisfy to be sent to this sink. An empty list accepts all alerts.
     pub of: Box<[Matcher]>,
     /// How long an outage must last before the sink is notified. Default 0.
     pub after: Duration,

@@ -20,7 +20,7 @@ use super::warning::FLAPS_FOR;
 pub struct Silence {
     /// The ID, or the name of a maintenance window.
     pub id: Arc<str>,
-    /// The matchers, which must all match.
+    /// The matchers that select the alerts to suppress. An alert must satisfy all of them.
     pub of: Box<[Matcher]>,
     /// When the silence begins.
     pub from: Wall,
@@ -48,11 +48,10 @@ pub enum Quieting {
 }
 
 impl Silence {
-    /// How long after a silence ends a target may still count as flapping because of state changes that
-    /// happened during the silence.
+    /// State changes during a silence can make a target count as flapping for this long after its end.
     pub const AFFECTS_FLAPPING: Duration = FLAPS_FOR.saturating_mul(2);
 
-    /// The window's name, or the silence's comment.
+    /// Returns a window's name or a silence's comment. A silence without a comment returns its ID.
     #[must_use]
     pub fn title(&self) -> &Arc<str> {
         let is_window = matches!(self.kind, Quieting::Window(_));

@@ -21,7 +21,8 @@ pub struct Subject {
     pub is_node: bool,
     /// Whether the subject stands for all nodes of the zone `name`. If so, `is_node` is set too.
     pub is_zone: bool,
-    /// Whether the target is checked from several zones. If so, `detail` lists the state in each zone.
+    /// Whether `state` is the overall state of a target that is checked from several zones. If so, `detail`
+    /// lists the state in each zone.
     pub is_overall: bool,
     /// Whether no node can check the target. If so, `reason` and `detail` give the cause.
     pub is_unchecked: bool,
@@ -45,14 +46,14 @@ pub struct Subject {
     pub slow: Option<(Duration, Duration)>,
     /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
-    /// The check interval plus the timeout plus 1 s. If several targets fail at the same moment, the checks
-    /// of all of them fail within this time.
+    /// The time within which a check notices that the target has failed: the interval, plus the timeout, plus
+    /// 1 s. Targets that fail at the same moment therefore all have a failed check within this time.
     pub falls_in: Duration,
     /// How long the target takes to be marked as up once it is reachable again.
     pub rises_in: Duration,
     /// The times at which the target went down; empty unless it is flapping.
     pub downs: Box<[Wall]>,
-    /// When the target stops flapping, unless its state changes again.
+    /// When to look at a flapping target again. It stops flapping then, unless its state changes first.
     pub look_at: Option<Wall>,
     /// Whether the target's definition was deleted.
     pub is_gone: bool,
@@ -73,8 +74,8 @@ pub struct Incident {
 }
 
 impl Incident {
-    /// Creates the incident for a warning. Its `floor` is the earliest possible time, so it stays the same
-    /// incident until its cause ends, even if `began` is corrected meanwhile.
+    /// Creates the incident for a warning. `floor` is set to the earliest possible time, so that all stored
+    /// notifications of this kind belong to the incident until it ends, even if `began` is corrected.
     pub const fn warning(kind: Kind, began: Wall) -> Self {
         Self {
             kind,
@@ -95,7 +96,7 @@ pub const CERTAIN: u8 = 2;
 pub const NO_UPLINK: &str = "no uplink";
 
 impl Subject {
-    /// The subject for a target, with the warnings that its owner has found.
+    /// Creates the subject for a target. `warnings` are the warnings that the target's owner has found.
     pub fn of(
         (definition, status): (&Definition, &Status),
         warnings: &[Warning],
@@ -199,9 +200,9 @@ impl Subject {
         self
     }
 
-    /// If no node could check the target just before it went down, `began` is the start of that gap. This
-    /// moves the outage's start back to `began`. The gap and the downtime then form one outage, so a sink's
-    /// delay ([`Sink::after`](super::Sink::after)) does not restart.
+    /// Moves the start of the outage back to `began`, the start of a preceding gap in which no node could
+    /// check the target. The gap and the downtime then form one outage, so a sink's delay
+    /// ([`Sink::after`](super::Sink::after)) does not restart.
     pub fn continuing(mut self, began: Option<Wall>) -> Self {
         for outage in self
             .incidents
@@ -345,7 +346,8 @@ pub fn after(at: Wall, span: Duration) -> Wall {
     Wall(at.0.saturating_add(i64::try_from(span.as_millis()).unwrap_or(i64::MAX)))
 }
 
-/// The clock difference, in milliseconds, that is tolerated if two nodes both write a target's first status.
+/// Two nodes may write a target's first status at the same moment. The two statuses count as one outage if
+/// the nodes' clocks differ by at most this many milliseconds.
 const TOGETHER: i64 = 10 * 60_000;
 
 /// The current outage, if any. It spans all consecutive `down` and unconfirmed statuses.
@@ -370,8 +372,8 @@ pub fn outage(status: &Status) -> Option<Incident> {
         // The outage began with the target's first status. Another node may have written that status too,
         // with an earlier clock, so leave a margin.
         None if first.number == 1 => Wall(first.at.0.saturating_sub(TOGETHER)),
-        // The outage began before the oldest transition in `recent`, so treat every earlier notification as
-        // part of this outage.
+        // `recent` no longer reaches back to when the target was last up or paused. Treat every stored
+        // notification as part of this outage.
         None => Wall(i64::MIN),
     };
     Some(Incident {

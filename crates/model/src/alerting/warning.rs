@@ -43,7 +43,7 @@ impl Warning {
         (!all.is_empty()).then(|| all.into_values().collect())
     }
 
-    /// The warning for a certificate that expires at `ends`, if that is less than `valid_for` away.
+    /// Returns a warning if a certificate that expires at `ends` has less than `valid_for` left.
     #[must_use]
     pub fn of_certificate(ends: Wall, now: Wall, valid_for: Duration) -> Option<Self> {
         let left = u64::try_from(ends.0.saturating_sub(now.0)).unwrap_or(0);
@@ -76,7 +76,7 @@ impl Warning {
                     w.signed(ends.0);
                     w.number(u64::from(*passed));
                 }),
-                // Do not use tag 3: the `health` crate appends the `cert_valid_for` setting with it.
+                // Field tag 3 is reserved: the `health` crate appends `cert_valid_for` under that tag.
                 Self::Partial(since) => w.field(tag_of(Condition::Partial), |w| w.signed(since.0)),
                 Self::Slow(since, took, most) => w.field(tag_of(Condition::Slow), |w| {
                     w.signed(since.0);
@@ -155,7 +155,7 @@ mod tests {
     const DAY: i64 = 86_400_000;
 
     #[test]
-    fn a_certificate_warns_at_21_14_7_3_and_1_days() {
+    fn the_level_of_a_certificate_warning_rises_21_14_7_3_and_1_days_before_expiry() {
         let valid_for = Duration::from_hours(21 * 24);
         let level = |days: i64| {
             let warning = Warning::of_certificate(Wall(days * DAY), Wall(0), valid_for);
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn three_outages_in_ten_minutes_are_flapping_until_ten_minutes_pass_without_a_change() {
+    fn a_target_with_three_recent_outages_counts_as_flapping_until_ten_quiet_minutes_pass() {
         let minute = 60_000;
         let mut status = Status::new(Wall(0));
         for n in 0..6 {

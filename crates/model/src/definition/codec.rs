@@ -105,12 +105,13 @@ fn get_probe((tag, mut field): (u64, Reader<'_>)) -> Result<Option<ProbeSpec>, D
     Ok(is_probe_tag(tag).then(|| ProbeSpec::new(tag, |w| w.raw(bytes))))
 }
 
-/// Reads the zones (`from`) of a valid encoded definition, without decoding the other fields.
+/// Reads the `from` setting of a valid encoded definition, without decoding the other fields.
 pub fn locations_in(bytes: &[u8]) -> Option<Locations> {
     Locations::get(locations_field(bytes)?).ok()
 }
 
-/// Whether a valid encoded definition is checked from each of several zones ([`Locations::Each`]).
+/// Whether a valid encoded definition has an overall status, which combines the results of separate checks
+/// from several zones ([`Locations::Each`]).
 pub fn is_overall_in(bytes: &[u8]) -> bool {
     let first = locations_field(bytes).and_then(|mut from| from.field().ok()?);
     first.is_some_and(|(tag, _)| tag == 1)
@@ -129,7 +130,7 @@ pub fn name_in(bytes: &[u8]) -> &str {
     name.expect("a valid definition has a name")
 }
 
-/// The interval and timeout in a valid encoded definition.
+/// Reads the pace of checks, as (interval, timeout), from a valid encoded definition.
 pub fn pace_in(bytes: &[u8]) -> (Duration, Duration) {
     let mut pace = (INTERVAL, TIMEOUT);
     for (tag, field) in fields_in(bytes) {

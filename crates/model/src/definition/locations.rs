@@ -60,7 +60,7 @@ impl Locations {
         names.into()
     }
 
-    /// The zones that are named; `None` for `each: all`.
+    /// Returns the zones that the setting lists by name, or `None` for `each: all`, which means every zone.
     #[must_use]
     pub const fn named(&self) -> Option<&Zones> {
         match self {

@@ -4,8 +4,8 @@ use base::{Duration, hash64};
 
 use super::split_zone;
 
-/// Checks start in batches, `GROUP_EVERY` apart. A short interval uses a smaller spacing, so that it still
-/// contains `GROUPS_MIN` batches.
+/// Checks start in groups, `GROUP_EVERY` apart. If a check interval is too short to contain `GROUPS_MIN`
+/// groups, the groups start closer together.
 const GROUP_EVERY: Duration = Duration::from_millis(30);
 const GROUPS_MIN: u32 = 50;
 
@@ -15,6 +15,6 @@ const GROUPS_MIN: u32 = 50;
 pub fn phase(name: &str, interval: Duration) -> u64 {
     let micros = |span: Duration| u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     let phase = hash64(split_zone(name).0.as_bytes()) % micros(interval);
-    // Round down so that checks start in batches: waking the threads costs as much as several checks.
+    // Round down, so that checks start in groups. Waking the threads costs as much as several checks.
     phase - phase % micros(GROUP_EVERY.min(interval / GROUPS_MIN)).max(1)
 }

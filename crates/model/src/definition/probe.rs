@@ -83,7 +83,7 @@ pub(super) fn is_probe_tag(tag: u64) -> bool {
 /// The functions through which the core interprets a [`ProbeSpec`].
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeKinds {
-    /// Re-encodes the probe in this release's format; `None` if it is malformed or of an unknown kind.
+    /// Returns the probe in canonical form, as this release encodes it; `None` if it is malformed or unknown.
     pub canonical: fn(&ProbeSpec) -> Option<ProbeSpec>,
     /// The probe's address without secrets, for notifications.
     pub address: fn(&ProbeSpec) -> String,
@@ -116,7 +116,7 @@ impl Default for ProbeKinds {
     }
 }
 
-/// Always equal: function addresses cannot be compared reliably, and a process has only one `ProbeKinds`.
+/// All values compare as equal: function addresses cannot be compared reliably, and a process has only one.
 impl PartialEq for ProbeKinds {
     fn eq(&self, _: &Self) -> bool {
         true

@@ -10,7 +10,7 @@ use super::{ProbeSpec, SecretSource};
 /// A heartbeat that a job must send periodically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Push {
-    /// The expected period, unless there is a schedule.
+    /// The expected time between two heartbeats. It is ignored if `schedule` is set.
     pub every: Duration,
     /// The expected schedule.
     pub schedule: Option<Box<Schedule>>,

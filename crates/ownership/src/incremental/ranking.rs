@@ -56,7 +56,8 @@ impl Pass {
     }
 }
 
-/// The best candidates so far to own one target: (standing, cost, name, index). The smallest wins.
+/// The three best candidates found so far to own one target, best first. Each is (standing, cost, name,
+/// index), and a smaller tuple is better.
 #[derive(Default)]
 struct Best<'a>([Option<(Standing, u64, &'a str, u16)>; TOP]);
 
@@ -118,7 +119,7 @@ impl Ownership {
         let mut best = Best::default();
         let held = three.iter().filter(|&&at| at != NO_MEMBER);
         if let Some(&last) = three.last().filter(|&&at| at != NO_MEMBER) {
-            // Fast path: a newcomer rarely beats the third owner, so compare with that one first.
+            // A newcomer rarely beats the third owner, so test that first and return early if none does.
             let (standing, scorer) = self.scorers[usize::from(last)];
             let standing = standing.expect("a member that left owns no target");
             let max_cost = scorer.cost(key);

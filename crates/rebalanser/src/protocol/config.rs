@@ -126,7 +126,7 @@ pub enum Defect {
     NoMargin,
     /// A member leaves the group before it stops its work.
     LeavesBeforeStopping,
-    /// A lock is deleted with its resource.
+    /// Removing a resource also deletes its lock.
     LockGoesWithResource,
     /// With a barrier strategy, a member's report that it has stopped work also counts for later plans.
     StoppedWithoutRound,
@@ -144,7 +144,7 @@ pub enum Defect {
     JoinsAtOnce,
     /// An eviction does not check that the evicted member's heartbeat is still unchanged.
     EvictsUnseen,
-    /// A member evicts others even after a period in which its own writes were not acknowledged.
+    /// A member evicts others even if its own writes have recently failed, as they do in a registry outage.
     EvictsAfterSilence,
     /// A lock is acquired even if its holder is alive.
     TakesFromLiving,
@@ -158,7 +158,7 @@ pub enum Defect {
     ReleasesEarly,
     /// Work is restarted with the same token.
     TokenTwice,
-    /// The fencing token of a deleted lock is not recorded, so a new lock may start with a lower one.
+    /// Deleting a lock does not raise the floor (the minimum token), so a new lock may get a lower token.
     FloorStays,
     /// A new process takes the name of an unresponsive member, although that member uses [`Silence::Wait`].
     TakesNameInUse,
@@ -267,14 +267,14 @@ impl Config {
         self
     }
 
-    /// Limits how many resources this member takes. Sets [`Self::most`].
+    /// Limits how many resources this member takes. The limit is stored in the field [`Self::most`].
     #[must_use]
     pub const fn with_max_resources(mut self, max: u32) -> Self {
         self.most = Some(max);
         self
     }
 
-    /// Returns [`Self::most`].
+    /// Returns the maximum number of resources that this member takes, or `None` if there is no limit.
     #[must_use]
     pub const fn max_resources(&self) -> Option<u32> {
         self.most
@@ -288,7 +288,7 @@ impl Config {
         self
     }
 
-    /// Returns [`Self::wary`].
+    /// Returns whether a group that is new in its registry waits one TTL before work starts.
     #[must_use]
     pub const fn startup_delay(&self) -> bool {
         self.wary

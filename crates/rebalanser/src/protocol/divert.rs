@@ -12,7 +12,8 @@ use super::record::Name;
 /// For each resource, the members that have released it because its work kept failing, earliest first.
 pub(crate) type Released<'a> = BTreeMap<&'a Name, Vec<&'a Name>>;
 
-/// Like [`plan`], but avoids giving a resource to a member on which it kept failing, if another can take it.
+/// Computes the next plan as [`plan`] does. However, a resource is not given to a member on which its work
+/// kept failing, unless no other member can take the resource.
 pub(crate) fn plan_around(
     candidates: &[Candidate],
     weights: &Weights,
@@ -30,8 +31,8 @@ pub(crate) fn plan_around(
         }
     }
     let balanced = plan(candidates, weights, &nominal);
-    // A member may fill up, so assign the resources in order of priority. Resources that have already moved
-    // off a failing member come first, and keep their new owner. Resources that need not move come next, and
+    // Members may reach their resource limits, so assign the resources in order of priority. First, resources
+    // that have already moved off a failing member keep their new owner. Next, resources that need not move
     // keep their current owner.
     for &name in released.keys() {
         if let Some(owner) = current
@@ -195,8 +196,7 @@ mod tests {
 
     /// Checks 2,000 random combinations of resources, resource limits and failures.
     #[test]
-    fn plans_fill_but_never_exceed_capacity_and_do_not_move_work_again_after_it_left_a_failing_member()
-     {
+    fn plans_around_failing_members_assign_as_many_resources_as_the_limits_allow() {
         let mut state = 1_u64;
         let mut below = |bound: usize| {
             state = state

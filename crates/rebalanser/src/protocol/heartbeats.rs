@@ -61,7 +61,7 @@ impl Heartbeats {
         }
     }
 
-    /// Forgets a heartbeat that was removed or changed, until the next read.
+    /// Forgets a heartbeat that was removed or changed in the registry. The next read records its new state.
     pub(crate) fn forget(&mut self, session: SessionId) {
         self.seen.remove(&session);
     }

@@ -15,12 +15,12 @@ pub enum LogEvent {
     /// The member was evicted, or the registry lost writes. The member stops all work and rejoins
     /// after its TTL.
     Lost {
-        /// Whether the registry's revision is lower than one that it returned before.
+        /// Whether the registry's revision has decreased, which means that the registry has lost writes.
         went_back: bool,
-        /// The delay before the member rejoins.
+        /// How long the member rests before it rejoins.
         rests: Duration,
     },
-    /// The group is new in this registry, and work starts after this delay.
+    /// The group is new in this registry, so it stays closed to work for this long (the startup delay).
     Closed(Duration),
     /// The member acquired a resource. Contains the resource, the token and the previous holder.
     Took(Name, u64, Option<SessionId>),

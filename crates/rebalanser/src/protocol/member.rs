@@ -77,8 +77,9 @@ const PAST_SESSIONS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The member is not in the group, and may not join before `after`. An evicted member waits one TTL. It
-    /// reads the other heartbeats meanwhile, so that it can detect a crash without waiting another TTL.
+    /// The member is not in the group, and may not join before `after`. For an evicted member, that is one
+    /// TTL after the eviction. The member reads the others' heartbeats while it waits, so that it does not
+    /// need another TTL to detect a crash.
     Joining { after: Duration },
     /// The member is in the group.
     Present,
@@ -102,8 +103,8 @@ impl Member {
         Self::with_failover(config, boot_info, Duration::ZERO)
     }
 
-    /// Like [`Self::new`], with heartbeats frequent enough for work to continue while the registry is
-    /// unavailable for `failover`.
+    /// Creates a member as [`Self::new`] does, but with heartbeats frequent enough for work to continue while
+    /// the registry is unavailable for `failover`.
     pub fn with_failover(
         config: Config,
         boot_info: BootInfo,
@@ -178,7 +179,7 @@ impl Member {
         self.advance();
     }
 
-    /// Like [`Self::handle`], for a [`Request`].
+    /// Processes a [`Request`] in the same way as [`Self::handle`] processes an input.
     pub fn request(&mut self, now: impl Into<Now>, request: Request) {
         self.now = now.into();
         if self.phase == Phase::Gone {
@@ -248,7 +249,7 @@ impl Member {
         self.phase == Phase::Present && self.now.long < self.stops_at()
     }
 
-    /// How many resources keep failing here, and how many failures there have been.
+    /// Returns the number of resources that keep failing on this member, and the total number of failures.
     pub(crate) fn failures(&self) -> (usize, u64) {
         (self.failures.count(), self.failures.total)
     }
@@ -487,7 +488,7 @@ impl Member {
         self.outputs.push_back(Output::Ended(ending));
     }
 
-    /// Ends a leaving member that cannot reach the registry, once all its work has stopped.
+    /// Lets a leaving member finish even if it cannot reach the registry, once all its work has stopped.
     fn end_without_registry(&mut self) {
         let Some(since) = self.leaving.filter(|_| self.work.is_idle()) else {
             return;

@@ -30,9 +30,9 @@ pub struct Candidate {
 pub enum Eligibility {
     /// The member may gain and lose resources.
     Open,
-    /// The member is absent, and keeps its resources without gaining any.
+    /// The member keeps its resources but gains none, because it is absent, silent or expected to restart.
     Shut,
-    /// The member may only lose resources.
+    /// The member is drained or is leaving for good, so it may only lose resources.
     Out,
 }
 
@@ -181,7 +181,8 @@ impl<'a> Planner<'a> {
         quotas
     }
 
-    /// Divides `left` resources among the `unfilled` candidates, whose shares add up to `shares`.
+    /// Divides `left` resources among the `unfilled` candidates in proportion to their shares, and rounds the
+    /// results to whole `quotas`. `shares` is the sum of those shares.
     fn round(&self, quotas: &mut [usize], unfilled: &[usize], left: usize, shares: u128) {
         let mut rest = left;
         let mut by_need = Vec::with_capacity(unfilled.len());
@@ -238,8 +239,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Moves single resources from the most to the least loaded candidate while one is clearly
-    /// overloaded.
+    /// Moves single resources from the most to the least loaded candidate, as long as some candidate is more
+    /// than 5 % above its share of the load.
     fn level(&mut self) {
         let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
         let (mut shares, mut load) = (total(&self.share), total(&self.load));
@@ -297,8 +298,8 @@ impl<'a> Planner<'a> {
             .map(|(at, _)| at)
     }
 
-    /// Converts indices back to names. A resource that no member can take stays with its owner, up
-    /// to that member's limit.
+    /// Returns the finished plan, with names instead of indices. A resource that no member can take stays
+    /// with its current owner, up to that owner's limit.
     fn shares(&self, candidates: &[Candidate], current: &Assignments) -> Assignments {
         let mut shares = Assignments::new();
         for (candidate, has) in candidates.iter().zip(&self.has) {
@@ -398,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn weighted_loads_are_even_to_within_the_heaviest_resource() {
+    fn no_load_exceeds_the_mean_by_more_than_five_percent_plus_the_heaviest_resource() {
         for salt in 1..20 {
             let weights = weights(500, |at| 1 + (at as u32 * 7_919 * salt) % 97);
             let mut members = candidates(12);

@@ -104,7 +104,7 @@ pub struct MemberRecord {
 pub(crate) struct StoredMemberRecord {
     #[serde(flatten)]
     pub record: MemberRecord,
-    /// Whether the member gives new locks a token above the [`Floor`]. Version 0.1.0 does not.
+    /// Whether the member reads the [`Floor`] and gives new locks a token above it. Version 0.1.0 does not.
     #[serde(default)]
     pub reads_floor: bool,
 }
@@ -192,8 +192,8 @@ pub struct GroupSettings {
 
 impl GroupSettings {
     /// Decodes the group's settings. Another protocol version may store them in an unreadable format. In that
-    /// case, returns settings with `open` unset and the `version` found in the record, or 0. Treating them as
-    /// absent would make a new member try to create them forever.
+    /// case, returns settings with `open` unset and the `version` found in the record, or 0. If unreadable
+    /// settings counted as absent, a new member would try to create them forever.
     pub(crate) fn read(value: &[u8]) -> Self {
         read(value).unwrap_or_else(|| {
             let named = read::<serde_json::Value>(value)
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_of_other_groups_and_of_newer_members_are_skipped() {
+    fn parsing_skips_keys_that_are_malformed_unknown_or_of_another_group() {
         let keys = Keys::new("a");
         let other = Keys::new("ab").at(&RecordId::Lead);
         for key in [

@@ -58,11 +58,10 @@ impl WriteRequest {
 /// What a registry response means for the session's writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// No action is needed.
+    /// The response does not affect the session's writes, so the member has nothing to do.
     Nothing,
-    /// The write may have been applied, or may still be.
+    /// The outcome is unknown. The registry may have applied the write, or may apply it later.
     Unknown,
-    /// The write was applied.
     Applied(WriteRequest, Revision),
     /// The write was rejected because one of the request's own comparisons failed. The session is intact.
     Refused(WriteRequest, Revision, Vec<Option<Entry>>),
@@ -71,7 +70,9 @@ pub(crate) enum Outcome {
     AppliedEarlier,
     /// The session has ended, because its heartbeat record is missing or was overwritten. `went_back` is set
     /// if the registry has lost writes.
-    SessionEnded { went_back: bool },
+    SessionEnded {
+        went_back: bool,
+    },
     /// The registry returned an error.
     Failed(Purpose, String),
 }
@@ -82,12 +83,12 @@ struct Sent {
     at: Duration,
     count: u64,
     request: WriteRequest,
-    /// The latest known revision when the write was sent.
+    /// The highest registry revision that the member had seen when it sent this write.
     latest: Revision,
     awaited: bool,
 }
 
-/// The maximum number of recorded writes with unknown outcome.
+/// The maximum number of writes that the sequencer remembers while their outcome is unknown.
 const REMEMBERED: usize = 16;
 
 #[derive(Clone, Debug)]
@@ -100,7 +101,7 @@ pub(crate) struct WriteSequencer {
     /// The last heartbeat that is known to be stored: its registry revision, and its sequence number.
     base: Option<(Revision, u64)>,
     count: u64,
-    /// When the last acknowledged write was sent.
+    /// When the lease was last renewed, which is when the last acknowledged write was sent.
     renewed: Duration,
     latest: Revision,
     sent: VecDeque<Sent>,
@@ -144,7 +145,7 @@ impl WriteSequencer {
         self.latest = self.latest.max(revision);
     }
 
-    /// Whether no response is pending.
+    /// Whether the sequencer is free to send a write, because it is not waiting for a response.
     pub(crate) fn is_free(&self) -> bool {
         self.sent.back().is_none_or(|sent| !sent.awaited)
     }
@@ -165,7 +166,7 @@ impl WriteSequencer {
         })
     }
 
-    /// When the last acknowledged write was sent.
+    /// Returns when the lease was last renewed, which is when the last acknowledged write was sent.
     pub(crate) const fn renewed(&self) -> Duration {
         self.renewed
     }

@@ -32,8 +32,8 @@ impl Timing {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
         let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
-        // With so little spare time, surviving the slowest failover would take about ten or more writes per
-        // TTL. Give up that guarantee, but send frequent heartbeats, because a typical failover is faster.
+        // If `spare` is below a sixth of the TTL, surviving the slowest failover would take about ten or more
+        // writes per TTL. Give up that guarantee, but send frequent heartbeats, as most failovers are faster.
         if spare < ttl / 6 {
             return Self {
                 heartbeat: ttl / 8,
@@ -50,7 +50,8 @@ impl Timing {
         }
     }
 
-    /// The shortest TTL, in multiples of `step`, that survives a failover with the default stop budget.
+    /// Returns the shortest TTL, in multiples of `step`, with which work keeps running during a failover of
+    /// the registry. Assumes the default `stop_budget`.
     pub(crate) fn shortest_ttl(failover: Duration, step: Duration) -> Duration {
         let mut config = Config::new("").with_ttl(step);
         while !Self::new(&config, failover).survives_failover {
@@ -65,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_ttls_are_those_in_the_manual() {
+    fn the_shortest_ttls_that_survive_a_failover_match_the_manual() {
         let second = Duration::from_secs(1);
         let shortest = |failover| Timing::shortest_ttl(second * failover, second).as_secs();
         assert_eq!([shortest(3), shortest(11)], [7, 20]);

@@ -28,12 +28,11 @@ type Records<T> = BTreeMap<Name, Versioned<T>>;
 /// Whether a change requires the coordinator to plan again.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReplanTrigger {
-    /// No new plan is needed.
     #[default]
     Nothing,
     /// A lock changed. A new plan is needed only if some resources are waiting for others to move first.
     Lock,
-    /// There are new resources or members.
+    /// The group has changed, but no resource has lost its owner. For example, a member has joined.
     Gain,
     /// A resource may have lost its owner.
     Loss,
@@ -46,8 +45,8 @@ pub struct View {
     pub charter: Option<Versioned<GroupSettings>>,
     /// The coordinator.
     pub lead: Option<Versioned<Lead>>,
-    /// The number of the latest plan. Only the barrier strategies, which stop all work at each new plan, use
-    /// this number.
+    /// The number of the latest plan. Only the strategies that stop all work at each new plan use this
+    /// number.
     pub round: Option<Versioned<Round>>,
     /// The member records, by member name.
     pub cards: Records<MemberRecord>,
@@ -67,15 +66,16 @@ pub struct View {
     pub(crate) stopped: Records<Round>,
     pub(crate) floor: Option<Versioned<Floor>>,
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
-    /// The sessions on which each resource keeps failing.
+    /// For each resource, the sessions in which the resource's work keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
     /// The revision at which each lock was deleted. Without this entry, a late response could restore an
     /// older version of the lock, which might name this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
     floor_readers: BTreeSet<SessionId>,
     sessions: BTreeMap<SessionId, Name>,
-    /// `shares` lists the resources planned for each member, and `held` those locked by each session.
+    /// The resources that the plan assigns to each member.
     shares: BTreeMap<Name, BTreeSet<Name>>,
+    /// The resources whose locks each session holds.
     held: BTreeMap<SessionId, BTreeSet<Name>>,
     /// The view is complete up to this revision.
     synced_revision: Revision,
@@ -114,7 +114,8 @@ impl View {
         }
     }
 
-    /// Forgets the lock deletions up to `revision`. No pending response may be older than `revision`.
+    /// Forgets the locks that were deleted up to `revision`. The deletions are kept to reject late responses,
+    /// so no pending response may be older than `revision`.
     pub(crate) fn forget_deletions(&mut self, revision: Revision) {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
@@ -151,7 +152,7 @@ impl View {
         self.sessions.get(&session)
     }
 
-    /// The sessions of the live members, in the same order on every member.
+    /// Returns the sessions of the live members, sorted by id so that every member ranks them the same way.
     pub(crate) fn ranks(&self) -> impl Iterator<Item = SessionId> {
         self.sessions.keys().copied()
     }
@@ -213,8 +214,7 @@ impl View {
         }
     }
 
-    /// Applies one entry. An unreadable entry counts as absent, unless it holds the group's
-    /// settings.
+    /// Stores one registry entry in the view. Skips an unreadable record, unless it is the group's settings.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> ReplanTrigger {
         let Some(id) = keys.parse(&entry.key) else {
             return ReplanTrigger::Nothing;
@@ -444,7 +444,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_read_or_watch_does_not_restore_a_deleted_lock() {
+    fn a_late_watch_event_or_snapshot_does_not_restore_a_deleted_lock() {
         let keys = Keys::new("g");
         let held = Entry {
             key: keys.lock("a"),

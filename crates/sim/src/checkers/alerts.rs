@@ -97,8 +97,8 @@ impl Truth<'_> {
         self.env.target(name).filter(|_| is_target)
     }
 
-    /// For a `NodeDown` alert, returns the times when the checks of the node `name` time out for five or more
-    /// targets that other nodes can reach. For other alerts, returns no times.
+    /// Returns the times when the node `name` is blocked: its checks time out for five or more targets that
+    /// other nodes can reach. The result is empty unless `alertname` is `NodeDown`.
     pub(super) fn blocked(&self, alertname: &str, name: &str) -> Spans {
         let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
             return Spans::default();
@@ -158,7 +158,8 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    // A node may resolve an alert although the target is already down again. Allow 2 s for the next alert.
+    // A node may resolve an alert although the target is already down again. Count the target as covered for
+    // 2 s after each recovery, so that the next alert has time to arrive.
     let replaced = truth.alerts().filter(|(request, it)| {
         request.sink == sink && *it.name == *truth.name(target) && it.state == State::Down
     });
@@ -169,13 +170,13 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
 }
 
-/// Returns the times when the sink has an alert that one of the target's zones is unreachable. That alert
-/// replaces one about the target's missing results, but not one about a failure that the other zones see.
+/// Returns the times when the sink has a `ZoneUnreachable` alert for one of the target's zones. A missing
+/// result then needs no alert of its own, but a failure that the other zones see does.
 fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
     let is_needed = |zone: &str| {
         edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
     };
-    // Extend the time past the alert's end, because a zone that is back needs time for its first verdict.
+    // Include some time after the alert ends, because a reconnected zone needs time for its first verdict.
     open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
 }
 
@@ -204,7 +205,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let covered = covered(truth, &incidents, sink, target);
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
-            // While a target is flapping, an outage must last two minutes longer before an alert is due.
+            // While a `TargetFlapping` alert is open, the alert about an outage is due two minutes later.
             let flapping = of(FLAPPING);
             let overdue = |due: &Spans| {
                 ((due.held(limit) - &flapping) | &due.held(limit + SECOND * 120))
@@ -214,8 +215,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let (mut anywhere, mut reported) = (Spans::default(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
-                // If a new config file is rolled out by restarts, the exact time at which a target is removed
-                // is undefined. An alert is therefore optional in the last 250 ms in which it is listed.
+                // If a new config file is rolled out by restarts, the exact time of a target's removal is
+                // undefined. So require no alert in the last 250 ms in which the node lists the target.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &silenced - &removed;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
@@ -229,8 +230,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
                 let lasting = overdue(&lasting.held(RESTART_MAX)) & &sends.held(SECOND * 30);
                 due.push(("an outage, and the node a short restart,", lasting - &zone));
-                // The manual allows one more interval for the warning that a target is down from some zones,
-                // because the other zones may be about to fail too.
+                // When a target fails from only some zones, the other zones may be about to fail too. The
+                // manual therefore allows one more interval for the `TargetDownFromSomeZones` warning.
                 let partial =
                     (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;
                 due.push(("a failing zone", partial - &of(PARTIAL)));
@@ -338,7 +339,8 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it| truth.spans(Action::Silence, it))
             .unwrap_or_default();
         let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
-        // A warning ends only with a passed check, so an old warning may be sent as long as checks fail.
+        // A warning, such as `TargetSlow`, ends only when a check passes. A node may therefore send an old
+        // warning for as long as the target fails, so add those times to `delayed`.
         let delayed = delayed
             | &target
                 .filter(|_| warning.is_some())
@@ -360,8 +362,8 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Returns whether the sender could have known that the problem was over when it sent the alert. That is so
-/// if the sender had time to see the recovery, or reconnected to the sink after the recovery.
+/// Returns whether an alert is stale: its sender could have known that the problem was over. The sender could
+/// know if it had time to see the recovery, or reconnected to the sink after the recovery.
 fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let Notification { at, node, sink, .. } = *request;
     // A request that arrives just as its sender resumes from a suspension (`Stall`) was sent earlier. Judge
@@ -509,8 +511,8 @@ fn unnamed_zone<'a>(
     })
 }
 
-/// Returns a tuple for each acknowledged silence: (index in `Record::writes`, when all nodes must list the
-/// silence, when the silence must suppress alerts).
+/// Returns each acknowledged silence as three values: its index in `Record::writes`, the times when all nodes
+/// must list the silence, and the times when the silence must suppress alerts.
 fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spans)> + 'a {
     let writes = truth.record.writes.iter().enumerate();
     writes.filter_map(|(index, write)| {

@@ -17,9 +17,9 @@ const SPREAD: Duration = Duration::from_millis(1_500);
 const ROLLOUT: Duration = Duration::from_secs(20);
 /// Nodes that start within this time from the beginning of the run are the cluster's founding members.
 const FOUNDING: Duration = Duration::from_mins(1);
-/// Traffic budgets per node. `IDLE_BYTES` is allowed per second. `STATUS_BYTES` is allowed for each failed
-/// probe, heartbeat, transition or alert.
+/// The traffic that one node may send per second while nothing changes.
 const IDLE_BYTES: u64 = 4_000;
+/// The traffic that each failed probe, heartbeat, transition or alert may cause per node.
 const STATUS_BYTES: u64 = 128;
 
 pub(super) fn operator_owns_config(truth: &Truth<'_>, violations: &mut Violations) {
@@ -60,8 +60,8 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
             }
         }
     };
-    // The config files of the cluster's first nodes apply from time zero, so a target that one of them omits
-    // may vanish at once. The file of a node that joins later has no effect until an operator reloads it.
+    // The config files of the founding nodes apply from time zero, so a target that is missing from one of
+    // these files may vanish at once. The file of a node that joins later has no effect until it is reloaded.
     let founders: Vec<usize> = truth.members(Time::ZERO + FOUNDING).collect();
     founders
         .iter()
@@ -122,8 +122,8 @@ fn require_listed(
     false
 }
 
-/// Checks that the nodes list the targets of the config file that is in effect. If all nodes have read the
-/// same file, that file is in effect. If not, the file that an operator reloaded last is.
+/// Checks that the nodes list the targets of the config file that is in effect. That is the file that all
+/// nodes have read or, if their files differ, the file that an operator reloaded last.
 fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     let env = truth.env;
     let writes = env.effects_of(&[Action::Deploy, Action::Reload]);
@@ -279,8 +279,8 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
-    // The nodes must agree within a time limit after the last fault. Count a reload as a fault here, because
-    // concurrent reloads take just as long to reconcile.
+    // The nodes must agree within `CONVERGENCE` after the last fault. Treat a reload like a fault, because
+    // concurrent reloads take as long to reconcile as the effects of a fault.
     let reloads = truth.env.effects_of(&[Action::Reload]);
     let changes = truth
         .changes
@@ -292,8 +292,8 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     // Allow extra time if the nodes have to find each other at new addresses or behind NAT.
     let reconnection = truth.detection_times()[0] - SECOND * 6;
     let calm = calm.held(CONVERGENCE + reconnection + truth.distance() * 20);
-    // A node shows a change only once it is on disk. Allow two commits: one that is already in progress, and
-    // the change's own.
+    // A node shows a change only once the change is on disk. Allow time for two disk commits: one that is
+    // already in progress, and the one that saves the change.
     let disks = truth.env.scenario.nodes.iter().map(|it| it.disk);
     let commits = disks.max().unwrap_or_default() * 2;
     let spread =
@@ -378,7 +378,7 @@ pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
 fn bounded_traffic(truth: &Truth<'_>, violations: &mut Violations) {
     let nodes = truth.runs.len() as u64;
     let edits = truth.env.effects_of(&[Action::Reload, Action::Deploy]);
-    // Each new process may need a full copy of the config, and each edit may send one to every node.
+    // Count the copies of the config that may be sent: one per new process, and one per node for each edit.
     let boots: usize = truth.nodes().map(|(_, it)| it.boots.len()).sum();
     let copies = boots as u64 + edits.count() as u64 * nodes;
     let changes = truth.transitions().len() + truth.alerts().count();

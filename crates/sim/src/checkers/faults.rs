@@ -57,8 +57,8 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Returns the times when the node runs and can notify the sink, itself or through a connected peer. Excludes
-/// the times when any node runs an older release, because those send no warnings about faults.
+/// Returns the times when the node runs and can notify the sink, directly or through a connected peer. Older
+/// releases send no warnings about faults, so the times when any node runs one are excluded.
 fn can_notify(truth: &Truth<'_>, node: usize, sink: usize) -> Spans {
     let through = |(peer, _)| truth.reaches(peer, sink) & &truth.connected(node, peer);
     truth.nodes().map(through).collect::<Spans>()

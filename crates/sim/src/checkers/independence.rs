@@ -60,8 +60,8 @@ pub fn check_independence(
         .iter()
         .flatten()
         .map(|it| (it.sink, it.alertname, it.name));
-    // An unreachable zone causes an alert only if some target is checked from that zone. The target that
-    // exists in only one run may thus cause alerts about its zones, so leave those out of the comparison.
+    // An unreachable zone causes an alert only if some target is checked from that zone. An `unrelated`
+    // target exists in only one run, so do not compare the alerts about the zones that check it.
     let unrelated = || env.scenario.targets.iter().filter(|it| it.unrelated);
     let is_added = |zone: &str| unrelated().any(|it| it.from.selects(zone));
     let subjects: BTreeSet<_> = subjects
@@ -109,10 +109,10 @@ pub fn check_independence(
         });
         let differs = (with.clone() - &without) | &(without.clone() - &with);
         // A restart loses the writes that a failing disk has refused. The node then forgets the alerts that
-        // it sent, and never resolves them. Ignore differences from the first such alert on.
+        // it sent, and never resolves them. Ignore all differences after the first forgotten alert.
         let is_lost = |at: &Time| !truths[0].survives(*at) && truths[1].survives(*at);
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
-        // While file descriptors are scarce, chance decides which checks get one. Ignore differences then.
+        // While file descriptors are scarce, chance decides which checks run, so the two runs may differ.
         let scarce = target.map(|it| truths[0].lacks_descriptors(it).recently(limit));
         let differs = differs
             - &scarce.unwrap_or_default()
@@ -133,8 +133,8 @@ pub fn check_independence(
         if is_named && loses_addresses {
             continue;
         }
-        // Compare the runs only at `steady` times, when the cluster has adapted to the scenario's last step.
-        // But if a target never fails, an alert about it in only one run is a violation at any time.
+        // Compare the runs only at `steady` times, when the cluster has adapted to the most recent step. The
+        // exception is a target that never fails: an alert about it in only one run is always a violation.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
         let is_in_one = with.first().is_some() != without.first().is_some();
         let differs = if never_fails && is_in_one {

@@ -9,7 +9,8 @@ use crate::record::{Probe, Response};
 use crate::scenario::{Action, Subject};
 use crate::spans::{NEVER, Spans};
 
-/// How long an outage may stay open while the nodes that saw it are absent, in case they are restarting.
+/// The longest time that a restart may take. If the nodes that saw an outage are absent, the other nodes keep
+/// the outage open for this long.
 pub(super) const RESTART_MAX: Duration = Duration::from_mins(2);
 
 impl Truth<'_> {
@@ -52,10 +53,9 @@ impl Truth<'_> {
         probes.filter(move |it| (period.0..period.1).contains(&it.at))
     }
 
-    /// Returns the times when `node` shows an outage, but is connected with none of the nodes that saw the
-    /// target fail. Only a passed check on one of those nodes ends the outage, so `node` must wait for them.
-    /// It waits at most [`RESTART_MAX`], or without limit if other nodes saw the target pass during the
-    /// outage.
+    /// Returns the times when `node` shows an outage, but is connected with no witness (a node that saw the
+    /// target fail). Only a passed check on a witness ends the outage, so `node` must wait for one. The wait
+    /// is at most [`RESTART_MAX`], or unlimited if other nodes saw the target pass during the outage.
     pub(super) fn lacks_witness(&self, node: usize, target: usize) -> Spans {
         let shown = self.record.nodes[node].shows(target, |it| it.state.is_outage());
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {

@@ -1,4 +1,4 @@
-//! Membership and the links between nodes, as `roundsman members` and the logs show them.
+//! Checks the membership and the links between nodes, as `roundsman members` and the logs show them.
 
 use base::{Duration, Time};
 

@@ -111,8 +111,8 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
         let is_split = |it: &&[Time]| side(node, it[1]) < side(node, it[0]);
         let splits = changes.filter(is_split).map(|it| it[1]);
         let splits = Spans::after(splits.filter(|at| failing.contains(*at)), SECOND);
-        // After 30 s without a path to the sink, the node has stopped sending. No request is then in flight,
-        // so an exit or a partition cannot lose one. Exclude these times.
+        // After 30 s without a path to the sink, the node has stopped sending requests. An exit or a
+        // partition then cannot interrupt a request, so exclude these times (`is_idle`).
         let has_no_path =
             |_: &_, at| !matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
@@ -137,8 +137,8 @@ fn has_evidence(
     let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
-    // A certificate alert does not say when the problem began. If the sink received only the recovery, the
-    // start is unknown, so fall back to `earliest`.
+    // A certificate alert does not say when the problem began. If the sink received only the recovery, use
+    // `earliest`, which is one alert deadline before the recovery arrived.
     let is_dated = alert.alertname != "CertificateEndsSoon" || incident.alerts[0].1.end.is_none();
     let since = began(truth, alert, opened).filter(|_| is_dated);
     let since = since.unwrap_or(earliest);
@@ -202,8 +202,8 @@ fn has_evidence(
         .filter(|it| !is_good(it))
         .map(group)
         .collect();
-    // Accept passed checks from shortly before the incident began. A job's heartbeat is valid for a whole
-    // period (`every`), and may reach the target's owner only after the owner has declared the job down.
+    // Accept passed checks from shortly before the incident began. For a job, go back a whole period
+    // (`every`), because a heartbeat is valid that long and may reach the owner after the job is marked down.
     let since = since - original.timeout - original.every;
     // If the alert said only that the target cannot be checked, a passed check in any zone ends the alert.
     let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
@@ -224,8 +224,8 @@ fn has_evidence(
     passes.any(|it| !is_elsewhere(it))
 }
 
-/// Returns whether a passed check is no evidence of a recovery, because its node never saw the outage. That
-/// is so if the target still fails for every node that saw the outage, and none of them has left for good.
+/// Returns whether a check passed elsewhere than on the nodes that saw the outage, and so proves no recovery.
+/// The target must still fail for each of those nodes, and none of them may have left for good.
 fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
     let Some((from, _)) = truth.failing(target).around(pass.at) else {
         return false;
@@ -238,8 +238,8 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
             && met.meets(pass.at - RESTART_MAX / 2, pass.at)
             && !removed.meets(Time::ZERO, pass.at)
     };
-    // Ignore the passed check only if at least two nodes saw the outage. If one node of a two-node cluster
-    // has declared the outage alone, the manual lets a passed check on the other node end it.
+    // Require at least two `witnesses` of the outage. If one node of a two-node cluster has declared the
+    // outage alone, the manual lets a passed check on the other node end the outage.
     witnesses.len() > 1 && witnesses.iter().all(still_fails)
 }
 
@@ -276,7 +276,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
     let limit = target.map_or(LIMIT, |it| truth.limit(it));
     let due = |(node, _)| {
-        // A node knows of the alert only if it has been connected with the sender since the alert was sent.
+        // A node knows of the alert only if it was connected with the sender at some time after the alert.
         let met = truth.connected(node, sender) - &truth.broken_links();
         // During a partition, the problem may persist on the sender's side. Require a recovery from this node
         // only if it is connected with the sender, or if there is no partition.
@@ -300,7 +300,7 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         | &truth.during(|it| matches!(it, Action::Starve | Action::SlowDisk));
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
         opened.entry(&alert.key).or_insert(request.at);
-        // A new state makes a new alert: an unconfirmed failure is rightly notified again once confirmed.
+        // Compare the state too, because an unconfirmed failure is notified again once it is confirmed.
         let content = (alert.end.is_some(), alert.state);
         let previous = last.insert(
             (request.sink, alert.alertname, &alert.name),
@@ -332,8 +332,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// A keyed sink, such as PagerDuty, tracks one incident per group of alerts. Checks that this incident is
-/// closed once all alerts of the group have ended.
+/// Checks that the incident of an alert group is closed once all of the group's alerts have ended. This
+/// applies only to `keyed` sinks, such as PagerDuty, which track one incident per group.
 fn groups_are_closed(truth: &Truth<'_>, incidents: &[Incident<'_>], violations: &mut Violations) {
     let mut groups: BTreeMap<_, (Series<bool>, BTreeSet<&str>)> = BTreeMap::new();
     for request in truth

@@ -30,7 +30,7 @@ impl Truth<'_> {
         groups
     }
 
-    /// Whether some node may start checks late, due to a low concurrency limit or a large scenario.
+    /// Whether a node may be too crowded to start checks on time, due to low `concurrency` or many targets.
     fn is_crowded(&self) -> bool {
         self.env
             .scenario
@@ -112,8 +112,8 @@ fn overdue(
         .zip(bounds().skip(1))
         .enumerate()
         .find_map(|(nth, (last, next))| {
-            // Allow two intervals before each of the first two checks, because the very first runs ahead of
-            // schedule. Also allow two if a check can last a whole interval and so delay the next check.
+            // A target's first check runs ahead of schedule, so allow two intervals before each of its first
+            // two checks. Also allow two intervals if a slow check can delay the next one.
             let intervals = if nth < 2 || edition.timeout + JITTER > edition.interval {
                 2
             } else {
@@ -149,8 +149,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
-    // A node takes back its yielded targets a minute after its witnesses respond again. Two nodes may then
-    // check the same target, so add the period from 60 to 85 s after each such recovery to `yields`.
+    // A node takes back its yielded targets a minute after its uplink tests succeed again. Two nodes may then
+    // check the same target, so add the period from 60 to 85 s after each recovery to `yields`.
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
     let longer = lost.extended_by(&truth.disturbed);
@@ -173,8 +173,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     {
         let (name, interval) = (truth.name(target), edition.interval);
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
-        // Only a node that saw an outage may end it. While all such nodes are absent, each remaining node
-        // yields the target but still retries it. Extra checks are then expected, so exclude these periods
+        // Only a node that saw an outage may end the outage. While all such nodes are absent, each other node
+        // yields the target but keeps retrying it. Those extra checks are allowed, so exclude these periods
         // from `healthy`.
         let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
@@ -187,7 +187,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
-        // A node that is cut off may retry an inconclusive check early, if the interval is over 10 s.
+        // If the interval is over 10 s, a node that is cut off from the network may retry an inconclusive
+        // check early. `repeats` holds the times at which such a retry is allowed.
         let repeats = match interval > SECOND * 10 {
             true => lost.recently(interval + SECOND * 10),
             false => Spans::default(),

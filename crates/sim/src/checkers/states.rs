@@ -62,8 +62,8 @@ impl Truth<'_> {
         received.map(valid).collect()
     }
 
-    /// Returns the times when a node has lost the results of some zones, after seeing the target fail in only
-    /// part of its zones. The node then cannot tell whether the target is down everywhere.
+    /// Returns the times when a node that saw the target fail from only some zones no longer gets results
+    /// from all zones. The node then lacks the evidence to tell whether the target is down everywhere.
     pub(super) fn lost_support(&self, node: usize, target: usize, edition: &Target) -> Spans {
         let verdicts = self.verdicts(target, edition);
         let partial = verdicts[node].when(|it| *it == Some(Verdict::Partial));
@@ -130,8 +130,8 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
     for target in 0..truth.env.targets.len() {
         let validity = truth.validity(target);
         let passed = Spans::after(truth.passes(target), validity);
-        // After a restart or a takeover, a failing target stays up until `fall` checks have failed. Allow it
-        // to be shown as up for a limited time after the first failure.
+        // After a restart or a takeover, a failing target stays up until `fall` checks have failed. So add a
+        // limited time after the first failure to `passed`, the times when the target may be shown as up.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| it.response != Response::Good);
         let stale = truth.longest(target, stale_age);
@@ -177,9 +177,9 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
         let down = truth.downtime(target).length(Time::ZERO, end);
-        // Both sides of a partition count the same downtime. The uptime history caps their sum at the time
-        // elapsed in each five-minute period. The first period began before the run, so its cap is too high
-        // to stop the double counting. In that period, allow twice the downtime during partitions.
+        // Both sides of a partition count the same downtime. The history normally hides this, because it caps
+        // the sum at the time elapsed in each five-minute period. The first period began before the run, so
+        // its cap is too high. In that period, allow the downtime during a partition to count twice.
         let down =
             down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
         if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
@@ -208,7 +208,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         // Compute `unchecked`: the time since the first check that counts as neither up, down nor paused.
         let shown = truth.any_shows(target, |it| it.state == State::Paused);
         let is_removed = truth.removals_of(target).first().is_some();
-        // A pause that expires while no node runs lasts until one starts.
+        // If a pause expires while no node runs, the target counts as paused until a node starts.
         let stopped = truth.any_runs().complement();
         let excluded = shown.extended_by(&stopped) | &truth.spans(Action::Pause, target);
         let unchecked = end
@@ -278,12 +278,12 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         } + truth.distance() * 4
             + truth.transfer_time();
         let [down, up] = [verdict_time(edition), recovery_time(edition)].map(|it| it + extra);
-        // After a job reports a failure, it stays down until the notification is sent, for up to 20 s.
+        // A job that reports a failure is held down until its alert is sent, for up to 20 s (`held`).
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
         let mut held = Spans::after(failures.map(|it| it.at), SECOND * 20);
-        // If a node restarts while a failed job is held down for its notification, the new process does not
-        // know how much of the 20 s has passed. It waits for 20 s again.
+        // If a node restarts while a failed job is held down, the new process does not know how much of the
+        // 20 s has passed. The process waits the full 20 s again, so extend `held`.
         let boots = truth.nodes().flat_map(|(_, it)| it.boots.windows(2));
         let mut restarts = Vec::from_iter(boots.map(|it| (it[0].until, it[1].from)));
         restarts.sort_unstable();
@@ -403,7 +403,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         let probes = &truth.record.probes[target];
         let probes = &probes[..probes.partition_point(|it| it.at <= at)];
         // Find `from`, the earliest time at which a failed probe can count towards this verdict. Go back at
-        // least to the node's last passed check. A suspended node decides late, so add its stalls.
+        // least to the node's last passed check, and further if a stall or severe fault delayed the verdict.
         let last_pass = probes
             .iter()
             .rfind(|it| usize::from(it.node) == node && it.response == Response::Good);
@@ -423,8 +423,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it: &Probe| it.node)
             .collect::<BTreeSet<_>>()
             .len();
-        // Find the members that could have voted. Assume that there are none if a member was ever removed or
-        // has just stopped, or if a node has lost its disk and may not know all members yet.
+        // Find the members that could have voted. Leave the list empty, and so require no votes, if a member
+        // was ever removed or has just stopped, or if a node has lost its disk and may not know all members.
         let members = truth.members(from - SECOND * 10).filter(|&it| {
             truth.is_eligible(edition, it, at)
                 && truth.record.nodes[it]

@@ -18,7 +18,7 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
     let resets = |target| truth.edits_of(target) | &truth.spans(Action::Pause, target) | &losses;
     let transitions = truth.transitions().into_iter();
     for (node, event) in transitions.filter(|it| it.1.to == Some(State::New)) {
-        // A job whose heartbeat is overdue must not stay up, so losing its state (`New`) is allowed then.
+        // A job whose heartbeat is overdue must not stay up, so such a job may return to the state `New`.
         let job = truth.env.original(event.target);
         // During a partition, the job's heartbeat may have gone to a node that this node cannot reach.
         let apart = truth.united.complement() | &truth.broken_links();
@@ -41,8 +41,8 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         }
     }
     if let [node] = &truth.record.nodes[..] {
-        // On a standalone node, check `fall` and `rise`. Skip the times of crashes, which may lose an unsaved
-        // streak, and of other faults, which make results inconclusive.
+        // Check that a standalone node follows `fall` and `rise`. Skip the times around crashes, which may
+        // lose an unsaved streak, and around other faults, which make results inconclusive.
         let crashes = node
             .boots
             .iter()
@@ -129,7 +129,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
                 violate(event.at, Some(event.target), message);
             }
         }
-        // Skip processes that exited before they restored their events (cursor zero). They had no stream.
+        // Skip each process that exited before it restored its event stream. Its `cursor` is `(0, 0)`.
         let boots = Vec::from_iter(node.boots.iter().filter(|it| it.cursor != (0, 0)));
         for pair in boots.windows(2).filter(|it| it[1].from < until) {
             let sent = node
@@ -150,7 +150,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// For a target that only one node can check, checks that its outage appears in the history on all nodes.
+/// Checks that every node's history includes the outage of a target that only one node can check.
 fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
     let transitions = truth.transitions();

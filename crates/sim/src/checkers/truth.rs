@@ -24,7 +24,7 @@ pub(super) use observations::Verdict;
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 /// Faults that only make some packets between nodes late or lost.
 const LOSSY: [Action; 3] = [Action::Lose, Action::Delay, Action::Duplicate];
-/// Severe faults, during which alerts must be timely but the manual's shorter time limits do not apply.
+/// Severe faults. During these faults, the alert deadline applies, but the manual's shorter limits do not.
 const ROUGH: [Action; 7] = [
     Action::Congest,
     Action::NoDns,
@@ -226,8 +226,8 @@ impl<'a> Truth<'a> {
         spans(self.env, action, index)
     }
 
-    /// The instants at which a process or a fault starts or ends, or the given site, node, target or sink
-    /// changes.
+    /// Returns the instants at which a process or an infrastructure fault starts or ends. Also includes the
+    /// instants at which `subject`, which is a site, node, target or sink, changes.
     fn instants(&self, subject: Option<(Subject, usize)>) -> Vec<Time> {
         let effects = subject
             .into_iter()
@@ -290,7 +290,8 @@ impl<'a> Truth<'a> {
         self.during(|it| matches!(it, Action::Congest | Action::Cut))
     }
 
-    /// Returns the times when packets between nodes can be lost or late, however rarely.
+    /// Returns the times when packets between nodes can be lost or late. If any site has a constant loss
+    /// rate, however small, that is the whole run.
     pub(super) fn imperfect(&self) -> Spans {
         match self.env.sites.iter().any(|it| it.loss > 0) {
             true => Spans::since(Time::ZERO),

@@ -16,7 +16,7 @@ use crate::scenario::Detail;
 
 /// The minimum time between two samples of the check times that the API reports ([`Age`]).
 const AGES_EVERY: Duration = Duration::from_millis(200);
-/// The number of targets whose check times are read in each sample, summed over all nodes.
+/// The number of targets in one sample of check times. The nodes divide this number among themselves.
 const AGES: usize = 320;
 
 /// The state of the periodic reads of one process's API.
@@ -119,7 +119,7 @@ impl Cluster {
         })
     }
 
-    /// Whether a node's disk accepts writes, and every target that the node shows as up has a recent result.
+    /// Whether a node is current: its disk accepts writes, and each target shown as up has a recent result.
     pub(super) fn is_current(&self, node: usize) -> bool {
         self.api(node)
             .is_some_and(|api| api.process.commits.refused.is_empty() && api.recency().is_current())
@@ -334,7 +334,7 @@ impl Cluster {
                 .links
                 .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
         }
-        // Record only targets that have changed state. Transition 1 is just a target's first result.
+        // Skip the targets that never changed state. Their only transition is their first result.
         for row in process
             .node
             .view()

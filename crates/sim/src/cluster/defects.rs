@@ -27,7 +27,7 @@ impl Defect {
 /// A bug that alters the inputs or outputs of a node or of its [`links::Router`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EdgeDefect {
-    /// Probes do not report that the process was suspended.
+    /// Probe results do not say that they are late, so the node does not notice that it was suspended.
     DropLate,
     /// Probes report every target as local to the node's machine, so no timeout is blamed on the uplink.
     DropUplink,
@@ -43,13 +43,13 @@ pub enum EdgeDefect {
     ForgetTargets,
     /// Every check of one target is reported as failed, even if it passed.
     InventFailure,
-    /// Changes are shown two seconds late.
+    /// The node's view shows each change two seconds late.
     SlowView,
-    /// The position of the event stream is lost in a restart.
+    /// The position of the event stream is lost in a restart, so sequence numbers repeat.
     RepeatSeq,
     /// One event in seven is dropped.
     SkipEvent,
-    /// One result in fifty is dropped, so that its check never ends.
+    /// One probe result in fifty is dropped, so its check stays in flight forever.
     LeakCapacity,
     /// One target is never probed.
     SkipSlot,
@@ -59,7 +59,7 @@ pub enum EdgeDefect {
     NoRelay,
     /// The datagrams that test a link are not padded to full size, so a small MTU goes unnoticed.
     NoPadding,
-    /// Once a route has fallen back from UDP, all datagrams that test a link are dropped.
+    /// Once a route has fallen back from UDP, it never returns to UDP, because link tests are dropped.
     NoRecovery,
     /// An extra datagram that tests the link is sent with every datagram.
     AlwaysProbe,
@@ -71,7 +71,7 @@ pub enum EdgeDefect {
     LogTwice,
     /// An inconclusive check counts as a recent result.
     InconclusiveIsResult,
-    /// The uptime history does not learn that a node has taken over a target.
+    /// The uptime history is not told when a node takes over a target.
     ForgetDowntime,
     /// The node does not learn of its own faults.
     HideFault,

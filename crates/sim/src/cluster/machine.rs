@@ -32,8 +32,8 @@ pub(super) struct Machine {
     /// The error of the wall clock that remains despite NTP, in milliseconds.
     skew_ms: i64,
     pub(super) renames: usize,
-    /// The address of the next process: `None` keeps the current one, `Some(None)` takes an unused one, and
-    /// `Some(Some(node))` takes that node's.
+    /// The address that the machine gets at its next start. `None` keeps the current address, `Some(None)`
+    /// takes an unused address, and `Some(Some(node))` takes the address of `node`.
     pub(super) moves_to: Option<Option<usize>>,
     /// The API reads that wait for a write to become visible on this node: the write's index in
     /// `Record::writes`, and its version.
@@ -79,7 +79,7 @@ impl Clock {
     }
 }
 
-/// The writes of a process that are not on its disk yet.
+/// Tracks the writes that a process has submitted, but that are not on its disk yet.
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     last: Batch,
@@ -229,7 +229,7 @@ impl Cluster {
         let delay = match exit {
             Exit::Killed | Exit::Stopped => Duration::from_millis(50),
             Exit::NameTaken => Duration::from_secs(3),
-            // Leave the node stopped. It would be rejected again until an operator fixes its address.
+            // Do not restart the node. Its peers would reject it again until an operator fixes its address.
             Exit::AddressTaken => return,
         };
         self.agenda.push(self.now + delay, Event::Supervise(node));
@@ -250,8 +250,8 @@ impl Cluster {
         }
     }
 
-    /// Submits a batch of writes to the disk. The disk writes one batch's records at a time, but the commit
-    /// latencies of several batches may overlap.
+    /// Submits a batch of writes to the disk. The disk writes the records of one batch at a time. Each batch
+    /// then waits for its commit, and these waits may overlap.
     pub(super) fn commit(&mut self, node: usize, batch: Batch, writes: Vec<health::Write>) {
         let (now, mean) = (self.now, self.env.nodes[node].0.disk);
         let slow = self.env.active(Action::SlowDisk, node, now);

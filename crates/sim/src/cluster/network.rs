@@ -14,7 +14,7 @@ use super::up_to;
 use crate::environment::{Environment, Path};
 use crate::scenario::{Access, Action};
 
-/// How long a NAT or firewall keeps the state of a silent flow.
+/// How long a NAT or firewall remembers a connection or UDP flow that carries no packets.
 const FLOW_TIMEOUT: Duration = Duration::from_secs(20);
 const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +61,8 @@ struct Host {
 
 #[derive(Debug)]
 struct Duplex {
-    /// For each end: the node, its handle for the connection, and the arrival time of the last frame to it.
+    /// The two ends of the connection. Each holds a node, that node's handle for the connection, and the time
+    /// at which the last frame to that node arrives.
     ends: [(usize, Connection, Time); 2],
     used: Time,
 }
@@ -81,9 +82,9 @@ pub(super) struct Network {
     env: Rc<Environment>,
     rng: Rng,
     hosts: Vec<Host>,
-    /// The node behind each address. `inside` is keyed by (site, address) and serves packets within that
-    /// site. `outside` serves packets from other sites.
+    /// Maps a site and an address to the node that receives packets sent to the address from within the site.
     inside: BTreeMap<(usize, SocketAddr), usize>,
+    /// Maps an IP address to the node that receives packets sent to the address from other sites.
     outside: BTreeMap<IpAddr, usize>,
     /// When the last datagram was sent, by (sender, receiver). NATs and firewalls use this to admit replies.
     flows: BTreeMap<(usize, usize), Time>,
@@ -173,7 +174,7 @@ impl Network {
         self.flush(node);
     }
 
-    /// Forgets a node's flows and connections without notifying anyone.
+    /// Drops a node's UDP flows and TCP connections silently, as a flush of a NAT's table does.
     pub(super) fn flush(&mut self, node: usize) {
         self.hosts[node].mapped_port += 1;
         self.flows.retain(|&(from, _), _| from != node);

@@ -19,7 +19,7 @@ use crate::scenario::{Action, Subject};
 /// The id of a request whose response is not recorded. All other ids are indexes in
 /// [`crate::Record::writes`].
 pub(super) const UNTRACKED: Request = Request(u64::MAX);
-/// The maximum number of API requests in progress. Discovery has the same limit.
+/// The maximum number of concurrent API requests on one node. The agent's discovery uses the same limit.
 const CONCURRENCY: usize = 256;
 
 impl Cluster {
@@ -97,8 +97,8 @@ impl Cluster {
             Action::Rename => machine.renames += 1,
             Action::Flush => self.network.flush(node),
             Action::Stall => self.stall(node, effect.until),
-            // `starve` suspends the node again and again. If another `Starve` step is already doing so, do
-            // not start a second cycle, because the node would then never run.
+            // `starve` starts a cycle that suspends the node repeatedly. If another `Starve` step is active,
+            // do not start a second cycle, because the node would then never run.
             Action::Starve if env.active(Action::Starve, node, now).count() > 1 => {}
             Action::Starve => self.starve(node),
             Action::Ping => self.send_at(now, node, Message::Ping(index, 0)),

@@ -25,7 +25,8 @@ use crate::scenario::{Action, Subject};
 const TICK: Duration = Duration::from_millis(8);
 /// How long a stopping agent waits for the responses of sinks.
 const FLUSH: Duration = Duration::from_secs(2);
-/// The outputs of a turn that is shorter than this take effect at once, which saves a simulator event.
+/// The shortest handling time of an input that delays its outputs. After a shorter time, the outputs take
+/// effect at once, which saves a simulator event.
 const NOTICEABLE: Duration = Duration::from_millis(1);
 /// A node is in a busy loop after this many ticks in a row that neither produce output nor move its deadline.
 const SPINS: u32 = 250;
@@ -34,11 +35,11 @@ const SPINS: u32 = 250;
 #[derive(Debug)]
 pub(super) enum Message {
     Input(Input),
-    /// A timer of the node, the router or the uptime history may be due.
+    /// The process wakes up, because a timer of the node, the router or the uptime history may be due.
     Wake,
     /// The event loop has finished handling an input.
     Idle,
-    /// A second has passed.
+    /// A second has passed, so the process does its periodic work.
     Second,
     Packet(Packet),
     /// The result of a probe, and the time at which the probe was due to end.
@@ -47,18 +48,19 @@ pub(super) enum Message {
     Deliver(Box<alerting::Message>),
     /// The disk may have finished a commit.
     Committed,
-    /// The disk may be hanging.
+    /// It is time to check whether the disk has stopped confirming writes.
     CheckDisk,
     /// The API requests of the scenario step with this index arrive.
     Requests(usize),
-    /// Send the test messages of [`Action::Ping`]. The fields are the step's index and its age in seconds.
+    /// The process sends the test messages of [`Action::Ping`]. The fields are the index of the scenario step
+    /// and the seconds since the step began.
     Ping(usize, u8),
     /// The process receives SIGTERM.
     Terminate,
     Exit(Exit),
 }
 
-/// A target that the process checks.
+/// The state of one target that the process checks.
 #[derive(Debug)]
 pub(super) struct Check {
     pub(super) definition: Arc<Definition>,
@@ -95,13 +97,13 @@ pub(super) struct Process {
     pub(super) stalled_until: Time,
     /// The number of datagrams that have arrived while the process is suspended.
     pub(super) buffered: u32,
-    /// The start and the end of the latest turn.
+    /// The time at which the event loop began to handle its latest input.
     busy_since: Time,
     busy_until: Time,
     /// Acknowledges membership pings while the event loop is busy with the latest turn.
     responder: Option<Responder>,
-    /// The outputs that take effect when the current turn ends; `Some` while a [`Message::Idle`] is
-    /// scheduled.
+    /// The outputs that take effect when the event loop finishes its current input. This is `Some` while a
+    /// [`Message::Idle`] is scheduled.
     turn: Option<Vec<Output>>,
     queue: VecDeque<Input>,
     /// The number of membership packets at the front of `queue`. These packets overtake all other inputs.
@@ -373,8 +375,8 @@ impl Cluster {
                     (Fault::Disk, is_full || process.commits.is_hung)
                 }
                 Action::BadReload => (Fault::Reload, env.is(action, node, now)),
-                // Report the faults below only once the node is ready. Before that, the node does not know
-                // which discovery lists and secret files it needs.
+                // Report discovery and secret faults only once the node is ready. Before that, the node does
+                // not know which discovery lists and secret files it needs.
                 _ if !process.is_ready() => continue,
                 Action::BadList => (Fault::Discovery, env.is(action, node, now)),
                 Action::LostSecret => (Fault::Secret, env.is(action, node, now)),
@@ -398,7 +400,7 @@ impl Cluster {
         let local = process.clock.local(now);
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|due| due <= local);
         let is_router_due = is_due(process.router.as_ref().and_then(Router::deadline));
-        // Every input also runs the node's due timers, so a busy event loop needs no tick.
+        // Send a tick only to an idle event loop. In a busy loop, the next input runs the node's due timers.
         if process.turn.is_none() && is_due(process.node.deadline()) {
             self.submit(node, Input::Tick);
             let process = self.process(node);

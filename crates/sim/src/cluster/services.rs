@@ -1,4 +1,4 @@
-//! Everything that nodes talk to, other than nodes: targets, name servers, jobs and sinks.
+//! Simulates the services around the cluster: targets, name servers, jobs and sinks.
 
 use std::net::IpAddr;
 use std::rc::Rc;
@@ -130,8 +130,8 @@ impl Cluster {
             Path::Open(out, into) => out.max(into),
             Path::SourceOffline | Path::Unreachable => 1_000,
         };
-        // Simulate four TCP handshakes. Each completes promptly only if neither of its two packets is lost.
-        // The connection counts as prompt if at least three do.
+        // Simulate four TCP handshakes. A handshake is prompt if neither of its two packets is lost, and the
+        // connection is prompt if at least three handshakes are.
         let arrived = (0..4).filter(|_| loss == 0 || (0..2).all(|_| self.rng.below(1_000) >= loss));
         let is_prompt = arrived.count() >= 3;
         let is_down = env.meets(&[Action::SinkDown], sink, node, now).is_some();
@@ -271,8 +271,8 @@ impl Cluster {
                 && matches!(env.path(site, env.nodes[node].1, now), Path::Open(..))
         };
         let receiver = nodes.into_iter().find(accepts);
-        // Record the run, unless the job's own site is offline and no node accepted the heartbeat. To the
-        // nodes, such a run looks the same as no run.
+        // Record that the job ran, unless its site is offline and no node accepted the heartbeat. In that
+        // case, the nodes cannot tell that the job ran at all.
         if receiver.is_some() || !env.is(Action::Offline, site, now) {
             self.record.runs[target].push((now, is_success));
         }

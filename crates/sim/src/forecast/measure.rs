@@ -46,15 +46,15 @@ impl Spread {
 /// The time limits that the invariants impose in this simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// The limit from the start of an outage until every node shows it.
+    /// The time allowed from the start of an outage until every node shows the outage.
     pub outage: Duration,
-    /// The limit from the end of an outage until every node shows the target as up.
+    /// The time allowed from the end of an outage until every node shows the target as up.
     pub recovery: Duration,
-    /// The extra time that `outage` and `recovery` get after a kill, a restart or a partition.
+    /// The time allowed to detect a kill, a restart or a partition. It extends `outage` and `recovery`.
     pub detection: Duration,
-    /// The limit from one check of a target to the next.
+    /// The time allowed between two checks of a target.
     pub gap: Duration,
-    /// The limit from the end of a partition until all nodes agree.
+    /// The time allowed from the end of a partition until all nodes show equal states.
     pub equal: Duration,
     /// The limit on a target's number of checks, as a percentage of one check per interval.
     pub checks_percent: u64,
@@ -80,7 +80,7 @@ pub struct Fate {
     pub targets: usize,
     /// The time until all other running nodes had declared the node dead; `None` if it restarted before that.
     pub dead: Option<Duration>,
-    /// The times until the node's targets were checked again.
+    /// How long it took, from the kill, until each of the node's targets was checked again.
     pub taken_over: Spread,
 }
 
@@ -95,14 +95,14 @@ pub struct Healed {
     pub equal: Option<Duration>,
 }
 
-/// What one node did.
+/// One node's share of the cluster's checks, votes and traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
     /// The node.
     pub host: Host,
     /// How long it ran.
     pub ran: Duration,
-    /// Its scheduled checks.
+    /// The number of scheduled checks that the node started.
     pub checks: u64,
     /// The number of probes that the node made to vote on failures that other nodes saw.
     pub votes: u64,
@@ -112,7 +112,7 @@ pub struct Share {
     pub received: Bytes,
 }
 
-/// The first violation of an invariant.
+/// A summary of one invariant's violations: the first violation, and the total number.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
     /// The invariant.
@@ -134,9 +134,9 @@ pub struct Summary {
 pub struct Forecast {
     /// The time limits that the measurements are compared with.
     pub bounds: Bounds,
-    /// The times from the start of an outage until every node showed it. Index 0 is for outages with no
-    /// recent kill, restart or partition. Index 1 is for the other outages, which are measured from the last
-    /// such event if that event came after the outage began.
+    /// How long it took until every node showed an outage. Index 0 covers the outages with no recent kill,
+    /// restart or partition, and index 1 covers the rest. If such an event occurred before every node showed
+    /// the outage, the time is measured from the last event.
     pub shown: [Spread; 2],
     /// The times from the end of an outage until every node showed the recovery, indexed like `shown`.
     pub recovered: [Spread; 2],
@@ -144,26 +144,26 @@ pub struct Forecast {
     pub unseen: usize,
     /// Transitions to `down`.
     pub downs: u64,
-    /// Transitions to `unknown` for lack of votes.
+    /// The number of transitions to `unknown` because too few nodes confirmed a failure.
     pub unconfirmed: u64,
     /// Transitions to `down` without enough votes.
     pub false_alarms: u64,
     /// Outages that some node did not show in time.
     pub missed: u64,
-    /// The longest time between two checks of a target, while any node ran. The time from a target's first
-    /// check to its second does not count.
+    /// The longest time between two checks of a target, while any node ran. Each target's first check is
+    /// ignored, because it runs ahead of schedule.
     pub gap: Option<Gap>,
     /// The scheduled checks that were started.
     pub checks: u64,
-    /// The number of checks that were due while some node ran: for all targets, and for a single target.
+    /// The number of checks that were due while some node ran: first the total, then the number per target.
     pub due: (u64, u64),
-    /// The target with the most checks: (target number, counted from 1; number of checks).
+    /// The target with the most checks, as its number (counted from 1) and its number of checks.
     pub most: Option<(usize, u64)>,
     /// What followed each kill.
     pub kills: Vec<Fate>,
     /// What followed each partition.
     pub partitions: Vec<Healed>,
-    /// What each node did.
+    /// Each node's share of the checks, votes and traffic.
     pub shares: Vec<Share>,
     /// What the sink received.
     pub notifications: Vec<Notification>,
@@ -250,8 +250,8 @@ fn bounds(simulation: &Simulation, truth: &Truth<'_>) -> Bounds {
     }
 }
 
-/// Returns how long after `from` the first instant outside `wrong` comes. Returns `None` if `wrong` lasts
-/// until `until`.
+/// Returns the time from `from` until the first instant that is not in `wrong`. Returns `None` if there is no
+/// such instant before `until`.
 fn time_until_right(wrong: &Spans, from: Time, until: Time) -> Option<Duration> {
     let right = wrong.around(from).map_or(from, |it| it.1);
     (right < until).then(|| right.since(from))

@@ -30,8 +30,8 @@ impl Draw {
             ];
             let site = Site {
                 name: (*name).into(),
-                // Two sites never get a NAT or filter: the first, because the nodes of other sites join
-                // through it, and the last, which contains only targets.
+                // Keep the first site open, because the nodes of other sites join through it. Keep the last
+                // site open too, because it contains only targets.
                 access: if nth == 0 || nth == count {
                     Access::Open
                 } else {
@@ -109,7 +109,7 @@ impl Draw {
         }
     }
 
-    /// Restricts a target to the zones of its site, or has it checked from each zone.
+    /// Chooses the zones that check a target: either only the zones of its site, or each zone separately.
     fn locate(&mut self, target: &mut Target) {
         let own = self
             .scenario

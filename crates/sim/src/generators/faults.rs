@@ -201,8 +201,8 @@ impl Draw {
                 (step.permille, step.delay) =
                     (permille, delay * u32::from(action == Action::Delay));
             }
-            // Never give the first node a new address. A node that has changed its address and lost its disk
-            // needs the first node to rejoin.
+            // Never give the first node (`n1`) a new address. A node that has moved and lost its disk can
+            // rejoin only through `n1`.
             Family::Move if node != "n1" => {
                 self.add(span, Action::Kill, &node);
                 self.add(instant, Action::Move, &node);
@@ -357,7 +357,7 @@ impl Draw {
         self.add((at, at), action, &name).edition = edition * u32::from(is_put);
     }
 
-    /// Adds `count` outages of targets, which all nodes or only some nodes see. Some outages never end.
+    /// Adds `count` outages of targets. An outage may be visible to only some nodes, and may never end.
     pub(super) fn outages(&mut self, count: u64) {
         let is_regional = self.scenario.nodes.len() > 1 && self.rng.chance(50);
         for _ in 0..count {

@@ -39,7 +39,7 @@ pub enum Action {
     FullDisk,
     /// Half of a node's probes fail because no file descriptor is available.
     NoDescriptors,
-    /// A node's API refuses connections.
+    /// A node's API is overloaded, and refuses connections.
     Overload,
     /// A node's wall clock is `delay` ahead.
     Ahead,
@@ -64,7 +64,7 @@ pub enum Action {
     Move,
     /// A node gets a new name at its next start.
     Rename,
-    /// A node's disk is copied.
+    /// A backup of a node's disk is saved, for a later `Restore`.
     Backup,
     /// A node's config file is replaced by one that defines the step's `targets`, in the version `edition`.
     Deploy,
@@ -141,8 +141,8 @@ pub enum Subject {
 }
 
 impl Action {
-    /// Returns whether this action applies to sites, nodes, targets or sinks. The code relies on the actions
-    /// being declared in groups, in that order.
+    /// Returns the kind of thing that this action applies to. The comparisons rely on the order of the
+    /// variants: first the actions on sites, then those on nodes, targets and sinks.
     #[must_use]
     pub fn subject(self) -> Subject {
         match self {

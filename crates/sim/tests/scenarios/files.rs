@@ -96,7 +96,7 @@ impl Rollout {
     }
 }
 
-/// The seconds to run a new cluster, to get past the first minute, in which the majority's config file wins.
+/// The seconds after which a new cluster has settled. In its first minute, the majority's config file wins.
 const SETTLED: u64 = 75;
 
 /// Starts `hosts` nodes with the config `file`, and runs them for `SETTLED` seconds.
@@ -121,7 +121,7 @@ fn all_check_after(rollout: &mut Rollout, seconds: u64, file: &str) {
 }
 
 #[test]
-fn a_reload_on_one_node_applies_to_all_and_stale_files_do_not_undo_it() {
+fn a_reload_on_one_node_stays_in_effect_when_the_others_reload_their_old_files() {
     let mut rollout = cluster(1, 5, "ab");
     rollout.reload(0, "abc");
     all_check_after(&mut rollout, 2, "abc");
@@ -191,7 +191,7 @@ fn a_file_deployed_while_nodes_crash_takes_effect_once_all_have_it() {
             rollout.start(host, "abc");
             rollout.run(seed % 3);
             if nth == 2 {
-                // The node crashes again before any peer learns of its restart.
+                // The third node crashes a second time, within 2 s of its restart.
                 rollout.kill(host);
                 rollout.run(2);
                 rollout.start(host, "abc");
@@ -310,7 +310,7 @@ fn the_larger_cluster_keeps_its_file_when_two_clusters_merge() {
     for (small, large) in [([0, 1], [2, 3, 4]), ([3, 4], [0, 1, 2])] {
         let mut rollout = Rollout::new(90, 5);
         rollout.cut(&small, 200);
-        // The smaller cluster starts first and reloads its file last. Neither must make its file win.
+        // The smaller cluster is older and has the newest file, but the larger cluster's file must win.
         small.iter().for_each(|host| rollout.start(*host, "s"));
         rollout.run(20);
         large.iter().for_each(|host| rollout.start(*host, "lm"));

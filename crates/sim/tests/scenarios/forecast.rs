@@ -56,7 +56,7 @@ fn the_same_simulation_gives_the_same_forecast() {
 }
 
 #[test]
-fn outages_and_recoveries_are_shown_within_their_bounds_without_faults() {
+fn in_a_run_without_faults_outages_and_recoveries_are_shown_within_the_predicted_time() {
     for seed in 0..20 {
         let forecast = small(seed).run();
         assert_eq!(forecast.violations, [], "seed {seed}");
@@ -78,7 +78,7 @@ fn outages_and_recoveries_are_shown_within_their_bounds_without_faults() {
 }
 
 #[test]
-fn invariants_hold_and_targets_are_taken_over_when_nodes_are_killed() {
+fn the_targets_of_a_killed_node_are_taken_over_within_the_predicted_time() {
     for seed in 0..20 {
         let mut simulation = small(seed);
         simulation.kills = vec![kill(0, 30, None), kill(2, 70, Some(90))];
@@ -117,7 +117,7 @@ fn check_gaps_never_exceed_the_detection_time_plus_one_interval() {
 }
 
 #[test]
-fn invariants_hold_during_partitions_and_the_cluster_reconverges() {
+fn the_cluster_reconverges_within_the_predicted_time_after_each_partition() {
     for seed in 0..20 {
         let mut simulation = small(seed);
         let all_alone = partition(&[&[0], &[1], &[2], &[3]], 70, 90);
@@ -163,7 +163,7 @@ fn clusters_with_extreme_settings_can_be_simulated() {
 /// After a takeover, the new owner checks the target without waiting for its long interval. The `NoBurst`
 /// invariant, which requires checks to keep their schedule, must allow this early check.
 #[test]
-fn a_target_with_a_long_interval_is_checked_soon_after_a_takeover() {
+fn the_takeover_of_targets_with_a_ten_minute_interval_violates_no_invariant() {
     let simulation = Simulation {
         nodes: 3,
         targets: 30,
@@ -196,7 +196,7 @@ fn the_survivor_of_two_nodes_shows_every_outage_and_no_false_one() {
 
 /// If a target changes owner during a vote, the old owner must keep its definition until the vote ends.
 #[test]
-fn a_vote_completes_after_its_target_is_handed_over() {
+fn handing_over_a_target_during_a_vote_violates_no_invariant() {
     for seed in 0..30 {
         let simulation = Simulation {
             nodes: 5,
@@ -219,7 +219,7 @@ fn a_vote_completes_after_its_target_is_handed_over() {
 }
 
 #[test]
-fn a_cluster_that_relays_its_watermarks_violates_no_invariant() {
+fn a_cluster_large_enough_to_relay_watermarks_violates_no_invariant() {
     let simulation = Simulation {
         nodes: 14,
         span: Duration::from_secs(120),
@@ -241,7 +241,7 @@ fn no_outage_is_simulated_if_the_run_is_too_short_for_one() {
 
 /// Tests that a [`Simulation`] can inject a bug and report the violation. `defects.rs` covers all such bugs.
 #[test]
-fn a_target_marked_down_by_a_minority_without_votes_is_reported_as_a_false_alarm() {
+fn an_injected_bug_that_ignores_votes_causes_a_false_alarm_in_the_forecast() {
     let mut invariants = Vec::new();
     for seed in 0..8 {
         let mut simulation = small(seed);

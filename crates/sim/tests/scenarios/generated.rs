@@ -45,7 +45,7 @@ fn bulk_scenarios_have_no_new_failure() {
 }
 
 #[test]
-fn the_same_scenario_gives_the_same_record_and_another_seed_gives_another() {
+fn the_seed_determines_the_record_of_a_generated_scenario() {
     for generator in [generators::mixed, generators::churn, generators::lone] {
         for seed in 0..4 {
             let record = |seed| Cluster::new(&generator(seed)).with_log().run();

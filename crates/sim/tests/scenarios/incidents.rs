@@ -53,7 +53,7 @@ fn a_restart_loop_does_not_postpone_the_alert_about_a_gap() {
 }
 
 #[test]
-fn a_lost_uplink_is_notified_in_time_at_any_interval_and_with_any_number_of_nodes() {
+fn a_lost_uplink_causes_one_alert_within_three_intervals_and_a_minute() {
     for (nodes, interval) in [(1, 60), (3, 10), (7, 60), (20, 30)] {
         let limit = 90 + 3 * interval + 60;
         let run = holds(&format!(
@@ -82,7 +82,7 @@ fn the_return_of_an_uplink_during_a_check_causes_no_alert() {
 }
 
 #[test]
-fn a_target_that_many_nodes_yield_before_one_can_check_it_causes_no_alert() {
+fn no_alert_is_sent_while_nodes_without_dns_pass_a_target_on_to_a_node_with_dns() {
     let run = holds(
         "seed 1\nend 1400s\nsite a\nsite b\nnode a count=5 site=a\nnode b count=2 site=b\n\
          target web count=12 interval=60s timeout=10s fall=1 by_name=true\nsink hook\n0s.. no-dns a",
@@ -91,7 +91,7 @@ fn a_target_that_many_nodes_yield_before_one_can_check_it_causes_no_alert() {
 }
 
 #[test]
-fn a_rolling_restart_does_not_delay_the_alert_about_an_outage() {
+fn a_rolling_restart_delays_the_alert_about_an_outage_by_less_than_20_seconds() {
     let first = |restarts: &str| {
         let run = holds(&format!(
             "end 500s\nnode a count=3\ntarget web count=6 interval=60s fall=5\nsink hook\n\
@@ -151,7 +151,7 @@ fn a_restart_of_the_healthy_zone_does_not_turn_a_partial_outage_into_a_full_one(
 }
 
 #[test]
-fn a_restart_neither_delays_the_warning_of_a_partial_outage_nor_reports_a_gap() {
+fn losing_a_node_of_the_healthy_zone_during_a_partial_outage_sends_no_target_down_alert() {
     for (fall, steps) in [
         (1, "170s..175s stop b1"),
         (3, "290s..295s stop b1"),
@@ -188,8 +188,7 @@ fn an_outage_is_notified_in_time_if_its_zone_is_lost_before_the_verdict() {
 }
 
 #[test]
-fn an_alert_group_is_closed_although_each_side_of_a_partition_has_resolved_only_some_of_its_alerts()
-{
+fn an_alert_group_closes_after_its_alerts_are_resolved_on_different_sides_of_a_partition() {
     let text = "seed 468\nend 480s\nsite cloud\nsite office delay=0.02s\nsite home delay=0.06s loss=5\n\
          node n1 zone=cloud\nnode n2 site=office zone=office\nnode n3 site=home zone=home\n\
          target web count=6 each=any interval=30s team=web\n\
@@ -202,8 +201,8 @@ fn an_alert_group_is_closed_although_each_side_of_a_partition_has_resolved_only_
 
 #[test]
 fn an_uplink_that_returns_during_a_check_marks_no_target_down_even_with_fall_1() {
-    // The uplink must return during the first check that its outage affects. The time of that check depends
-    // on the schedule, so try many end times for the outage.
+    // This test needs the uplink to return during the first check that starts while the site is offline. The
+    // time of that check depends on the schedule, so try many times for the uplink's return.
     for until in (103..170).step_by(3) {
         let run = holds(&format!(
             "end 300s\nsite a\nnode a site=a\ntarget web interval=60s timeout=10s fall=1\n\
@@ -218,7 +217,7 @@ fn an_uplink_that_returns_during_a_check_marks_no_target_down_even_with_fall_1()
 }
 
 #[test]
-fn the_loss_of_its_zone_does_not_postpone_the_alert_about_a_failing_target() {
+fn the_alert_about_a_failing_target_is_not_postponed_when_the_checking_zone_is_lost() {
     for (nodes, lost) in [(1, 130), (1, 179), (3, 179)] {
         let run = holds(&format!(
             "end 300s\nsite cloud\nnode far count={nodes} site=cloud zone=cloud\nnode n count=4\n\
@@ -358,7 +357,7 @@ fn zones_that_are_stopped_and_started_one_after_the_other_cause_no_alert() {
 }
 
 #[test]
-fn a_second_gap_does_not_keep_the_start_time_of_the_first_if_a_check_completed_in_between() {
+fn two_short_gaps_with_a_completed_check_between_them_do_not_add_up_to_an_alert() {
     let run = holds(
         "end 160s\nsite home\nnode n1 site=home\ntarget web by_name=true interval=5s\n\
          sink mail private=true site=home\n0s..20s no-dns home\n15s..80s kill n1\n\
@@ -467,7 +466,7 @@ fn a_lost_uplink_marks_no_plugin_target_down_after_a_restart_or_with_only_peers_
 }
 
 #[test]
-fn a_plugin_target_is_notified_even_if_the_only_peer_or_public_host_fails_at_the_same_time() {
+fn a_plugin_target_that_fails_together_with_a_peer_or_a_public_host_causes_an_alert() {
     // With two nodes, n1 loses its only peer and cannot rule out that its own uplink has failed. It therefore
     // reports the targets as unchecked instead of down.
     for (nodes, fault, state) in [
@@ -485,7 +484,7 @@ fn a_plugin_target_is_notified_even_if_the_only_peer_or_public_host_fails_at_the
 }
 
 #[test]
-fn a_disconnected_node_reports_itself_once_and_blames_no_peer_even_after_a_restart() {
+fn an_offline_node_alerts_once_per_target_and_never_about_its_peer_even_after_a_restart() {
     let run = holds(
         "end 150s\nsite home\nnode n1 site=home zone=home\nnode vps zone=vps\n\
          target web count=12 interval=5s\nsink hook\nsink mail private=true site=home\n\
@@ -497,7 +496,7 @@ fn a_disconnected_node_reports_itself_once_and_blames_no_peer_even_after_a_resta
 }
 
 #[test]
-fn a_node_that_never_reached_the_private_targets_of_a_lost_site_reports_a_gap_and_no_outage() {
+fn private_targets_in_an_offline_site_become_unchecked_if_no_outside_node_ever_reached_them() {
     for nodes in [1, 2] {
         let text = format!(
             "end 240s\nsite home\nnode n count={nodes} site=home\nnode vps\n\
@@ -513,7 +512,7 @@ fn a_node_that_never_reached_the_private_targets_of_a_lost_site_reports_a_gap_an
 }
 
 #[test]
-fn a_public_target_that_fails_for_one_node_at_a_time_does_not_hide_the_outage_of_a_private_one() {
+fn private_targets_go_down_even_while_public_targets_fail_for_one_node_after_another() {
     let run = holds(
         "end 150s\nnode n count=3\ntarget erp count=12 vpn=true interval=30s\n\
          target web count=9 interval=2s\nsink hook\n0s.. drop erp*\n2s..10s drop web* by=n3\n\
@@ -523,7 +522,7 @@ fn a_public_target_that_fails_for_one_node_at_a_time_does_not_hide_the_outage_of
 }
 
 #[test]
-fn a_stall_before_or_during_a_check_does_not_skip_an_interval() {
+fn a_stall_before_or_during_a_failing_check_delays_the_alert_by_less_than_a_minute() {
     let text = "end 900s\nsite home delay=0.2s\nnode n1 site=home\ntarget web interval=300s fall=1\n\
                 sink hook\n10s.. drop web";
     let (at, _) = alerts(&holds(text), "web")[0];
@@ -555,7 +554,7 @@ fn an_outage_is_notified_although_the_uplink_keeps_failing() {
 }
 
 #[test]
-fn a_host_that_dies_behind_a_link_that_loses_a_quarter_of_the_packets_is_notified_in_time() {
+fn an_outage_is_notified_within_80_seconds_although_the_uplink_loses_a_quarter_of_packets() {
     for (nodes, seed) in [1, 3]
         .into_iter()
         .flat_map(|it| (0..10).map(move |seed| (it, seed)))
@@ -574,7 +573,7 @@ fn a_host_that_dies_behind_a_link_that_loses_a_quarter_of_the_packets_is_notifie
 }
 
 #[test]
-fn a_link_that_keeps_losing_most_packets_does_not_open_and_close_alerts() {
+fn no_recovery_is_sent_while_the_uplink_keeps_losing_most_packets() {
     for seed in 0..10 {
         let run = holds(&format!(
             "seed {seed}\nend 1000s\nsite home\nnode n site=home\n\
@@ -603,7 +602,7 @@ fn a_target_in_the_nodes_own_site_recovers_in_time_despite_a_lossy_uplink() {
 }
 
 #[test]
-fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
+fn an_outage_is_not_ended_by_a_node_for_which_the_target_never_failed() {
     let steps = [
         "100s..110s kill n1",
         "100s..110s stop n2",
@@ -627,7 +626,7 @@ fn a_node_that_has_never_seen_an_outage_does_not_end_it() {
 }
 
 #[test]
-fn a_restart_of_all_nodes_that_saw_an_outage_does_not_end_it() {
+fn an_outage_stays_open_when_all_nodes_that_saw_the_failures_restart() {
     // Each case is (cluster size, number of voters, nodes that see the outage). In the last two cases, one
     // node sees the outage and one does not, so the vote is tied and the outage is unconfirmed.
     let cases = [(5, 2, "n1,n2,n3"), (3, 1, "n1"), (2, 2, "n1")];
@@ -666,7 +665,7 @@ fn a_node_that_joins_does_not_end_an_outage_that_the_others_still_see() {
 }
 
 #[test]
-fn an_outage_ends_although_the_nodes_that_saw_it_are_gone() {
+fn all_recoveries_are_sent_although_three_of_seven_nodes_die_as_the_outages_end() {
     let run = holds(
         "end 280s\nnode n count=7\ntarget web count=14 interval=5s confirm=1\nsink hook\n\
          20s..100s refuse web*\n100s.. kill n1,n2,n3",

@@ -120,7 +120,7 @@ fn a_silent_job_goes_down_although_a_node_that_it_never_reported_to_is_dead() {
 }
 
 #[test]
-fn a_job_removed_while_its_node_was_stopped_leaves_nothing_behind() {
+fn a_job_that_was_removed_during_a_restart_is_up_when_it_is_added_again() {
     let [mut script, _] = scripts();
     script.wait(1);
     script.step("deploy n1 targets=other");
@@ -150,7 +150,7 @@ fn a_pause_neither_causes_nor_ends_an_outage() {
 }
 
 #[test]
-fn repeated_restarts_extend_a_jobs_deadline_only_once() {
+fn a_silent_job_goes_down_although_its_node_restarts_every_seven_seconds() {
     let [mut script, _] = scripts();
     for _ in 0..8 {
         script.wait(7);

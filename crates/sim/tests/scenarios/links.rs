@@ -11,8 +11,9 @@ fn sites(accesses: &str) -> String {
     (1..).zip(accesses.split(' ')).map(site).collect()
 }
 
-/// Runs a cluster with round trips of 2 to 300 ms and up to 2% loss. The scenario's `ping` step starts only
-/// after a minute. Until then, the nodes must detect broken links from their ordinary traffic.
+/// Runs a cluster with round trips of 2 to 300 ms and up to 2% loss, and checks the simulator's invariants,
+/// which cover routes and duplicate addresses. The nodes send test messages (`ping`) only after a minute.
+/// Until then, the nodes must detect broken links from their ordinary traffic.
 #[track_caller]
 fn links_work(declarations: &str, steps: &str) {
     for seed in world::seeds(3) {
@@ -86,7 +87,7 @@ fn nodes_behind_nat_switch_to_another_relay_when_theirs_fails() {
 }
 
 #[test]
-fn a_second_node_with_the_same_address_is_rejected_but_a_restarted_one_is_not() {
+fn a_node_is_rejected_for_a_duplicate_address_only_if_another_node_has_that_address() {
     let twins = sites("open open nat nat").replace("node n4", "node n4 address_of=n3");
     links_work(&twins, "0s..20s kill n4");
     links_work(
@@ -96,7 +97,7 @@ fn a_second_node_with_the_same_address_is_rejected_but_a_restarted_one_is_not() 
 }
 
 #[test]
-fn a_neighbour_that_listens_at_the_address_of_a_remote_member_does_not_replace_it() {
+fn a_remote_member_is_not_replaced_by_a_local_node_that_has_the_same_address() {
     let neighbour = "node n4 site=s3 join=n1 alias_of=n2\n";
     links_work(&(sites("open nat nat") + neighbour), "");
     // Add n5, which has n3's address inside n2's site. Now n2 and n3 each reach a wrong node at the other's

@@ -27,7 +27,7 @@ fn downs_in(targets: &str, end: u64, steps: &str) -> usize {
 }
 
 #[test]
-fn wall_clock_jumps_of_an_hour_change_nothing() {
+fn wall_clock_jumps_of_an_hour_neither_interrupt_checks_nor_mark_targets_down() {
     let run = holds(&scenario("count=500", 30, "8s..16s ahead n1 delay=3600s"));
     assert_eq!(downs(&run), 0);
     assert!(run.record.probes.iter().all(|it| it.len() >= 27));
@@ -53,7 +53,7 @@ fn only_unresponsive_targets_go_down_with_a_limit_of_fifty_concurrent_checks() {
 }
 
 #[test]
-fn all_local_targets_may_go_down_at_once() {
+fn all_local_targets_are_marked_down_when_they_fail_at_once() {
     for outage in ["refuse", "drop", "error"] {
         let steps = format!("5s..13s {outage} t*");
         assert_eq!(downs_in("count=200 local=true", 20, &steps), 200);
@@ -74,7 +74,7 @@ fn a_lost_uplink_marks_none_of_many_targets_down() {
 }
 
 #[test]
-fn a_target_whose_timeout_is_its_interval_is_down_in_time() {
+fn an_unresponsive_target_goes_down_even_if_its_timeout_equals_its_interval() {
     let outages: String = (1..10)
         .map(|nth| format!("{}s..{}s drop t{nth}\n", 4 + nth, 14 + nth))
         .collect();

@@ -29,7 +29,7 @@ fn a_transfer_takes_as_long_as_the_bandwidth_requires() {
 }
 
 #[test]
-fn a_new_state_appears_in_the_api_only_after_it_is_on_disk() {
+fn a_slow_disk_delays_the_event_that_reports_a_new_state() {
     let shown = |disk: &str| {
         let record = record(&format!("end 10s\nnode n1 disk={disk}\ntarget t"));
         record.nodes[0]

@@ -36,7 +36,7 @@ fn is_any_partial(run: &Run) -> bool {
 const TARGETS: &str = "target web count=9 interval=10s\ntarget slow count=6 interval=60s";
 
 #[test]
-fn a_quick_restart_or_a_takeover_changes_nothing_that_readers_see() {
+fn targets_stay_up_and_fresh_with_complete_uptime_through_a_quick_restart_or_a_takeover() {
     for (nodes, step) in [
         (1, "140s..142s kill n1"),
         (3, "140s..142s kill n1"),
@@ -69,12 +69,12 @@ fn healthy_targets_do_not_become_stale_in_a_takeover_while_other_targets_await_a
 }
 
 #[test]
-fn the_long_absence_of_one_node_leaves_no_gap() {
+fn uptime_stays_complete_when_one_of_three_nodes_is_away_for_a_minute() {
     for step in ["kill n1", "stall n1", "partition n1"] {
         let run = holds(&format!(
             "end 300s\nnode n count=3\n{TARGETS}\n140s..200s {step}"
         ));
-        // n1 (index 0) returns at 200 s. At 205 s it may lack a watermark, so allow stale targets then.
+        // n1 (index 0) returns at 200 s, and might have no watermarks yet at 205 s. Excuse n1 in that second.
         let is_excused = |(node, _, second): &(usize, usize, u64)| *node == 0 && *second == 205;
         assert!(not_up(&run, 205).iter().all(is_excused), "{step}");
         assert_eq!(not_up(&run, 265), [], "{step}");

@@ -25,7 +25,7 @@ fn deaths(run: &Run) -> Vec<(Time, usize)> {
 }
 
 #[test]
-fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
+fn a_mass_outage_causes_as_many_alerts_as_there_are_failing_targets() {
     let run = holds(
         "end 60s\ndetail api\nnode n count=3\nsink hook\n\
          target web count=1000 interval=4s timeout=1s fall=4\n\
@@ -37,7 +37,7 @@ fn a_mass_outage_notifies_each_target_once_and_makes_no_other_stale() {
 }
 
 #[test]
-fn an_overloaded_node_checks_all_targets_equally_often_and_warns_once() {
+fn an_overloaded_node_checks_every_target_at_least_once_in_two_intervals() {
     // 60 checks are due per second. Each takes 0.5 s and 20 run at once, so the node can complete only 40.
     let run = simulate(
         "end 220s\ndetail api\nnode n1 concurrency=20\nsink hook\n\
@@ -112,7 +112,7 @@ fn no_event_loop_turn_takes_100_ms_during_a_large_reload() {
 }
 
 #[test]
-fn event_loop_turns_during_a_takeover_do_not_grow_with_the_number_of_targets() {
+fn the_longest_turn_of_a_takeover_less_than_doubles_with_eight_times_as_many_targets() {
     let longest = |count: u32| {
         let text = format!(
             "end 40s\ndetail api\nnode n count=2\ntarget t count={count} interval=86400s\n\

@@ -13,7 +13,7 @@ pub(crate) fn parse(text: &str) -> Scenario {
     text.parse().expect("a valid scenario")
 }
 
-/// Runs a scenario that may violate invariants.
+/// Runs a scenario, and returns the run even if an invariant was violated.
 pub(crate) fn simulate(text: &str) -> Run {
     sim::run(&parse(text), None)
 }
@@ -24,7 +24,7 @@ pub(crate) fn received<'a>(record: &'a Record, prefix: &'a str) -> impl Iterator
     alerts.filter(move |it| it.name.starts_with(prefix))
 }
 
-/// Runs a scenario in which no invariant may be violated.
+/// Runs a scenario, and asserts that every invariant holds.
 #[track_caller]
 pub(crate) fn holds(text: &str) -> Run {
     let run = simulate(text);

@@ -14,7 +14,7 @@ fn assert_no_outage(text: &str) {
 }
 
 #[test]
-fn a_standby_does_not_use_its_saved_streak_if_a_check_passed_while_it_was_stopped() {
+fn a_restarted_standby_ignores_its_saved_streak_if_a_check_passed_in_the_meantime() {
     assert_no_outage(
         "end 430s
         node n count=3
@@ -27,7 +27,7 @@ fn a_standby_does_not_use_its_saved_streak_if_a_check_passed_while_it_was_stoppe
 }
 
 #[test]
-fn resending_a_streak_to_a_restarted_standby_does_not_make_it_look_recent() {
+fn an_old_streak_does_not_count_as_recent_after_being_resent_to_a_restarted_standby() {
     assert_no_outage(
         "end 1600s
         node n count=3
@@ -54,7 +54,7 @@ fn an_owner_does_not_use_its_saved_streak_after_a_pass_on_another_node() {
 }
 
 #[test]
-fn a_pass_during_a_handover_reaches_the_new_owner() {
+fn a_check_that_passes_during_a_handover_ends_the_streak_on_the_new_owner() {
     assert_no_outage(
         "end 430s
         node n count=2

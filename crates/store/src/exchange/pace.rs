@@ -11,7 +11,8 @@ use super::CONFIRM_EVERY;
 const INITIAL: usize = 4 << 10;
 const MIN: usize = 1 << 10;
 const MAX: usize = 64 << 10;
-/// Parts (sync messages) double in size if a confirmation is at most this much slower than the fastest one.
+/// The acceptable queueing delay. If a confirmation is at most this much slower than the fastest confirmation
+/// so far, the parts (sync messages) double in size.
 const QUEUEING: Duration = Duration::from_millis(250);
 /// Parts do not grow if a confirmation takes longer than this. The value allows for satellite links.
 const SLOW: Duration = Duration::from_millis(1_200);
@@ -46,7 +47,7 @@ impl Pace {
         self.size.saturating_sub(self.excess)
     }
 
-    /// Records that part `number` has taken `bytes`.
+    /// Records that part `number` was filled with `bytes` bytes, so that `budget` can deduct any excess.
     pub(super) const fn filled(&mut self, number: u32, bytes: usize) {
         self.excess = match (number + 1).is_multiple_of(CONFIRM_EVERY) {
             true => 0,

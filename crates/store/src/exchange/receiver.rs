@@ -86,7 +86,9 @@ impl Requests {
         running.any(|id| id == exchange) || self.recent.iter().any(|it| it.exchange == exchange)
     }
 
-    /// Whether a new exchange may be requested: no earlier one is making progress or may still be answered.
+    /// Whether a new exchange may be requested, because no earlier exchange is advancing or awaits a
+    /// response. If the new request asks for the peer's version vector (`answer`), at least `TIMEOUT_MIN`
+    /// must have passed since the last request.
     fn is_idle(&self, now: Time, answer: bool) -> bool {
         let is_advancing = self.running.as_ref().is_some_and(|running| {
             let limit = match self.is_latest(running.exchange) {
@@ -143,7 +145,7 @@ impl Requests {
         self.is_pending &= !self.is_latest(exchange);
         let Some(request) = self.recent.iter_mut().find(|it| it.exchange == exchange) else {
             if self.recent.len() == REQUESTS {
-                // The request is no longer in `recent`, so the response must be very late. Wait longer.
+                // The request is no longer in `recent`, so this response is very late. Double the timeout.
                 self.timeout = timeout * 2;
             }
             return false;
@@ -183,6 +185,7 @@ impl Requests {
 
 impl Store {
     /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is running.
+    /// If `answer` is true, a peer that lacks entries responds with its own version vector.
     pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
         // Send no request while the entries of a large sync are waiting for the disk. A request lists only
         // the dots on disk, so the peer would send those entries again.
@@ -240,9 +243,9 @@ impl Store {
             return;
         }
         let Some(mut running) = requests.advance(self.now, exchange, number) else {
-            // The part is out of order, so the sync is incomplete and must not advance the version vector.
-            // Its entries can be merged anyway, except in a full resync (`whole`). In an ordinary sync, the
-            // sender has checked that this node missed no garbage-collected write.
+            // The part is out of order, so this sync must not advance the version vector. Merge the part's
+            // entries anyway, unless the sync is a full resync (`whole`). Merging is safe in an ordinary
+            // sync, because the sender has checked that this node missed no garbage-collected write.
             if !whole && requests.contains(exchange) {
                 self.merge_part(from, &entries, true);
             }

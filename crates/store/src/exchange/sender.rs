@@ -34,8 +34,8 @@ pub(super) struct Transfer {
     resets: bool,
     /// The entries that have not been sent yet.
     queue: VecDeque<(EntryId, Slot, u64)>,
-    /// For each origin, (the dots that are already queued or need not be sent, the entry at which
-    /// `queue_missing` resumes). `queue_missing` runs again before the last part, to pick up new entries.
+    /// The progress of `queue_missing`, which runs again before the last part to pick up new entries. Each
+    /// origin has a pair: the dots that are queued or need not be sent, and the entry at which to resume.
     scanned: Vec<(Seen, Option<EntryId>)>,
     /// The encoded parts that remain to be sent, in order, if the final [`Marker`] had to be split.
     tail: VecDeque<Vec<u8>>,
@@ -102,7 +102,7 @@ impl Store {
     pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: PeerVector) {
         let running = &mut self.peers.entry(to).or_default().transfer;
         if running.as_ref().is_some_and(|it| it.exchange == exchange) {
-            // The network has duplicated the request.
+            // This exchange is already running, so the request is a duplicate from the network.
             return;
         }
         *running = None;
@@ -122,8 +122,8 @@ impl Store {
         });
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
-        // A receiver can ask for a resend only after it has received a part. A transfer with a single part is
-        // complete by then, so keep only longer transfers.
+        // Keep the transfer's state for resends only if the transfer has several parts. A receiver asks for a
+        // resend only after one part has arrived, and by then a one-part transfer is complete.
         if transfer.next() > 1 {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }

@@ -6,8 +6,8 @@ use base::Version;
 use super::cluster::is_push;
 use super::*;
 
-/// Node 3 writes and goes offline. The other two nodes then close its origin (mark it as finished). Returns
-/// the cluster, node 3's store and that origin.
+/// Creates a cluster in which node 3 has written and gone offline, and the other two nodes have closed node
+/// 3's origin (marked it as finished). Returns the cluster, node 3's store and that origin.
 fn closed_while_away() -> (TestCluster, Store, Origin) {
     let mut cluster = TestCluster::new(3, 1);
     cluster.put(3, "k", "v");
@@ -28,7 +28,7 @@ fn is_closed(store: &Store, origin: Origin) -> bool {
 }
 
 #[test]
-fn the_origin_of_a_removed_node_is_closed_and_its_values_stay_readable() {
+fn the_values_of_a_removed_node_stay_readable_after_its_origin_is_closed() {
     let (cluster, _, gone) = closed_while_away();
     for store in cluster.stores() {
         assert_eq!(store.get(b"k"), Some(&b"v"[..]));
@@ -41,7 +41,7 @@ fn the_origin_of_a_removed_node_is_closed_and_its_values_stay_readable() {
 /// Regression test: a node ignored a write whose origin it had closed (marked as finished). It then reported
 /// the write's dot as seen, but held neither that write nor one that replaced it.
 #[test]
-fn a_write_under_a_closed_origin_reopens_it_and_is_replicated() {
+fn a_late_write_under_a_closed_origin_reaches_every_node() {
     let (mut cluster, away, origin) = closed_while_away();
     assert!(is_closed(cluster.store(1), origin));
     cluster.bring_online(3, away);
@@ -165,7 +165,7 @@ fn having_a_write_does_not_imply_having_the_earlier_writes_of_its_origin() {
 /// Regression test: the write that preceded a delete had reached no other node. Because of that gap, the
 /// tombstone was never collected and the origin was never closed.
 #[test]
-fn a_delete_that_follows_a_lost_write_is_collected_and_its_origin_is_closed() {
+fn a_tombstone_that_follows_a_lost_write_is_collected_after_its_origin_is_retired() {
     let (mut cluster, Version { origin, .. }) = delete_beyond_a_gap(3);
     let seen = cluster.store(1).vector().seen;
     assert!(

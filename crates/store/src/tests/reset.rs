@@ -40,7 +40,7 @@ fn in_reset() -> TestCluster {
 }
 
 #[test]
-fn a_full_resync_changes_and_reports_a_limited_number_of_keys_per_input() {
+fn each_step_of_a_full_resync_affects_fewer_than_ten_thousand_keys() {
     let mut cluster = outdated();
     let (end, mut len, mut reported) = (cluster.world.now() + 5 * SECOND, 2 * COUNT, vec![]);
     while let Some(step) = cluster.world.step_until(end) {
@@ -61,7 +61,7 @@ fn a_full_resync_changes_and_reports_a_limited_number_of_keys_per_input() {
 }
 
 #[test]
-fn a_crash_during_a_full_resync_leaves_the_state_from_before_it() {
+fn a_store_that_crashes_during_a_full_resync_restarts_with_its_old_entries() {
     let mut cluster = in_reset();
     assert!(cluster.store(2).is_catching_up());
     cluster.put(2, "unconfirmed", "x");

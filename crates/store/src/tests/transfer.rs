@@ -75,7 +75,7 @@ fn deliver_except(cluster: &mut TestCluster, mut is_lost: impl FnMut(&Packet) ->
 }
 
 #[test]
-fn a_backlog_is_sent_about_once_and_at_the_speed_of_the_link() {
+fn a_backlog_is_transferred_at_close_to_the_speed_of_the_link() {
     for (delay, kbits) in [(20, 100), (75, 3_000), (300, 1_000), (1, 100_000)] {
         for (count, size, resets) in [(2_000, 500, false), (2_000, 500, true), (16, 62_500, true)] {
             let mut cluster = backlog(link(delay, kbits), count, size, resets);
@@ -93,7 +93,7 @@ fn a_backlog_is_sent_about_once_and_at_the_speed_of_the_link() {
 }
 
 #[test]
-fn a_large_backlog_is_queued_in_bounded_batches_and_arrives_completely() {
+fn a_large_backlog_is_transferred_with_at_most_32768_entries_queued_at_a_time() {
     for is_overwritten in [false, true] {
         let mut cluster = backlog(link(20, 2_000), 80_000, 4, false);
         let mut most = 0;
@@ -138,7 +138,7 @@ fn a_full_resync_whose_list_of_dots_needs_several_messages_drops_only_deleted_en
 }
 
 #[test]
-fn a_large_full_resync_is_fetched_from_only_one_peer() {
+fn a_large_full_resync_is_not_downloaded_twice_when_two_peers_can_send_it() {
     let mut cluster = TestCluster::new(3, 1);
     let away = cluster.take_offline(3);
     cluster.connect_all();
@@ -222,7 +222,7 @@ fn a_lost_final_part_of_a_full_resync_is_resent_without_the_earlier_parts() {
 }
 
 #[test]
-fn in_a_small_busy_cluster_entries_are_pushed_only_by_the_node_that_wrote_them() {
+fn a_small_busy_cluster_sends_each_value_less_than_twice_per_receiving_node() {
     let mut cluster = TestCluster::new(6, 1);
     cluster.run(5 * SECOND);
     for n in 0..1_000 {
@@ -236,7 +236,7 @@ fn in_a_small_busy_cluster_entries_are_pushed_only_by_the_node_that_wrote_them()
 }
 
 #[test]
-fn entries_after_a_lost_part_are_kept_but_the_sync_does_not_count_as_complete() {
+fn a_sync_with_a_lost_part_merges_the_other_parts_without_completing() {
     let mut cluster = backlog(link(1, 0), 25, 500, false);
     deliver_except(&mut cluster, |packet| part_number(packet) == Some(1));
     assert_eq!(cluster.store(2).len(), 17);
@@ -244,7 +244,7 @@ fn entries_after_a_lost_part_are_kept_but_the_sync_does_not_count_as_complete() 
 }
 
 #[test]
-fn a_transfer_is_requested_again_within_seconds_after_its_sender_restarts() {
+fn a_transfer_completes_within_six_seconds_after_its_sender_restarts() {
     let mut cluster = backlog(link(20, 1_000), 2_000, 500, false);
     cluster.run(7 * SECOND);
     assert!(!has_converged(&cluster));
@@ -253,7 +253,7 @@ fn a_transfer_is_requested_again_within_seconds_after_its_sender_restarts() {
     assert!(converge(&mut cluster, |_, _| {}) < 6 * SECOND);
 }
 
-/// Older releases never resend lost parts. The test simulates one by dropping the sender's control messages.
+/// Older releases never resend lost parts. The test simulates such a sender by dropping its control messages.
 #[test]
 fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
     let mut cluster = backlog(link(1, 0), 2_000, 500, true);
@@ -268,7 +268,7 @@ fn a_stalled_transfer_is_requested_again_if_its_sender_cannot_resume_it() {
 
 /// Older releases accept only consecutively numbered parts, and confirm every fourth part.
 #[test]
-fn a_receiver_of_an_older_release_gets_all_entries_in_consecutively_numbered_parts() {
+fn a_peer_that_runs_an_older_release_receives_all_entries_in_consecutive_parts() {
     let mut cluster = backlog(link(1, 0), 100, 20_000, false);
     cluster.world.intercept();
     let mut request = Message::Vector {
@@ -343,7 +343,7 @@ fn the_request_timeout_rises_and_falls_with_the_latency() {
 }
 
 #[test]
-fn under_continuous_writes_each_entry_is_sent_about_once_to_each_peer() {
+fn under_continuous_writes_a_node_sends_on_average_at_most_800_bytes_per_entry() {
     for (nodes, limit) in [(3, 300), (6, 800)] {
         let mut cluster = TestCluster::new(nodes, 1);
         cluster.world.network.default = Link::lan();

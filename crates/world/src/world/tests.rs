@@ -192,7 +192,7 @@ fn a_restart_drops_a_scheduled_reply_but_not_a_call() {
 }
 
 #[test]
-fn intercepted_packets_do_not_arrive_and_skipped_events_happen_late() {
+fn the_step_after_an_intercept_and_a_time_skip_is_the_overdue_tick() {
     let mut world = world(Plan::fault_free(1, 2, Duration::from_secs(9)));
     while world.step_until(Time(100)).is_some() {}
     assert_eq!(world.now(), Time(100));

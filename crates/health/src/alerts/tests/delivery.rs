@@ -98,7 +98,7 @@ fn a_request_that_hangs_does_not_block_later_messages() {
 }
 
 #[test]
-fn a_rejected_recovery_is_reported_retried_slowly_and_abandoned() {
+fn a_recovery_that_the_sink_keeps_rejecting_is_eventually_abandoned() {
     let mut harness = keyed();
     harness.set_state("web", State::Down);
     harness.run_minutes(1);
@@ -203,7 +203,7 @@ fn the_recovery_is_sent_if_any_attempt_of_the_alert_may_have_arrived() {
 }
 
 #[test]
-fn an_outage_sent_by_two_nodes_in_different_messages_gets_a_recovery_for_each() {
+fn an_outage_that_was_sent_in_two_messages_gets_one_recovery_per_message() {
     let mut harness = keyed();
     let incident = &Subject::example("web", State::Down, "").incidents[0];
     let sibling = |group| {
@@ -254,7 +254,7 @@ fn a_sink_stops_counting_as_failing_when_nothing_is_left_to_send() {
 }
 
 #[test]
-fn a_partial_delivery_is_retried_only_for_the_remaining_recipients_after_a_restart() {
+fn retries_skip_the_recipients_that_were_already_reached_even_after_a_restart() {
     let mut harness = Harness::new();
     harness.answer = Answer::Partial(vec![7], "mailbox full".into());
     for state in [State::Down, State::Up] {
@@ -273,7 +273,7 @@ fn a_partial_delivery_is_retried_only_for_the_remaining_recipients_after_a_resta
 }
 
 #[test]
-fn a_sink_with_repeat_gets_all_open_alerts_again_even_if_they_need_several_messages() {
+fn all_open_alerts_are_repeated_even_if_they_do_not_fit_in_one_message() {
     let mut harness = Harness::with(Sink {
         repeat: Some(Duration::from_mins(1)),
         ..Sink::new("alertmanager")
@@ -336,7 +336,7 @@ fn other_nodes_see_that_a_sink_is_throttled() {
 }
 
 #[test]
-fn a_recovery_is_not_retried_after_the_receiver_has_expired_the_alert() {
+fn a_failed_recovery_is_abandoned_within_five_minutes_if_the_sink_expires_alerts_itself() {
     let mut harness = Harness::with(Sink {
         repeat: Some(Duration::from_mins(1)),
         ..Sink::new("alertmanager")
@@ -352,7 +352,7 @@ fn a_recovery_is_not_retried_after_the_receiver_has_expired_the_alert() {
 }
 
 #[test]
-fn calls_to_a_dead_mans_switch_are_delayed_after_a_long_disconnection_but_not_a_short_one() {
+fn a_sink_stays_avoided_after_a_reconnection_only_if_the_disconnection_was_long() {
     for (seconds, waits) in [(5, false), (60, true)] {
         let mut harness = Harness::with(Sink {
             servers: vec!["switch:443".into()],
@@ -373,7 +373,7 @@ fn calls_to_a_dead_mans_switch_are_delayed_after_a_long_disconnection_but_not_a_
 }
 
 #[test]
-fn a_delivery_record_that_precedes_its_outage_causes_no_recovery_for_a_target_with_a_warning() {
+fn an_outage_record_that_arrives_before_the_down_status_causes_no_false_recovery() {
     let mut harness = Harness::new();
     let incident = |kind, began| Incident {
         kind,

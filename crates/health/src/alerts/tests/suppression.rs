@@ -77,7 +77,7 @@ fn a_dependency_whose_alert_is_not_due_yet_suppresses_nothing() {
 }
 
 #[test]
-fn an_alert_for_a_dependency_suppresses_indirect_dependents_even_when_acknowledged() {
+fn an_acknowledged_outage_keeps_suppressing_the_alerts_of_indirect_dependents() {
     let mut harness = Harness::with(Sink {
         of: [not("target", "host")].into(),
         ..Sink::new("oncall")
@@ -97,7 +97,7 @@ fn an_alert_for_a_dependency_suppresses_indirect_dependents_even_when_acknowledg
 }
 
 #[test]
-fn all_members_of_a_dependency_cycle_alert_and_suppress_their_dependents() {
+fn the_alert_for_a_dependency_cycle_lists_only_the_targets_in_the_cycle() {
     for length in [1, 2, 3, 500] {
         let mut harness = Harness::new();
         for n in 0..length {
@@ -171,7 +171,7 @@ fn a_flapping_alert_does_not_end_while_the_target_is_down() {
 }
 
 #[test]
-fn a_wrong_wall_clock_deletes_no_silence_and_no_delivery_record() {
+fn a_forward_jump_of_the_wall_clock_deletes_no_stored_entry() {
     let mut harness = Harness::new();
     harness.silence("web", 60, Quieting::Silence);
     harness.flap(State::Up);
@@ -189,8 +189,8 @@ fn a_wrong_wall_clock_deletes_no_silence_and_no_delivery_record() {
     assert!(!harness.entries.contains_key(&Key::Silence("s1".into())));
 }
 
-/// Runs a mass outage under 1,000 silences that match nothing. Returns the number of regex
-/// evaluations, in total and in the busiest turn.
+/// Marks `targets` targets as down while 1,000 regex silences that match nothing are active. Returns the
+/// number of regex evaluations, in total and in the busiest turn.
 fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize) {
     thread_local!(static CALLS: Cell<usize> = const { Cell::new(0) });
     let mut harness = Harness::new();
@@ -224,7 +224,7 @@ fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize)
     {
         harness.now = harness.core.deadline().unwrap();
         assert!(harness.wall() < Wall(MINUTE));
-        // Rewrite an unrelated silence in every turn. This must not restart the matching of the others.
+        // Rewrite one silence in every turn. The cached results for the other silences must stay valid.
         harness.silence("other", 60, Quieting::Silence);
         let calls = CALLS.take();
         (total, busiest) = (total + calls, busiest.max(calls));
@@ -233,7 +233,7 @@ fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize)
 }
 
 #[test]
-fn silence_matching_is_indexed_cached_and_bounded_per_turn() {
+fn matching_outages_against_many_silences_takes_a_bounded_number_of_regex_calls() {
     for targets in [200, 2_000] {
         assert_eq!(
             matching_work(targets, |n| format!(".*-{n}-[a-z]+")).0,

@@ -54,7 +54,7 @@ fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
         let explanation = harness.node.explain(web.slot).expect("it is checked");
         assert_eq!(explanation.successes, 1, "boot {boot}");
         assert!(harness.node.view().get("made").is_some());
-        // Events keep their sequence numbers. The outage of the removed target `gone` is ended only once.
+        // The down target `gone` is no longer in the file. Only the first boot emits the end of its outage.
         let closed: &[&str] = if boot == 0 {
             &["gone 3 down>paused"]
         } else {

@@ -41,7 +41,7 @@ fn a_stored_probe_that_is_unknown_or_malformed_is_counted_and_never_run() {
 }
 
 #[test]
-fn another_encoding_of_the_same_probe_keeps_its_failure_count() {
+fn a_target_keeps_its_failure_count_if_only_the_encoding_of_its_probe_changes() {
     for (edited, checks_until_down) in [(b"a2", 3), (b"b1", 5)] {
         let mut harness = Harness::new(config(), BTreeMap::new());
         harness.set("web", REFUSED);

@@ -1,4 +1,4 @@
-//! How often a standalone node commits, and which streaks survive a restart.
+//! Tests of how often a standalone node commits to disk, and of which streaks survive a restart.
 
 use super::*;
 
@@ -27,7 +27,7 @@ fn fifty_targets_with_two_percent_failing_checks_commit_under_800_times_a_day() 
 }
 
 #[test]
-fn a_streak_is_saved_to_disk_once_it_has_two_results_or_at_shutdown_and_is_deleted_when_it_ends() {
+fn a_streak_of_one_result_is_saved_to_disk_only_at_shutdown() {
     let is_saved = |harness: &Harness| harness.disk.contains_key(&Key::Status("web".into()));
     let mut harness = start(BTreeMap::new(), CheckResult::Passed);
     harness.run_for(60 * SECOND);

@@ -18,7 +18,7 @@ fn assert_fully_connected(cluster: &TestCluster) {
     }
 }
 
-/// Three nodes that have moved one after the other.
+/// Returns three nodes that have restarted at new addresses, one after the other.
 fn moved() -> TestCluster {
     let mut cluster = TestCluster::new(3, 6);
     cluster.run(12);
@@ -74,7 +74,7 @@ fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
 /// Regression: until peers suspected a killed node, they kept using its wire version for packets to its
 /// address, even if a node of an older release had taken that address.
 #[test]
-fn a_node_that_reuses_the_address_of_a_just_killed_node_gets_packets_in_its_own_wire_version() {
+fn an_older_node_at_a_just_killed_nodes_address_gets_packets_in_the_older_wire_version() {
     let mut cluster = TestCluster::new(4, 8);
     cluster.run(12);
     cluster.kill(1);
@@ -128,7 +128,7 @@ fn a_running_node_that_advertises_a_new_address_stays_the_same_member() {
 }
 
 #[test]
-fn the_response_stream_to_a_datagram_from_behind_nat_goes_to_the_advertised_address() {
+fn a_node_behind_nat_gets_a_streamed_response_at_its_advertised_address() {
     let mut cluster = TestCluster::new(2, 1);
     cluster.run(12);
     // `Join` requests the whole member table, which is sent back over a stream.

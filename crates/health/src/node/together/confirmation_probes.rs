@@ -35,8 +35,8 @@ fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
     assert!(cluster.hosts[owner].names.is_empty());
 }
 
-/// First, three successive owners each see the target fail while no other node does, so each yields it. Then
-/// one owner yields the target again, and the node that takes it over dies.
+/// First, each of three successive owners sees the target fail, is outvoted and yields the target. Later, one
+/// owner yields the target again, and both other nodes die.
 #[test]
 fn a_yielded_target_is_taken_back_if_all_nodes_yielded_it_or_its_new_owner_dies() {
     let mut cluster = TestCluster::settled(3, 6);

@@ -21,7 +21,7 @@ fn summaries(events: &[Event], name: &str) -> Vec<(u64, String)> {
 
 /// If sequence numbers began again after a restart, a client would receive events twice or miss new ones.
 #[test]
-fn events_keep_their_sequence_numbers_across_restarts_and_new_ones_follow() {
+fn event_sequence_numbers_continue_across_restarts() {
     let mut cluster = TestCluster::settled(3, 3);
     for round in 0..3 {
         cluster.all_see("t1", [REFUSED, CheckResult::Passed][round % 2]);
@@ -84,7 +84,7 @@ fn the_event_stream_gets_a_new_origin_if_its_events_are_not_on_disk() {
 }
 
 #[test]
-fn a_target_that_is_deleted_or_renamed_while_it_is_down_closes_its_outage_on_every_node() {
+fn deleting_or_renaming_a_down_target_closes_its_outage_on_every_node() {
     let mut cluster = TestCluster::new(3, 4);
     cluster.run(8);
     cluster.create_target(0, "new");
@@ -95,7 +95,7 @@ fn a_target_that_is_deleted_or_renamed_while_it_is_down_closes_its_outage_on_eve
     cluster.handle(1, Input::Delete(Request(8), "new".into()));
     let mut file = cluster.file.clone();
     file[1] = target("renamed", 2);
-    // Removing a target that is up emits no event.
+    // Also remove `t3`. That target is up, so its removal must emit no event.
     file.remove(3);
     cluster.load_file(2, file);
     cluster.run(5);

@@ -62,7 +62,7 @@ fn a_fault_on_any_node_causes_one_warning_and_one_recovery_with_the_same_inciden
 }
 
 #[test]
-fn a_short_fault_causes_no_warning_and_an_intermittent_one_causes_one() {
+fn short_faults_cause_a_warning_only_if_they_recur_in_quick_succession() {
     let mut cluster = new_cluster(1);
     let fail_for = |cluster: &mut TestCluster, seconds| {
         report(cluster, 0, Fault::Secret, Some("missing"));
@@ -81,7 +81,7 @@ fn a_short_fault_causes_no_warning_and_an_intermittent_one_causes_one() {
 }
 
 #[test]
-fn the_same_fault_on_all_nodes_is_one_message() {
+fn the_same_fault_on_all_nodes_is_reported_in_one_message() {
     let mut cluster = new_cluster(3);
     for (text, expected) in [(Some("line 3"), "Begins"), (None, "Ends")] {
         for at in 0..3 {
@@ -125,7 +125,7 @@ fn a_restart_neither_ends_nor_repeats_a_warning() {
 }
 
 #[test]
-fn a_node_that_takes_over_a_failing_discovery_does_not_repeat_the_warning() {
+fn a_second_nodes_discovery_warning_is_held_back_until_the_first_nodes_warning_ends() {
     let mut cluster = new_cluster(3);
     report(&mut cluster, 0, Fault::Discovery, Some("refused"));
     assert_eq!(sent(&mut cluster, 30), ["Begins DiscoveryFailing n0"]);
@@ -158,7 +158,7 @@ fn the_warning_of_a_stopped_node_lasts_until_the_node_is_forgotten() {
 }
 
 #[test]
-fn a_pause_without_expiry_raises_a_warning_after_a_week_until_the_target_is_resumed() {
+fn a_target_has_a_warning_while_its_pause_without_expiry_is_over_a_week_old() {
     for hosts in [1, 3] {
         let mut cluster = new_cluster(hosts);
         let now = cluster.node(0).shared.clock.wall(cluster.now());

@@ -5,7 +5,7 @@ use world::Link;
 use super::*;
 use crate::file::File;
 
-/// This many targets do not fit in one burst, so a new node's first store sync takes several steps.
+/// The number of targets. They do not fit in one burst, so a new node's first store sync takes several steps.
 const TARGETS: usize = 300;
 
 fn real_file() -> Vec<Arc<Definition>> {
@@ -34,8 +34,8 @@ fn hosts(count: usize, defect: Option<Defect>) -> TestCluster {
     cluster
 }
 
-/// A cluster whose last `old` hosts have run with `real_file` for over a minute. The first `new` hosts have
-/// not started. The node whose name sorts first deletes unused store entries, so a new host will do so.
+/// Returns a cluster whose first `new` hosts have not started, and whose other `old` hosts have run for over
+/// a minute. A new host's name sorts first, which makes that host the one that deletes unused store entries.
 fn established(new: usize, old: usize, defect: Option<Defect>) -> TestCluster {
     let mut cluster = hosts(new + old, defect);
     (new..new + old).for_each(|at| boot_with(&mut cluster, at, real_file()));
@@ -123,7 +123,7 @@ fn two_new_nodes_do_not_mistake_each_other_for_the_existing_cluster() {
 }
 
 #[test]
-fn new_nodes_publish_no_config_while_the_peer_they_synced_from_is_dead_even_if_they_restart() {
+fn new_nodes_publish_no_config_if_their_peer_dies_during_the_first_sync() {
     for (new, restarts) in [(1, false), (1, true), (2, false), (2, true)] {
         let mut cluster = established(new, 1, None);
         begin_sync(&mut cluster, new);
@@ -143,7 +143,7 @@ fn new_nodes_publish_no_config_while_the_peer_they_synced_from_is_dead_even_if_t
 }
 
 #[test]
-fn forgetting_a_peer_that_died_during_the_first_sync_or_forcing_a_reload_ends_the_wait_for_it() {
+fn a_first_sync_from_a_dead_peer_can_be_ended_by_forgetting_the_peer_or_forcing_a_reload() {
     for forgets in [true, false] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
@@ -161,8 +161,7 @@ fn forgetting_a_peer_that_died_during_the_first_sync_or_forcing_a_reload_ends_th
 }
 
 #[test]
-fn a_requested_reload_during_the_first_sync_takes_effect_afterwards_but_an_automatic_one_does_not()
-{
+fn a_reload_during_the_first_sync_takes_effect_only_if_it_was_requested() {
     for (cause, count) in [(Cause::Requested, 2), (Cause::Changed, TARGETS)] {
         let mut cluster = established(1, 1, None);
         begin_sync(&mut cluster, 1);
@@ -183,7 +182,7 @@ fn a_requested_reload_during_the_first_sync_takes_effect_afterwards_but_an_autom
 }
 
 #[test]
-fn a_node_that_started_alone_adopts_the_config_of_the_cluster_it_joins_even_if_it_started_first() {
+fn a_lone_node_adopts_the_config_of_a_younger_cluster_that_it_joins() {
     for old in [1, 2] {
         let mut cluster = hosts(1 + old, None);
         cluster.isolate(0);
@@ -191,7 +190,7 @@ fn a_node_that_started_alone_adopts_the_config_of_the_cluster_it_joins_even_if_i
         cluster.run(200);
         assert_eq!(cluster.state(0, "sample").0, State::Up);
         for at in 1..=old {
-            // The first node of the established cluster has an empty join list.
+            // Host 1 founds the cluster that host 0 joins later, so host 1 gets an empty join list.
             cluster.hosts[at].is_seed = at == 1;
             boot_with(&mut cluster, at, real_file());
         }
@@ -262,7 +261,7 @@ fn a_restart_with_an_edit_takes_effect_although_another_node_keeps_an_old_file()
 }
 
 #[test]
-fn an_older_standalone_node_adopts_the_config_of_the_single_node_that_it_joins() {
+fn a_formerly_standalone_node_adopts_the_config_of_a_younger_node_that_it_joins() {
     let mut cluster = hosts(2, None);
     cluster.hosts[0].is_standalone = true;
     cluster.hosts.iter_mut().for_each(|it| it.is_seed = true);

@@ -9,7 +9,7 @@ fn members(cluster: &TestCluster, at: usize) -> Vec<&str> {
 }
 
 #[test]
-fn forgetting_a_node_keeps_the_data_it_wrote_but_leaves_no_entries_under_its_origins() {
+fn forgetting_a_node_closes_its_origin_without_losing_the_data_that_it_wrote() {
     let mut cluster = TestCluster::settled(3, 12);
     cluster.create_target(2, "made");
     cluster.run(3);
@@ -38,10 +38,10 @@ fn forgetting_a_node_keeps_the_data_it_wrote_but_leaves_no_entries_under_its_ori
 }
 
 #[test]
-fn a_forgotten_node_that_returns_writes_under_a_new_origin_and_loses_no_write() {
+fn a_forgotten_nodes_unreplicated_write_reaches_all_nodes_when_the_node_returns() {
     let mut cluster = TestCluster::settled(3, 6);
     let origin = cluster.store(2).origin().expect("it has written");
-    // The last write of n2 reaches only its own disk.
+    // Isolate n2, so that its last write reaches only its own disk.
     cluster.isolate(2);
     cluster.create_target(2, "late");
     cluster.run_ms(500);

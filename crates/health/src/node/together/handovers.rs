@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn the_previous_owner_keeps_checking_for_one_interval_also_in_a_second_handover() {
+fn a_second_handover_of_a_target_still_lasts_a_full_interval() {
     let file = edited(numbered(8, 0), |it| it.interval = Duration::from_secs(30));
     let mut cluster = TestCluster::with_file(2, file);
     cluster.run(40);

@@ -174,7 +174,7 @@ fn run_scenario(seed: u64) {
 
 /// Peers send extreme numbers here, so this test fails if arithmetic on a peer's number can overflow.
 #[test]
-fn no_packet_or_write_from_an_authenticated_peer_crashes_a_node() {
+fn random_packets_and_writes_from_an_authenticated_peer_crash_no_node() {
     for seed in 0..60 {
         let outcome = std::panic::catch_unwind(|| run_scenario(seed));
         assert!(outcome.is_ok(), "seed {seed}");

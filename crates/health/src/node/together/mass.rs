@@ -17,7 +17,7 @@ fn fail_every(cluster: &mut TestCluster, nth: usize) {
 /// Voters must not serve vote requests first in, first out. In a long queue, each request would time out and
 /// be repeated before its vote arrives, so only the first few outages would ever be confirmed.
 #[test]
-fn half_of_all_targets_fail_at_once_and_all_go_down_and_recover() {
+fn every_outage_is_confirmed_when_half_of_all_targets_fail_at_once() {
     let mut cluster = TestCluster::new(3, 1_200);
     cluster.run(15);
     assert_eq!(counts(&cluster, 0), (1_200, 0, 0));
@@ -61,12 +61,13 @@ fn late_votes_do_not_double_the_writes_of_a_mass_outage() {
     assert!(written < 750, "{written}");
 }
 
-/// If late votes were dropped, a target with a one-minute interval would wait another minute.
+/// Votes that miss the timeout must still count. If they were dropped, a target with a one-minute interval
+/// would wait another minute for its verdict.
 #[test]
 fn votes_that_arrive_after_the_timeout_still_confirm_an_outage() {
     let mut cluster = TestCluster::new(3, 1);
     cluster.run(12);
-    // Every probe takes longer than the vote timeout of 1.5 s.
+    // Make every probe take longer than the vote timeout of 1.5 s.
     cluster.probe_ms = 1_800;
     fail_every(&mut cluster, 1);
     cluster.run(12);

@@ -21,7 +21,7 @@ impl TestCluster {
 }
 
 #[test]
-fn a_nodes_death_leaves_no_target_unchecked_for_longer_than_the_detection_time_plus_one_interval() {
+fn a_nodes_death_delays_a_check_by_at_most_the_detection_time() {
     for (interval, dies_after) in [(1, 0), (2, 700), (10, 0), (10, 3_300), (10, 7_900), (60, 0)] {
         for dies in 0..3 {
             let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
@@ -39,7 +39,7 @@ fn a_nodes_death_leaves_no_target_unchecked_for_longer_than_the_detection_time_p
 }
 
 #[test]
-fn a_nodes_death_causes_at_most_one_extra_check_per_target_and_keeps_the_schedule() {
+fn a_nodes_death_causes_at_most_one_extra_check_per_target() {
     for interval in [1, 2, 10, 60] {
         let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
         cluster.run(10 + 2 * interval);
@@ -95,7 +95,8 @@ fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
     cluster.run(33);
     let (gap, name) = cluster.longest_gap(from);
     assert!(gap < Duration::from_millis(10_100), "{name}: {gap:?}");
-    // Allow for extra checks: after each change of owner, both nodes check for one interval plus a second.
+    // Five checks are due. The limit is higher because after each change of owner, the old and the new owner
+    // both check for one interval plus a second.
     for target in cluster.file.clone() {
         let starts = cluster.starts(&target.name, from).len();
         assert!(starts <= 5 + 2 + 3, "{}: {starts}", target.name);

@@ -44,7 +44,7 @@ fn only_nodes_that_have_the_sink_send_its_notifications() {
 }
 
 #[test]
-fn a_sink_that_all_nodes_learn_of_during_an_outage_is_notified_once() {
+fn a_sink_that_is_added_on_all_nodes_during_an_outage_is_notified_once() {
     let mut cluster = new_cluster(3, 6, &[]);
     cluster.all_see("t1", REFUSED);
     cluster.run(20);

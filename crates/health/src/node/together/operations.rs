@@ -7,7 +7,7 @@ use crate::alerts::{Plan, Sink};
 use crate::cluster::pack;
 use crate::cluster_view::ClusterView;
 
-/// The targets `t0`, `t1` and so on.
+/// Returns `count` targets named `t0`, `t1` and so on.
 pub(super) fn numbered(count: usize, confirm: u8) -> Vec<Arc<Definition>> {
     let define = |i| target(&format!("t{i}"), confirm);
     (0..count).map(define).collect()

@@ -84,7 +84,7 @@ fn the_failure_count_of_a_pending_verdict_is_available_on_other_nodes() {
 }
 
 #[test]
-fn a_stats_request_to_a_dead_owner_times_out_and_later_ones_reach_its_successor() {
+fn stats_requests_for_a_dead_owners_target_time_out_until_another_node_takes_over() {
     let mut cluster = TestCluster::settled(3, 6);
     let owner = cluster.owner_host("t0");
     let reader = (owner + 1) % 3;
@@ -164,7 +164,7 @@ fn an_unsolicited_or_malformed_stats_response_is_dropped_and_counted() {
 }
 
 #[test]
-fn stats_requests_over_the_limit_are_rejected_and_the_pending_ones_time_out() {
+fn stats_requests_are_rejected_while_too_many_are_pending() {
     let mut cluster = TestCluster::settled(2, 4);
     let name: Arc<str> = cluster.first_owned_by(0).into();
     cluster.kill(0);
@@ -248,7 +248,7 @@ fn a_standalone_node_serves_stats_requests_itself() {
 }
 
 #[test]
-fn the_cluster_view_shows_which_members_suspected_a_dead_node() {
+fn the_cluster_view_names_a_member_that_suspected_a_dead_node() {
     let mut cluster = TestCluster::settled(3, 6);
     cluster.kill(2);
     cluster.run(12);

@@ -19,7 +19,7 @@ fn survivor(targets: usize) -> TestCluster {
 }
 
 #[test]
-fn the_survivor_of_a_pair_reports_outages_also_after_a_restart() {
+fn the_survivor_of_a_pair_confirms_outages_alone_before_and_after_it_restarts() {
     let mut cluster = survivor(6);
     cluster.all_see("t1", REFUSED);
     cluster.run(6);
@@ -38,7 +38,6 @@ fn the_survivor_of_a_pair_reports_outages_also_after_a_restart() {
     assert_eq!(cluster.state(0, "t2"), (State::Up, 3));
 }
 
-/// A failing target is not marked as down while the peer is only suspected to be dead.
 #[test]
 fn an_outage_that_begins_as_the_peer_dies_is_reported_once_the_peer_is_declared_dead() {
     let mut cluster = TestCluster::settled(2, 6);
@@ -84,7 +83,7 @@ fn a_returning_peer_votes_on_the_outages_that_the_survivor_declared_alone() {
 }
 
 #[test]
-fn one_of_three_nodes_cannot_confirm_an_outage_and_logs_the_missing_members() {
+fn the_last_of_three_nodes_confirms_an_outage_only_once_the_dead_nodes_are_forgotten() {
     let mut cluster = TestCluster::settled(3, 6);
     cluster.kill(1);
     cluster.kill(2);

@@ -68,7 +68,7 @@ fn assert_paused(cluster: &mut TestCluster, paused: &[&str]) {
 }
 
 #[test]
-fn a_pause_survives_the_death_of_the_node_that_set_it_a_reload_and_a_restart_of_all_nodes() {
+fn a_pause_survives_crashes_reloads_and_restarts() {
     let mut cluster = teams();
     pause(&mut cluster, 0, name("a1"), None);
     while cluster.hosts[0].replies.is_empty() {
@@ -92,7 +92,7 @@ fn a_pause_survives_the_death_of_the_node_that_set_it_a_reload_and_a_restart_of_
 }
 
 #[test]
-fn a_pause_by_label_follows_label_changes_and_does_not_undo_concurrent_resumes_of_single_targets() {
+fn a_pause_by_label_covers_the_currently_matching_targets_except_those_resumed_by_name() {
     let mut cluster = teams();
     pause(&mut cluster, 0, team("a"), None);
     cluster.handle(1, Input::Put(Request(3), of_team("new", "a")));
@@ -112,7 +112,7 @@ fn a_pause_by_label_follows_label_changes_and_does_not_undo_concurrent_resumes_o
 }
 
 #[test]
-fn no_wrong_clock_shortens_or_extends_a_pause() {
+fn a_wrong_clock_on_one_node_does_not_change_the_length_of_a_pause() {
     for (wrong, skew_ms) in [(0, 3_600_000), (0, -3_600_000), (1, 3_600_000)] {
         let mut cluster = teams();
         cluster.hosts[wrong].skew_ms = skew_ms;

@@ -70,7 +70,7 @@ fn move_away(cluster: &mut TestCluster, at: usize) {
 }
 
 #[test]
-fn pods_that_leave_gracefully_stop_counting_as_members_without_being_forgotten() {
+fn pods_that_leave_gracefully_stop_counting_as_members_even_if_forgetting_is_disabled() {
     let mut cluster = pods(5, 0, |_, agent| agent.forget_unlisted_after = None);
     (1..5).for_each(|at| cluster.handle(at, Input::Leave(Duration::from_secs(7))));
     run(&mut cluster, 8);
@@ -111,14 +111,14 @@ fn pods_that_return_at_new_addresses_leave_no_dead_members_behind() {
 }
 
 #[test]
-fn pods_that_were_removed_while_all_were_down_are_forgotten() {
+fn pods_that_were_removed_while_the_whole_cluster_was_down_are_forgotten() {
     let mut cluster = pods(5, 0, |_, agent| agent.zone = "eu");
     (0..5).for_each(|at| move_away(&mut cluster, at));
     (0..2).for_each(|at| cluster.boot(at));
     run(&mut cluster, 6);
     assert_eq!(members(&cluster, 0), (2, 5));
     run(&mut cluster, 10);
-    // The removed pods stay forgotten across a restart, and may still return.
+    // Pods 2 to 4 must stay forgotten after pod 0 restarts, but must be able to rejoin later.
     cluster.boot(0);
     assert_only_running_nodes_are_members(&mut cluster);
     (2..5).for_each(|at| cluster.boot(at));
@@ -127,10 +127,10 @@ fn pods_that_were_removed_while_all_were_down_are_forgotten() {
 }
 
 #[test]
-fn pods_that_return_under_new_names_inherit_no_dead_members() {
+fn replacing_all_pods_under_new_names_leaves_no_dead_members() {
     let mut cluster = pods(3, 3, |_, _| {});
-    // The last new pod never sees an old pod in DNS, and the first two new pods are killed before they can
-    // forget the old ones.
+    // Replace the pods one by one, so that the last new pod never sees an old pod in DNS. Then kill the first
+    // two new pods before they can forget the old ones.
     for at in 0..3 {
         cluster.kill(at);
         cluster.boot(3 + at);

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The file with one target changed.
+/// Returns the cluster's config file with `change` applied to the target `name`.
 fn with(
     cluster: &TestCluster,
     name: &str,
@@ -42,7 +42,7 @@ fn run_to_a_check(cluster: &mut TestCluster, at: usize, name: &str) {
 fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() {
     let mut cluster = TestCluster::new(1, 3);
     cluster.run(8);
-    // One target never gets a conclusive result, so the node's watermark must exclude it.
+    // Make the checks of `t1` inconclusive, so that the node's watermark must exclude `t1`.
     cluster.sees(0, "t1", CheckResult::Inconclusive(InconclusiveReason::Late));
     cluster.run(8);
     cluster.probe_ms = 50;
@@ -58,7 +58,7 @@ fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() 
 }
 
 #[test]
-fn a_yielded_target_is_taken_back_when_it_is_redefined_or_the_config_is_reloaded() {
+fn a_redefinition_or_a_reload_returns_a_yielded_target_to_its_first_owner() {
     for step in ["change", "delete", "reload"] {
         let mut cluster = TestCluster::settled(3, 6);
         let owner = cluster.owner_host("t5");
@@ -129,7 +129,7 @@ fn vote_round_numbers_are_not_reused_after_a_restart() {
     assert!(!is_reused, "{boots:?}");
 }
 
-/// A node that is handing a target over may have requested votes for the old definition.
+/// A draining owner requests votes, and the target's definition changes before the votes arrive.
 #[test]
 fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
     for change in [raise_rise as fn(&mut Definition), |d| d.paused = true] {

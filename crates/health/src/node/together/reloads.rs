@@ -13,7 +13,7 @@ fn old() -> File {
     file(0..60, 2)
 }
 
-/// Removes 20 targets of [`old`], changes 40 and adds 30.
+/// The file after the reload. Compared with [`old`], it removes 20 targets, changes 40 and adds 30.
 fn new() -> File {
     file(20..90, 1)
 }
@@ -116,7 +116,7 @@ fn a_second_reload_supersedes_a_running_one() {
 }
 
 #[test]
-fn a_reload_is_undone_if_its_node_dies_and_is_resumed_when_that_node_restarts() {
+fn a_reload_whose_node_dies_midway_takes_effect_only_after_that_node_restarts() {
     for after_ms in [500, 1_200, 2_000] {
         let mut cluster = new_cluster(3);
         cluster.load_file(0, new());
@@ -131,7 +131,7 @@ fn a_reload_is_undone_if_its_node_dies_and_is_resumed_when_that_node_restarts() 
 }
 
 #[test]
-fn a_reload_that_waits_for_a_peers_reload_of_the_same_file_takes_effect_if_that_peer_dies() {
+fn a_file_that_two_nodes_reload_takes_effect_although_the_first_node_dies() {
     let mut cluster = reloading_cluster();
     cluster.load_file(1, new());
     cluster.kill(0);
@@ -166,7 +166,7 @@ fn a_crash_during_a_reload_leaves_one_complete_file_in_effect() {
 }
 
 #[test]
-fn a_reload_resumed_after_a_restart_does_not_override_one_made_in_the_meantime() {
+fn a_reload_that_resumes_after_a_crash_does_not_override_a_newer_reload() {
     let mut cluster = reloading_cluster();
     cluster.kill(0);
     cluster.run(10);

@@ -49,7 +49,7 @@ fn a_write_during_a_long_store_resync_gets_no_response_before_it_is_on_disk() {
 }
 
 #[test]
-fn a_shutdown_during_a_store_resync_completes_it_and_keeps_a_pending_write() {
+fn a_pending_write_survives_a_shutdown_during_a_store_resync() {
     let mut cluster = write_during_reset();
     cluster.handle(1, Input::Stop);
     assert!(survives_a_restart(cluster));

@@ -3,9 +3,9 @@
 use super::*;
 use crate::cluster::{definition_key, sum_of};
 
-/// Definitions can arrive after their revision. A late definition must not log the revision again.
+/// A target's definition can arrive after its revision. The node must not log the revision again then.
 #[test]
-fn a_revision_that_several_nodes_write_at_once_is_logged_once_by_each() {
+fn no_node_logs_a_concurrently_written_revision_twice_in_a_row() {
     for split_ms in [200, 500, 900, 1_300, 2_000] {
         let mut cluster = TestCluster::new(4, 300);
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
@@ -86,8 +86,7 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
 /// loaded that revision is dead, so another node must repair it. Meanwhile `t1`, which the older file
 /// deletes, must keep its status.
 #[test]
-fn an_older_file_from_a_partition_removes_no_target_even_if_the_node_with_the_newest_file_is_dead()
-{
+fn an_older_file_from_a_partition_removes_no_target_after_the_newest_files_node_dies() {
     for variant in 0..6 {
         let mut cluster = TestCluster::new(3, 12);
         cluster.run(8);

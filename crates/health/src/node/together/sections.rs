@@ -50,7 +50,7 @@ fn assert_applies(cluster: &TestCluster, expected: &str) {
 }
 
 #[test]
-fn the_later_reload_applies_everywhere_and_an_old_file_changes_nothing() {
+fn all_nodes_use_the_section_of_the_most_recently_changed_file() {
     let mut cluster = new_cluster(["a=1 b=1"; 3]);
     reload(&mut cluster, 0, "a=2 c=1");
     assert_applies(&cluster, "a=2 c=1");
@@ -86,7 +86,7 @@ fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
         (1, 4, false, 3),
         (0, 4, false, 4),
         (2, 4, false, 4),
-        // A rollback is a change like any other.
+        // Node 2 rolls back from version 4 to version 3, which takes effect like any other change.
         (2, 3, false, 3),
     ] {
         cluster.file = vec![target(&format!("t{version}"), 0)];
@@ -128,7 +128,7 @@ fn a_change_rolled_out_or_back_by_restarts_takes_effect_when_the_last_node_resta
 }
 
 #[test]
-fn the_sections_of_files_that_always_differed_are_merged_until_a_forced_reload() {
+fn section_items_from_unrelated_files_are_merged_unless_a_reload_is_forced() {
     let mut cluster = new_cluster(["a=1", "b=1", "-"]);
     assert_applies(&cluster, "a=1 b=1");
     reload(&mut cluster, 0, "a=2");
@@ -192,7 +192,7 @@ fn a_section_outlives_the_only_node_that_had_it() {
 }
 
 #[test]
-fn a_section_larger_than_a_store_entry_replicates_and_is_deleted_when_unused() {
+fn a_section_larger_than_a_store_entry_reaches_all_nodes() {
     let mut cluster = new_cluster(["-"; 3]);
     let large = format!("a={}", "x".repeat(3 * store::VALUE_MAX));
     reload(&mut cluster, 1, &large);

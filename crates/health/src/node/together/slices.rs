@@ -4,8 +4,8 @@ use super::*;
 use crate::cluster_view::Basis;
 use crate::definition::{DownIf, Locations};
 
-/// A cluster that changes 2 targets per tick. Read-only scans are cheaper, and visit 64 targets per tick. A
-/// target goes down only after 30 failures.
+/// Returns a cluster with slices of 2 targets. A scan that changes nothing is cheaper, and visits 64 targets
+/// per tick. A target goes down only after 30 failures.
 fn sliced(is_standalone: bool) -> TestCluster {
     let file = edited(numbered(400, 0), |it| (it.rule.fall, it.rule.of) = (30, 30));
     let hosts = if is_standalone { 1 } else { 2 };
@@ -19,7 +19,7 @@ fn sliced(is_standalone: bool) -> TestCluster {
 /// Covers both kinds of watermark: `Basis::Settled` lists the few targets whose verdict is pending, and
 /// `Basis::Progress` is used when there are too many to list.
 #[test]
-fn healthy_targets_stay_fresh_while_other_verdicts_are_pending_although_scans_take_several_ticks() {
+fn sliced_scans_keep_healthy_targets_fresh_while_other_targets_await_a_verdict() {
     for (failing, basis) in [(6, Basis::Settled), (200, Basis::Progress)] {
         let mut cluster = sliced(false);
         (0..failing).for_each(|i| cluster.all_see(&format!("t{i}"), REFUSED));
@@ -40,7 +40,7 @@ fn healthy_targets_stay_fresh_while_other_verdicts_are_pending_although_scans_ta
 }
 
 #[test]
-fn streaks_are_saved_a_slice_per_tick_and_all_at_shutdown() {
+fn streaks_are_saved_one_slice_per_tick_except_at_shutdown() {
     let mut cluster = sliced(true);
     cluster.set_all_results(0, REFUSED);
     cluster.run(8);

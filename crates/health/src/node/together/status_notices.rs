@@ -107,7 +107,7 @@ fn wrong_clocks_neither_reorder_nor_expire_updates() {
 }
 
 #[test]
-fn a_deletion_also_hides_a_concurrent_update() {
+fn a_deleted_notice_stays_deleted_despite_a_concurrent_update() {
     let mut cluster = new_cluster([0; 3]);
     post(&mut cluster, 0, 0, Progress::Investigating);
     cluster.run(2);

@@ -25,8 +25,8 @@ impl world::Node for Process {
         self.0.handle(now, Input::Received(from, way, bytes));
     }
 
-    /// Does nothing. [`TestCluster::replied`] builds the input, because it needs the targets' current
-    /// results.
+    /// Ignores the reply. [`TestCluster::replied`] turns it into an input instead, because that step needs
+    /// the check results that the test has set.
     fn call(&mut self, _: Time, _: Reply) {}
 
     fn persisted(&mut self, now: Time, transaction: u64) {
@@ -58,7 +58,7 @@ pub(super) struct Agent {
     /// The targets in this node's config file, which may differ from those of other nodes.
     pub(super) file: Vec<Arc<Definition>>,
     pub(super) file_sections: BTreeMap<Arc<str>, Vec<Item>>,
-    /// The sections in effect.
+    /// The cluster-wide config sections that are in effect on this node.
     pub(super) sections: BTreeMap<Arc<str>, Option<Arc<Section>>>,
     pub(super) names: BTreeMap<Slot, Arc<str>>,
     pub(super) events: Vec<String>,

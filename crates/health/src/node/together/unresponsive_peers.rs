@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// The voter is replaced before the failure detector suspects any node.
+/// The owner must replace the voter without waiting for the failure detector to suspect that voter.
 #[test]
 fn an_unresponsive_voter_is_replaced_by_another_live_node() {
     let mut cluster = TestCluster::with_file(5, numbered(6, 1));

@@ -45,8 +45,8 @@ fn assert_all_are(cluster: &TestCluster, at: usize, expected: State) {
     }
 }
 
-/// Cuts the uplink of node `at`. Asserts that it hands all its targets over within 20 s, and that the next
-/// node shows them as up throughout.
+/// Cuts the uplink of node `at`. Asserts that the node hands all its targets over within 20 s, and that node
+/// `at + 1` shows every target as up throughout.
 #[track_caller]
 fn assert_hands_over(cluster: &mut TestCluster, at: usize) {
     lose_uplink(cluster, at);
@@ -67,7 +67,7 @@ fn a_node_that_loses_its_uplink_hands_its_targets_over_and_later_takes_them_back
     cluster.run(12);
     assert!(has_logged_uplink(&cluster, 0, true));
     assert_eq!(owned(&cluster, 1, 0), 0);
-    // A real failure is still detected, whichever node owned the target. No other status changes.
+    // Although n0 has no uplink, the cluster must detect the real failure of `t7`, and only that failure.
     cluster.all_see("t7", TIMEOUT);
     cluster.run(6);
     for (at, i) in (0..3).flat_map(|at| (0..targets).map(move |i| (at, i))) {
@@ -89,7 +89,7 @@ fn a_node_that_loses_its_uplink_hands_its_targets_over_and_later_takes_them_back
 }
 
 #[test]
-fn an_outage_of_all_targets_is_down_on_every_node() {
+fn all_targets_go_down_if_they_time_out_from_every_node() {
     let mut cluster = with_confirm(3, 60, |_| 2);
     (0..3).for_each(|at| cluster.set_all_results(at, TIMEOUT));
     cluster.run(9);
@@ -202,7 +202,7 @@ fn timeouts_of_remote_targets_do_not_make_a_local_target_go_down_early() {
 }
 
 #[test]
-fn nodes_with_a_restored_uplink_take_over_when_the_last_other_node_loses_its_own() {
+fn two_nodes_with_recently_restored_uplinks_take_over_when_the_third_loses_its_uplink() {
     let targets = 60;
     let mut cluster = with_confirm(3, targets, |_| 2);
     let isolate_briefly = |cluster: &mut TestCluster, at: usize, seconds| {

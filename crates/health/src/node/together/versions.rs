@@ -67,7 +67,7 @@ fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
 }
 
 #[test]
-fn watermarks_reach_nodes_of_every_version() {
+fn no_target_is_stale_in_a_cluster_of_the_oldest_and_newest_wire_versions() {
     let mut cluster = TestCluster::new(3, 9);
     cluster.run(12);
     replace(&mut cluster, 2, WIRE_OLDEST);
@@ -98,7 +98,7 @@ fn packets_of_a_newer_wire_version_are_counted_and_logged() {
 }
 
 #[test]
-fn an_older_node_gets_no_target_that_it_cannot_probe_until_it_is_upgraded() {
+fn an_older_node_checks_targets_with_a_newer_kind_of_probe_only_after_its_upgrade() {
     older_node_yields(15, 2);
     older_node_yields(400, 3);
 }

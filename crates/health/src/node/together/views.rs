@@ -22,7 +22,7 @@ fn every(seconds: u64, name: &str) -> Arc<Definition> {
 }
 
 #[test]
-fn an_outvoted_failure_is_cleared_when_the_owners_check_passes_also_after_a_restart_or_takeover() {
+fn a_passing_check_clears_contested_votes_even_after_a_restart_or_takeover() {
     let disruptions: [fn(&mut TestCluster, usize); 3] = [
         |_, _| {},
         |cluster, _| (0..3).for_each(|at| cluster.boot(at)),

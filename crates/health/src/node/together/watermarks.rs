@@ -33,7 +33,7 @@ fn run_asserting_freshness(
     }
 }
 
-/// A cluster with `confirm: 0` that has run for ten seconds, and the name of a target that n0 owns.
+/// Returns a cluster whose targets need no votes, after a run of 10 s, and a target that n0 owns.
 fn without_votes(hosts: usize) -> (TestCluster, String) {
     let mut cluster = TestCluster::with_file(hosts, numbered(9, 0));
     cluster.run(10);
@@ -93,7 +93,7 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
 /// A watermark also covers the statuses that its owner wrote before a restart. A peer must therefore receive
 /// those statuses before it trusts the watermark.
 #[test]
-fn a_watermark_is_not_trusted_until_the_statuses_from_its_owners_earlier_boots_have_arrived() {
+fn a_watermark_is_not_trusted_while_statuses_from_its_owners_earlier_boots_are_missing() {
     let (mut cluster, name) = without_votes(2);
     assert!(!cluster.is_stale(1, &name));
     let missing = Version {
@@ -114,7 +114,7 @@ fn a_watermark_is_not_trusted_until_the_statuses_from_its_owners_earlier_boots_h
 /// Another node has marked the target as down. Fails if a watermark makes the old `up` status look fresh
 /// before the view shows that verdict.
 #[test]
-fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_the_view() {
+fn a_watermark_does_not_make_an_up_status_fresh_while_a_down_verdict_awaits_the_view() {
     for ms in (1_000..4_000).step_by(125) {
         let (mut cluster, name) = without_votes(3);
         let failed = cluster.now();
@@ -135,7 +135,7 @@ fn a_watermark_does_not_cover_a_target_until_another_nodes_verdict_on_it_is_in_t
         }
         let case = format!("{ms} ms after it failed");
         for _ in 0..30 {
-            // Keep a disk write pending, because that delays the publication of the next view.
+            // Write a dummy key to keep n1's disk busy, because a pending write delays the next view.
             write(&mut cluster, 1, b"zfuture".to_vec(), Vec::new());
             run_asserting_freshness(&mut cluster, 300, (&name, failed), &case);
         }

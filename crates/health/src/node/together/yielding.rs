@@ -38,7 +38,7 @@ fn an_outage_is_found_as_soon_as_the_nodes_can_probe_again() {
 }
 
 #[test]
-fn the_only_node_that_recovers_takes_the_target_and_the_others_stop_trying() {
+fn the_first_node_that_can_probe_a_target_again_becomes_its_only_checker() {
     for able in 0..3 {
         let mut cluster = all_unable(None);
         assert_ne!(cluster.owner(0, "t0"), "");

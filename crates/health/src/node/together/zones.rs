@@ -84,7 +84,7 @@ fn failover_votes_and_quorum_stay_inside_the_zone() {
     let zones = ["a", "a", "a", "b", "b", "b", "b"];
     let mut cluster = sites(&zones, vec![only("printer", "a")]);
     let owner = cluster.owner_host("printer");
-    // Five of seven nodes are gone, but two of the zone's three are left.
+    // Kill the owner and all of zone `b`. The two survivors are a minority overall, but a majority in `a`.
     (3..7).chain([owner]).for_each(|at| cluster.kill(at));
     cluster.run(40);
     cluster.all_see("printer", REFUSED);
@@ -104,7 +104,7 @@ fn a_restarted_node_remembers_the_size_of_its_zone() {
 }
 
 #[test]
-fn a_disconnected_zone_sends_its_own_alerts_and_the_other_zones_send_one_alert_about_it() {
+fn both_sides_of_a_partition_between_zones_send_their_own_alerts() {
     let mut cluster = sites(&SITES, vec![only("nas", "ap"), only("printer", "ap")]);
     cluster.isolate(0);
     cluster.run(45);
@@ -249,7 +249,7 @@ fn a_zone_that_lost_its_uplink_causes_no_alert_when_it_returns() {
 }
 
 #[test]
-fn of_two_zones_the_smaller_alerts_on_losing_the_larger_and_the_larger_keeps_its_quorum() {
+fn each_of_two_unequal_zones_alerts_when_the_other_zone_is_lost() {
     let file = vec![only("nas", "a"), only("printer", "b"), target("web", 2)];
     let mut cluster = sites(&["a", "b", "b"], file.clone());
     (1..3).for_each(|at| cluster.kill(at));
@@ -306,7 +306,7 @@ fn the_newer_node_sends_the_notifications_if_its_peer_is_of_a_release_without_zo
 }
 
 #[test]
-fn the_targets_of_a_reconnected_zone_are_fresh_although_their_owner_did_not_write_their_statuses() {
+fn a_reconnected_zones_targets_are_fresh_even_if_a_former_owner_wrote_their_statuses() {
     let file = (0..8).map(|i| only(&format!("t{i}"), "a")).collect();
     let mut cluster = sites(&["a", "a", "b"], file);
     cluster.kill(1);
@@ -319,7 +319,7 @@ fn the_targets_of_a_reconnected_zone_are_fresh_although_their_owner_did_not_writ
 }
 
 #[test]
-fn from_each_all_checks_a_target_from_every_zone_and_removing_the_target_leaves_no_state() {
+fn a_target_with_from_each_all_has_one_check_per_named_zone_until_it_is_removed() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
     let mut cluster = sites(&["", "eu", "us"], file);
     for at in 0..3 {

@@ -94,7 +94,7 @@ impl Counters {
         }
     }
 
-    /// Copies the counts. Takes time linear in the groups and nodes, and copies one byte per slot.
+    /// Returns a snapshot of the counts. Takes O(groups + nodes) time, plus a copy of one byte per slot.
     pub(super) fn overview(&self, view: &Arc<View>, flags: &[Flags]) -> Overview {
         let groups = self.groups.iter().map(|(name, group)| Group {
             name: Some(Arc::clone(name)),

@@ -60,7 +60,8 @@ fn second_of(time: Time) -> u32 {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// Until this second of the monotonic clock, the row's status or a local check proves the row recent.
+    /// The row counts as recently checked until this second of the monotonic clock, based on the age of its
+    /// status or of this node's last check.
     until: u32,
     class: u16,
     /// The low 16 bits of the target's name hash. Watermarks list the targets that they exclude by hash.
@@ -75,7 +76,7 @@ struct Class {
     /// watermarks, which is left out here because it can shrink.
     recent_for: Duration,
     is_last_run_recent: bool,
-    /// Each owner's watermark if it is recent, by the owner's index in the list of node names.
+    /// Each owner's watermark, or `None` if it is not recent. Indexed like the list of node names.
     watermarks: Vec<Option<AcceptedWatermark>>,
 }
 
@@ -120,8 +121,8 @@ impl Evidence {
             State::Unknown if is_unchecked() => (0, NO_CLASS),
             State::Unknown | State::Up | State::Down => {
                 let pace = row.pace();
-                // Overestimate the status's age to be safe. Add two `DRIFT`s because the wall clock may move
-                // in either direction, and one for rounding.
+                // Overestimate the status's age, so that a stale row never counts as recent. Add two `DRIFT`s
+                // because the wall clock may move in either direction, and one for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;
                 let left = cluster_view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))

@@ -15,7 +15,7 @@ const NODES: [&str; 3] = ["n0", "n1", "n2"];
 const ZONES: [&str; 2] = ["east", "west"];
 const INTERVALS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(60)];
 
-/// The node `n0` with its clocks, its results and its view.
+/// A fake `Observer` for the node `n0`. `lookups` counts how often its check times are read.
 struct TestNode {
     view: Arc<View>,
     now: Time,
@@ -334,7 +334,7 @@ fn spread_over_three_nodes(node: &mut TestNode) {
 }
 
 #[test]
-fn in_a_cluster_an_update_decodes_only_changed_and_stale_rows_even_after_a_long_time() {
+fn an_update_decodes_only_changed_or_stale_rows_while_watermarks_are_recent() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     spread_over_three_nodes(&mut node);
@@ -352,7 +352,7 @@ fn in_a_cluster_an_update_decodes_only_changed_and_stale_rows_even_after_a_long_
 }
 
 #[test]
-fn a_standalone_node_counts_without_decoding_rows_and_rereads_check_times_only_on_expiry() {
+fn a_standalone_node_rereads_check_times_only_when_the_cached_times_expire() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     (0..TARGETS).for_each(|n| node.check(Slot(n), true));
@@ -388,7 +388,7 @@ fn unchanged_targets_with_several_zones_are_not_decoded_in_later_updates() {
 }
 
 #[test]
-fn many_targets_turn_stale_without_delay_but_count_as_fresh_again_only_after_a_delay() {
+fn a_large_number_of_stale_targets_is_reevaluated_only_after_a_pause() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     spread_over_three_nodes(&mut node);

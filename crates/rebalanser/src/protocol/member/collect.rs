@@ -53,7 +53,7 @@ impl Member {
         if collector.queue.is_empty() && collector.scan.take_if(|at| *at <= now).is_some() {
             self.coordinator.collector.queue = self.garbage();
         }
-        // The batch size assumes two comparisons per key. Deleting a lock takes three, so shrink the batch.
+        // A full batch allows two comparisons per key. Deleting a lock takes three, so shrink the batch.
         let mut budget = BatchBudget::new((self.rejections.batch(now) * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut floor = 0;

@@ -28,13 +28,14 @@ pub(super) struct Coordinator {
     vacant: Option<Duration>,
     /// The assignments of the last plan that are not yet written.
     unwritten: VecDeque<(Name, Option<Name>)>,
-    /// Whether the last plan postponed some moves because of the `moves_at_once` limit.
+    /// Whether some moves of the last plan are waiting to start, because of the `moves_at_once` limit.
     waits: bool,
     /// When the last write of the coordinator record was sent.
     renewed: Duration,
     /// For each absent member, the revision of its record and the time at which that revision was first seen.
     absent: BTreeMap<Name, (Revision, Duration)>,
-    /// The revision of the group settings, and when it was first seen. Set only during the startup delay.
+    /// While a new group is closed to work (the startup delay), this holds the revision of the group's
+    /// settings and the time at which that revision was first seen.
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
@@ -58,7 +59,7 @@ impl Member {
         self.coordinator.due = Some(self.coordinator.due.map_or(at, |due| due.min(at)));
     }
 
-    /// Becomes the coordinator, or renews the coordinator record.
+    /// Returns the write, if one is due, that makes this member the coordinator or renews that role.
     pub(super) fn leadership(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return self.candidacy();
@@ -330,7 +331,7 @@ impl Member {
         }
     }
 
-    /// Whether this member is leaving, and releases its resources without waiting for them to be reassigned.
+    /// Whether this member is leaving and must release all its resources now, without waiting for a new plan.
     pub(super) fn is_emptying(&self) -> bool {
         let Some(since) = self.leaving else {
             return false;

@@ -22,8 +22,8 @@ pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
 /// If work ran this long before it failed, the count of consecutive failures restarts. The value exceeds
 /// Linux's TCP timeouts: 2 minutes for a connection attempt, and about 15 for an unresponsive connection.
 const LONG_RUN: Duration = Duration::from_secs(20 * 60);
-/// After a resource has moved away because it kept failing, this member waits `BACKOFF_TTLS` TTLs from the
-/// last failure before it is tried again. The wait doubles after each failed try, at most `DOUBLINGS` times.
+/// After a resource has moved away because it kept failing, the coordinator tries this member again
+/// `BACKOFF_TTLS` TTLs after the last failure. Each failed try doubles that wait, up to `DOUBLINGS` times.
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;
 
@@ -60,7 +60,7 @@ impl Failures {
         self.marks.len()
     }
 
-    /// Forgets all failures for a new session. The coordinator deletes the records of earlier sessions.
+    /// Forgets all failures when a new session starts. The coordinator deletes the old session's records.
     pub(super) fn reset(&mut self) {
         *self = Self {
             total: self.total,
@@ -112,9 +112,9 @@ impl Member {
         if count < FAILURES {
             return;
         }
-        // Ask the coordinator to move the resource after `FAILURES` failures, plus two for each other member
-        // that has already given the resource up. The delay between restarts grows, so a resource that fails
-        // on every member moves less and less often.
+        // Ask the coordinator to move the resource after `FAILURES` failures, plus two more for each other
+        // member that has already given the resource up. Each failure lengthens the delay before the next
+        // restart, so a resource that fails on every member moves less and less often.
         let others = self.view.released_by(name);
         let others = others.into_iter().filter(|member| **member != self.name);
         let release = (count - FAILURES) as usize >= 2 * others.count();

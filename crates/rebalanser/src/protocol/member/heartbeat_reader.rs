@@ -97,8 +97,8 @@ impl Member {
         if self.phase != Phase::Present {
             return None;
         }
-        // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so allow it more time.
-        // Only later versions set `reads_floor`, so that flag identifies the version.
+        // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so wait longer before
+        // treating its record as late. That version is recognized by not setting `reads_floor`.
         let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
         let late = self.reader.lead?.1
             + if is_current {
@@ -109,9 +109,9 @@ impl Member {
         let Some(last) = last.filter(|last| *last >= late) else {
             return Some(late);
         };
-        // The coordinator has not rewritten its record in time, so all members read the heartbeats.
-        // Lower-ranked members read less often. If they did not, each of n members would read n heartbeats
-        // every second after a registry outage.
+        // The coordinator has not rewritten its record in time, so all members read the heartbeats. The more
+        // live members rank before this one, the less often it reads. Without that rule, each of n members
+        // would read n heartbeats every second after a registry outage.
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
         let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
         Some(last + (self.read_interval() * tier).min(longest))

@@ -28,8 +28,8 @@ impl Member {
             Outcome::SessionEnded { went_back } => self.end_session(went_back),
             Outcome::Failed(purpose, why) => {
                 self.retry_at = self.now.long + self.timing.retry_delay;
-                // If the batch size is already 1, the failed write acquired a single lock. Postpone that lock
-                // for a TTL, so that it does not keep other locks from being acquired.
+                // If the batch size is already 1, the failed write tried to acquire a single lock. Postpone
+                // that lock for a TTL, so that it does not keep other locks from being acquired.
                 if let Purpose::Acquire(names) = &purpose
                     && self.rejections.batch(self.now.long) == 1
                 {

@@ -9,8 +9,8 @@ use crate::protocol::Ticket;
 /// are enough to accept a response that is more than a TTL late.
 const REMEMBERED: usize = 8;
 
-/// The outstanding requests for one registry read. A timeout starts another attempt, but a late response
-/// still counts: otherwise a read that is always slower than the timeout would never complete.
+/// The outstanding requests for one registry read. A timeout starts another attempt. A late response to an
+/// earlier attempt is accepted, so that a read completes even if it is always slower than the timeout.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Pending<T> {
     attempts: VecDeque<(Ticket, T)>,

@@ -49,7 +49,7 @@ enum PlannedOwner {
     ThisMember,
     /// The plan assigns the resource to no member that is present, so the current holder keeps it.
     Unassigned,
-    /// Another session is assigned, or the resource must be released without a next owner.
+    /// This member must release the resource to the given session, or to nobody if the session is `None`.
     Other(Option<SessionId>),
 }
 
@@ -229,8 +229,8 @@ impl Member {
             self.work.ended.remove(name);
             self.work.held_back.remove(name);
         }
-        // Check whether the resource has left this member. Read the plan directly, because with a barrier
-        // strategy `planned_owner` is briefly `Other` even for resources that stay here.
+        // Check whether the resource has left this member. Use the plan's record instead of `planned_owner`:
+        // with a barrier strategy, `planned_owner` is briefly `Other` even for resources that stay here.
         let target = self.view.targets.get(name).map(|seen| &seen.value.to);
         if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
             self.review_departed(name);
@@ -240,7 +240,8 @@ impl Member {
         }
     }
 
-    /// Returns the write that an idle resource needs, or starts its work if no write is needed.
+    /// Returns the write that is needed for a resource whose work is not running. If this member already
+    /// holds the resource and needs no write, starts the work instead.
     fn needed_write(
         &mut self,
         name: &Name,

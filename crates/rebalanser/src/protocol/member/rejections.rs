@@ -67,8 +67,8 @@ impl Rejections {
         ends.filter(|at| *at > now).min()
     }
 
-    /// Records an applied write. Returns `true` if it is a heartbeat that was sent because another write
-    /// timed out, and that kind of write keeps failing.
+    /// Records an applied write. Returns `true` if heartbeats succeed while another kind of write keeps
+    /// timing out. That is the case if this write is a heartbeat that followed such a timeout.
     pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
         let sent = self.sent;
         if is_heartbeat {
@@ -88,8 +88,8 @@ impl Rejections {
         let Some(kind) = self.sent.take() else {
             return;
         };
-        // Halve the batch size after an error. A registry outage halves it only once: after the first error
-        // the member sends only heartbeats, and for those `sent` is `None`, so this line is not reached.
+        // Halve the batch size after an error. A registry outage halves the size only once: after the first
+        // error the member sends only heartbeats, and a rejected heartbeat returns early above.
         if rejection == Rejection::Error {
             self.batch = Some(((self.batch(now) / 2).max(1), now + ttl * 3));
         }

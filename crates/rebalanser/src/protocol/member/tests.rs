@@ -50,9 +50,9 @@ struct Cluster {
     /// How long a response takes.
     round_trip: Duration,
     responses: VecDeque<(Duration, usize, Input)>,
-    /// The registry failover time for members that join from now on.
+    /// The registry failover time that `join` passes to new members.
     failover: Duration,
-    /// The wall clock of members that join from now on.
+    /// The wall-clock time that `join` passes to new members.
     wall_micros: u64,
 }
 
@@ -299,7 +299,7 @@ impl Cluster {
 }
 
 #[test]
-fn a_crashed_members_resources_are_served_again_within_a_ttl_and_a_second() {
+fn the_resources_of_a_crashed_member_are_served_again_within_a_ttl_plus_1500_ms() {
     let mut cluster = Cluster::pair(&["a", "b", "c", "d"]);
     assert_eq!(cluster.counts(), [2, 2]);
     cluster.connect(0, false);
@@ -308,11 +308,11 @@ fn a_crashed_members_resources_are_served_again_within_a_ttl_and_a_second() {
 }
 
 #[test]
-fn work_is_asked_to_stop_one_stop_budget_before_others_may_take_over() {
+fn work_is_asked_to_stop_one_stop_budget_before_the_lease_ends() {
     let mut cluster = Cluster::new(&["a"], &[config("ann")]);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.counts(), [1]);
-    // Writes are applied but their responses are lost. Only acknowledged writes renew the lease.
+    // Drop the responses to ann's writes. The registry applies the writes, but they do not renew her lease.
     cluster.members[0].receives = false;
     let renewed = cluster.members[0].core.sequencer.renewed();
     let stop = renewed + TTL - TTL / 100 - Duration::from_secs(2);
@@ -326,7 +326,7 @@ fn work_is_asked_to_stop_one_stop_budget_before_others_may_take_over() {
 }
 
 #[test]
-fn an_evicted_member_stops_all_work_and_acquires_nothing_for_a_ttl() {
+fn an_evicted_member_does_no_work_for_one_ttl() {
     let mut cluster = Cluster::pair(&["a", "b"]);
     let session = cluster.members[0].core.session();
     cluster.evict(0);
@@ -343,7 +343,8 @@ fn a_resource_is_not_started_while_the_outcome_of_its_release_is_unknown() {
     let mut cluster = Cluster::new(&["a"], &[config("ann")]);
     cluster.advance(Duration::from_secs(1));
     let name: super::Name = "a".into();
-    // The write that releases the resource is sent, and its outcome stays unknown.
+    // Drop ann's requests and assign the resource to ben. Ann's write that releases the resource then gets no
+    // response, so she cannot tell whether it was applied.
     cluster.members[0].sends = false;
     cluster.put(&RecordId::Target(name.clone()), br#"{"to":"ben"}"#);
     cluster.put(
@@ -400,7 +401,7 @@ fn a_second_member_with_the_same_name_waits_and_logs_why() {
 }
 
 #[test]
-fn the_name_of_a_member_with_the_wait_policy_is_reused_only_after_its_end_is_confirmed() {
+fn with_the_wait_policy_a_name_is_reused_only_once_the_old_session_is_confirmed_ended() {
     let mut cluster = Cluster::of(1, 1, waits);
     cluster.connect(0, false);
     cluster.join(waits(config("m0")));
@@ -416,8 +417,7 @@ fn the_name_of_a_member_with_the_wait_policy_is_reused_only_after_its_end_is_con
 }
 
 #[test]
-fn an_unresponsive_member_with_the_wait_policy_gets_no_new_resources_and_its_own_count_as_unserved()
-{
+fn with_the_wait_policy_an_unresponsive_member_neither_gains_nor_loses_resources() {
     let mut cluster = Cluster::of(6, 3, waits);
     cluster.connect(2, false);
     // Drain m1 while the plan still treats the disconnected m2 as available.
@@ -434,7 +434,7 @@ fn an_unresponsive_member_with_the_wait_policy_gets_no_new_resources_and_its_own
 }
 
 #[test]
-fn an_evicted_member_detects_the_next_crash_within_a_ttl() {
+fn an_evicted_member_takes_over_from_a_crashed_member_within_a_ttl_plus_1500_ms() {
     let mut cluster = Cluster::pair(&["a", "b"]);
     cluster.evict(0);
     cluster.connect(1, false);
@@ -460,7 +460,7 @@ fn a_barrier_does_not_block_when_a_registry_restore_lowers_the_round_number() {
 }
 
 #[test]
-fn a_leaving_member_first_hands_over_all_resources_in_one_write() {
+fn a_leaving_member_hands_over_all_its_resources_in_one_write() {
     for resources in [&["a", "b"][..], &["a", "b", "c", "d"]] {
         let mut cluster = Cluster::pair(resources);
         cluster.leave(0);
@@ -515,7 +515,7 @@ fn members_keep_their_resources_after_an_hour_long_registry_outage() {
 }
 
 #[test]
-fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
+fn work_resumes_with_newer_tokens_after_the_registry_is_wiped_or_restored() {
     for is_wiped in [true, false] {
         let wary = |name| Config::new("g").named(name);
         let mut cluster = Cluster::new(&["a", "b"], &[wary("ann"), wary("ben")]);
@@ -539,13 +539,13 @@ fn a_wiped_or_restored_registry_is_logged_and_work_resumes_with_newer_tokens() {
     }
 }
 
-/// This is a regression test. A member that had stopped reading heartbeats once tried to evict all other
-/// members one TTL later.
+/// This is a regression test. A member used to try to evict all other members one TTL after it had stopped
+/// reading their heartbeats.
 #[test]
 fn a_member_that_stopped_reading_heartbeats_does_not_try_to_evict_others() {
     let mut cluster = Cluster::new(&["a"], &[]);
-    // Only the three highest-ranked members read heartbeats. Some of the joining members rank higher than one
-    // of those three, which then stops reading.
+    // Only the three highest-ranked members read heartbeats. Add members one by one, so that some newcomers
+    // outrank one of those three readers and make it stop reading.
     for nth in 0..20 {
         cluster.join(config(&format!("m{nth}")));
         cluster.advance(Duration::from_secs(2));

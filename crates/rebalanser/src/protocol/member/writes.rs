@@ -75,8 +75,8 @@ impl Member {
             return None;
         }
         let now = self.now.long;
-        // A joining member without a heartbeat is waiting either to retry a failed write or for the response
-        // to a read. Only the retry needs a timer.
+        // A joining member that has not written a heartbeat yet is waiting either to retry a failed write or
+        // for the response to a read. Only the retry needs a timer.
         if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
             return Some(self.retry_at).filter(|at| *at > now);
         }
@@ -431,12 +431,12 @@ impl Member {
         if !self.is_watcher() {
             return None;
         }
-        // The batch size assumes two operations per item. An eviction needs up to three, so halve the batch.
+        // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
         let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
         let (mut sessions, mut write) = (Vec::new(), WriteRequest::new(Purpose::Heartbeat));
         for (session, last) in self.heartbeats.silent(self.now.short) {
-            // Do not evict a member with the `Wait` policy, unless its heartbeat has no member record. Such a
-            // session does no work: it never joined, or its first write was applied late.
+            // Evict a session with the `Wait` policy only if it has no member record. Such a session does no
+            // work: it never joined, or its first heartbeat was applied after it had left.
             if session == self.session
                 || (last.silence == Silence::Wait && self.view.has_session(session))
             {

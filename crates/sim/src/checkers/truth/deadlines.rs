@@ -39,8 +39,8 @@ impl Truth<'_> {
         self.longest(target, |it| verdict_time(it).max(recovery_time(it))) + SECOND * 60
     }
 
-    /// How long the nodes may take to notice that a node is gone, in three cases: [with good links, with
-    /// lossy links, without a majority to confirm that the node is gone].
+    /// Returns three limits on the time that the nodes take to notice that a node is gone. They apply with
+    /// good links, with lossy links, and without a majority to confirm the loss, in that order.
     pub(crate) fn detection_times(&self) -> [Duration; 3] {
         let has_moves = self.env.effects_of(&[Action::Move]).next().is_some();
         let is_hard = self.runs.len() > 10 || has_moves;
@@ -48,7 +48,7 @@ impl Truth<'_> {
         seconds.map(|it| SECOND * it + self.distance() * 20 + self.transfer_time())
     }
 
-    /// The longest one-way delay between two sites. If a site is behind NAT, this includes a relay.
+    /// Returns the longest one-way delay between two sites, through a relay if any site is behind NAT.
     pub(crate) fn distance(&self) -> Duration {
         let sites = self.env.sites.iter();
         let hops = if sites.clone().all(|it| it.access.is_dialable()) {

@@ -1,4 +1,4 @@
-//! When disks lost data, and which data the cluster must have kept nevertheless.
+//! Works out when disks lost data, and which data the cluster must have kept despite those losses.
 
 use base::Time;
 

@@ -1,4 +1,4 @@
-//! When operators changed a target, and when a node lists a given version of its definition.
+//! Works out when operators changed a target, and when a node lists a given version of its definition.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ impl Truth<'_> {
 
     /// Returns the times when a step changes this target, through the API or in a config file. Once two
     /// config files have disagreed about the target, every later reload or deployment counts as a change.
-    /// Files are compared by `version(edition)`, so with a constant function only additions and removals
-    /// count.
+    /// `version` maps an edition to the value that is compared. Pass a constant function to count only
+    /// additions and removals.
     fn edits_by(&self, target: usize, version: fn(u32) -> u32) -> Spans {
         let env = self.env;
         let in_file = |(names, edition): (&Names, u32)| {

@@ -1,4 +1,4 @@
-//! When a job is late. A job is a target that sends heartbeats instead of being probed.
+//! Works out when a job is late. A job is a target that sends heartbeats instead of being probed.
 
 use base::{Duration, Time};
 
@@ -54,7 +54,7 @@ impl Truth<'_> {
         let may_be_late = overdue
             .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
             .collect();
-        // After an edit, a pause or the loss of a disk, the job's deadline is lost and a new period starts.
+        // An edit, a pause or the loss of a disk resets the job's deadline, so a new period starts.
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let offline = self.during(|it| it == Action::Offline);
         let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();

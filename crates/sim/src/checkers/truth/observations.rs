@@ -1,4 +1,4 @@
-//! What each node's probes of a target can find, and the verdict that connected nodes should reach.
+//! Works out what each node's probes of a target can find, and which verdict connected nodes should reach.
 
 use std::collections::BTreeMap;
 
@@ -26,10 +26,10 @@ pub(crate) struct Sight {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Up,
-    /// The target fails from some zones, but fewer than its `down_if` setting requires to count as down.
+    /// The target fails from some zones, but from too few to count as down under its `down_if` setting.
     Partial,
     Down,
-    /// None of the nodes is in the target's zones.
+    /// No node of the group is in a zone that may check the target.
     Unchecked,
     /// The nodes disagree, or one of them has no working path. The manual defines no state for this.
     Undefined,
@@ -107,8 +107,8 @@ impl<'a> Truth<'a> {
             ),
             Path::Unreachable => (false, true),
         };
-        // A node with a bad uplink cannot know whether a timeout is caused by the uplink, even for a target
-        // in its own site.
+        // If a node's uplink is offline or congested, the node cannot know whether the uplink or the target
+        // caused a timeout. This holds even for a target in the node's own site.
         let own_site = env.nodes[node].1;
         let is_ambiguous = !env.original(target).local
             && (env.is(Action::Offline, own_site, at) || env.is(Action::Congest, own_site, at))

@@ -8,7 +8,7 @@ fn join_broken(cluster: &mut Cluster, name: &str) {
 }
 
 #[test]
-fn a_member_whose_work_always_fails_disrupts_only_its_share_and_is_retried_with_backoff() {
+fn a_member_whose_work_always_fails_is_given_resources_again_at_growing_intervals() {
     let mut cluster = Cluster::of(60, 2, |config| config);
     join_broken(&mut cluster, "broken");
     cluster.advance(SECOND * 3);
@@ -42,7 +42,7 @@ fn resources_move_to_the_only_member_on_which_their_work_does_not_fail() {
 }
 
 #[test]
-fn a_resource_that_fails_everywhere_is_not_served_moves_slowly_and_disturbs_no_other() {
+fn a_resource_that_fails_on_every_member_causes_no_restart_of_other_resources() {
     let mut cluster = Cluster::of(30, 30, |config| config);
     for member in &mut cluster.members {
         member.fails = |name| name == "poison";
@@ -86,7 +86,7 @@ fn a_failing_resource_stays_if_no_other_member_has_capacity_or_the_group_is_paus
 }
 
 #[test]
-fn work_that_fails_after_a_while_is_moved_but_work_that_succeeds_quickly_is_not() {
+fn work_that_ends_three_times_in_a_row_is_moved_only_if_it_reports_failures() {
     for (fails, run, counts) in [(true, SECOND * 135, [2, 0]), (false, SECOND, [1, 1])] {
         let mut cluster = Cluster::of(2, 2, |config| config);
         for _ in 0..3 {

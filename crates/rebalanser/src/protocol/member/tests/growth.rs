@@ -36,7 +36,7 @@ fn removed_resources_leave_no_keys_or_state_behind() {
 
 /// The tokens are checked in `Cluster::perform`, which asserts that each start of work has a higher token.
 #[test]
-fn fencing_tokens_increase_after_a_lock_is_deleted_even_if_the_next_holders_clock_is_far_behind() {
+fn a_recreated_lock_has_a_higher_token_even_if_the_clock_of_its_holder_is_far_behind() {
     let mut cluster = Cluster::of(1, 1, |config| config);
     remove(&mut cluster, &names("r", 1));
     cluster.advance(SECOND * 3);
@@ -67,8 +67,8 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
     let compares = Vec::new();
     cluster.state.apply(&Op::Write { compares, changes });
     cluster.rejects = |_| false;
-    // The member has missed the write above, so later watch events would arrive out of order. This closure
-    // therefore advances time without delivering events. The member sees the change on its next read.
+    // `Cluster::advance` would deliver later watch events although the member has missed the write above.
+    // This closure advances time without any events, so the member sees that write only on its next read.
     let ticks = |cluster: &mut Cluster| {
         cluster.now += SECOND;
         cluster.members[0].core.handle(cluster.now, Input::Tick);
@@ -92,7 +92,7 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
 }
 
 #[test]
-fn a_lock_is_not_deleted_while_its_holder_stops_or_a_version_0_1_0_member_is_present() {
+fn a_lock_is_kept_while_its_work_is_stopping_or_a_member_of_version_0_1_0_is_present() {
     let has_lock = |cluster: &Cluster| cluster.keys().contains(&"lock/r0".to_owned());
     let mut cluster = Cluster::of(1, 1, |config| config);
     cluster.members[0].stops = false;
@@ -109,7 +109,7 @@ fn a_lock_is_not_deleted_while_its_holder_stops_or_a_version_0_1_0_member_is_pre
 }
 
 #[test]
-fn departed_members_leave_no_keys_behind_except_that_a_fixed_name_stays_drained() {
+fn the_only_key_that_outlives_a_member_is_the_drain_record_of_a_fixed_name() {
     let mut cluster = Cluster::of(2, 2, barrier);
     let mut unnamed = barrier(config("x"));
     unnamed.name = None;

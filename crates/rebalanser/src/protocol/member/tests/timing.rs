@@ -5,7 +5,7 @@ use super::*;
 const STEP: Duration = Duration::from_millis(50);
 
 #[test]
-fn a_registry_failover_stops_no_work_whenever_it_starts_between_two_heartbeats() {
+fn work_continues_during_a_registry_failover_no_matter_when_the_failover_starts() {
     for (failover, ttl) in [(3, 7), (3, 10), (3, 60), (11, 20), (11, 30)] {
         let (failover, ttl) = (Duration::from_secs(failover), Duration::from_secs(ttl));
         let mut cluster = Cluster::new(&[], &[]);
@@ -30,8 +30,7 @@ fn a_registry_failover_stops_no_work_whenever_it_starts_between_two_heartbeats()
 }
 
 #[test]
-fn takeover_takes_a_ttl_and_two_seconds_even_if_the_heartbeat_readers_and_their_successors_all_fail()
- {
+fn takeover_completes_within_a_ttl_plus_two_seconds_even_if_all_heartbeat_readers_crash() {
     for (crashes, phase) in [3, 4, 9]
         .into_iter()
         .flat_map(|n| (0..10).map(move |at| (n, at)))
@@ -67,7 +66,7 @@ fn only_three_members_of_a_healthy_group_read_the_heartbeats() {
 }
 
 #[test]
-fn a_registry_that_limits_the_size_of_writes_stops_no_work_and_gets_smaller_ones() {
+fn all_resources_are_served_without_restarts_even_if_the_registry_rejects_large_writes() {
     let mut cluster = Cluster::of(2, 2, |config| config);
     cluster.rejects = |op| matches!(op, Op::Write { compares, .. } if compares.len() > 8);
     cluster.add(&names("more", 100));
@@ -92,7 +91,7 @@ fn a_write_that_is_always_rejected_blocks_neither_heartbeats_nor_evictions() {
 }
 
 #[test]
-fn large_writes_that_time_out_become_smaller_and_one_rejected_lock_blocks_no_other() {
+fn a_rejected_lock_blocks_no_other_lock_even_if_large_writes_time_out() {
     let mut cluster = Cluster::of(0, 1, |config| config);
     cluster.loses = |op| matches!(op, Op::Write { changes, .. } if changes.len() > 10);
     cluster.rejects = |op| format!("{op:?}").contains("/lock/a0");
@@ -120,7 +119,7 @@ fn constant_restarts_on_a_slow_network_do_not_delay_a_takeover() {
 /// may therefore apply it again after the session has left. If that session was the coordinator, the stray
 /// heartbeat blocks the election of a new one until the heartbeat is evicted.
 #[test]
-fn a_heartbeat_that_reappears_after_its_member_left_is_evicted_and_stops_no_work() {
+fn a_stray_heartbeat_of_a_departed_coordinator_blocks_planning_only_until_it_is_evicted() {
     for silence in ["fence", "wait"] {
         let mut cluster = Cluster::of(1, 1, |config| config);
         let heartbeat =
