@@ -69,6 +69,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         is_routed: false,
                         latency: None,
                         cert_expiry: None,
+                        excerpt: None,
                         detail: Some("connection refused".into()),
                     }));
                 }

@@ -167,6 +167,7 @@ fn respond(now: Time, output: &Output) -> Option<Input> {
             is_routed: false,
             latency: None,
             cert_expiry: None,
+            excerpt: None,
             detail: None,
         })),
         Output::RecentResultsWanted(query, _) => Some(Input::RecentResults(*query, Box::default())),

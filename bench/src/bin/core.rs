@@ -147,6 +147,7 @@ fn passed(check: Check) -> Probed {
         is_routed: false,
         latency: None,
         cert_expiry: None,
+        excerpt: None,
         detail: None,
     }
 }

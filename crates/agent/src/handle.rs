@@ -6,6 +6,7 @@
 pub(crate) mod applied;
 pub mod events;
 mod inbox;
+pub mod items;
 pub(crate) mod joining;
 pub(crate) mod latency;
 pub(crate) mod running;
@@ -26,6 +27,7 @@ use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Warning};
 use health::history::{LastRun, Slice};
+use health::journal::{Journal, RecordId};
 use health::notice::Change;
 use health::{
     Answer, Cause, Census, Definition, Diff, Heartbeat, Missing, Observer, Overview, OwnerStats,
@@ -93,6 +95,10 @@ pub struct NodeHandle {
     pub board: ArcSwap<AlertStatus>,
     /// The cluster's `status_page` section.
     pub status_page: ArcSwap<StatusPage>,
+    /// The sinks, windows, tokens and other config items that were created through the API.
+    pub items: ArcSwap<items::ApiItems>,
+    /// What happened during each outage.
+    journal: Mutex<Journal>,
     /// The uptime history.
     pub history: HistoryHandle,
     pub(crate) heartbeats: Arc<Inbox>,
@@ -174,6 +180,8 @@ pub enum NodeRequest {
     ),
     /// Delete a target that was created through the API.
     Delete(Arc<str>, oneshot::Sender<Answer>),
+    /// Store a config item, or delete it. Completes once another node has stored the change too.
+    Item(health::ItemId, Option<Arc<health::ApiItem>>, oneshot::Sender<Answer>),
     /// Pause the selected targets on all nodes.
     Pause(
         Vec<health::Selector>,
@@ -273,6 +281,18 @@ impl NodeHandle {
         all.get(target).cloned().unwrap_or_default()
     }
 
+    /// Adds a record to the journal, or deletes it.
+    pub fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
+        let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        journal.set(id, record);
+    }
+
+    /// Returns a copy of the journal, so that a search does not block the driver.
+    pub fn journal(&self) -> Journal {
+        let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        journal.clone()
+    }
+
     /// Creates the handle of an empty node.
     pub fn new(
         clock: Clock,
@@ -297,6 +317,8 @@ impl NodeHandle {
             warnings: RwLock::default(),
             board: ArcSwap::default(),
             status_page: ArcSwap::default(),
+            items: ArcSwap::default(),
+            journal: Mutex::default(),
             history: HistoryHandle::default(),
             heartbeats: Arc::default(),
             latencies: Latencies::default(),

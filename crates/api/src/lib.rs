@@ -14,6 +14,8 @@
 mod alerts;
 mod checks;
 mod config;
+mod incidents;
+mod items;
 mod node;
 mod notices;
 pub mod openapi;
@@ -26,6 +28,8 @@ mod uptime;
 pub use alerts::*;
 pub use checks::*;
 pub use config::*;
+pub use incidents::*;
+pub use items::*;
 pub use node::*;
 pub use notices::*;
 pub use pauses::*;

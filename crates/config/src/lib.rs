@@ -11,6 +11,7 @@ pub mod diff;
 mod directory;
 #[doc(hidden)]
 pub mod fuzz;
+pub mod items;
 mod lint;
 mod outline;
 pub mod public_paths;

@@ -4,7 +4,7 @@
 //! that may be a literal secret is replaced by a fingerprint, which only a node with the same value
 //! in its own file can resolve.
 
-mod literals;
+pub(crate) mod literals;
 #[cfg(test)]
 mod tests;
 

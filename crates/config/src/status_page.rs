@@ -104,6 +104,22 @@ impl StatusPage {
         }
     }
 
+    /// The section as a config file would state it, without the logo.
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        let text = |text: &Arc<str>| config_reader::escape(text).into_owned();
+        let mut json = serde_json::json!({ "title": text(&self.title) });
+        if let Some(url) = &self.url {
+            json["url"] = text(url).into();
+        }
+        let groups = self.groups.iter().map(|(name, services)| {
+            serde_json::json!({ "name": text(name), "services": Vec::from_iter(services.iter().map(text)) })
+        });
+        if !self.groups.is_empty() {
+            json["groups"] = groups.collect();
+        }
+        json
+    }
+
     pub(crate) fn decode(content: &[u8]) -> Result<Self, DecodeError> {
         let (mut r, mut page) = (Reader::new(content), Self::default());
         while !r.is_empty() {

@@ -6,8 +6,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Time, Version, hash64};
 
+use crate::outcome::{CheckResult, Reason};
 use crate::status::State;
 
 /// One member as readers see it.
@@ -199,12 +201,45 @@ pub struct ClusterView {
 }
 
 /// One node's result in a vote round.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Vote {
     /// The voter's name.
     pub node: Arc<str>,
     /// Whether the voter's check passed; `None` if the voter abstained or did not respond.
     pub passed: Option<bool>,
+    /// Why the voter's check failed; [`Reason::None`] if it did not, or if an older release wrote the vote.
+    pub reason: Reason,
+}
+
+impl Vote {
+    /// The vote of a node whose check had this result, or that did not respond.
+    pub(crate) const fn of(node: Arc<str>, result: Option<CheckResult>) -> Self {
+        let (passed, reason) = match result {
+            Some(CheckResult::Passed) => (Some(true), Reason::None),
+            Some(CheckResult::Failed(reason)) => (Some(false), reason),
+            Some(CheckResult::Inconclusive(_)) | None => (None, Reason::None),
+        };
+        Self { node, passed, reason }
+    }
+
+    pub(crate) fn encode(&self, w: &mut Writer) {
+        w.number(self.passed.map_or(2, u64::from));
+        w.bytes(self.node.as_bytes());
+        if self.reason != Reason::None {
+            w.number(self.reason.to_stored().into());
+        }
+    }
+
+    pub(crate) fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            passed: Some(r.number()?).filter(|it| *it < 2).map(|it| it == 1),
+            node: r.text()?.into(),
+            reason: match r.is_empty() {
+                true => Reason::None,
+                false => Reason::from_stored(r.small("reason")?),
+            },
+        })
+    }
 }
 
 /// The votes on a target's last verdict.

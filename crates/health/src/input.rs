@@ -19,6 +19,8 @@ use crate::definition::Definition;
 use crate::definition::Source;
 use crate::file::File;
 use crate::heartbeat::Heartbeat;
+use crate::items::{ApiItem, ItemId};
+use crate::journal::RecordId;
 pub(crate) use crate::outcome::Check;
 pub use crate::outcome::Probed;
 use crate::outcome::{CheckResult, Outcome};
@@ -45,6 +47,8 @@ pub enum Input {
     Put(Request, Arc<Definition>),
     /// Delete a target that was created through the API.
     Delete(Request, Arc<str>),
+    /// Store a config item that was created through the API, such as a sink; `None` deletes it.
+    Item(Request, ItemId, Option<Arc<ApiItem>>),
     /// Pause the selected targets.
     Pause(Request, Vec<Selector>, Box<Pause>),
     /// End the pauses of the selected targets.
@@ -108,6 +112,7 @@ impl Input {
             Self::Load(..)
                 | Self::Put(..)
                 | Self::Delete(..)
+                | Self::Item(..)
                 | Self::Pause(..)
                 | Self::Resume(..)
                 | Self::Drain(..)
@@ -155,6 +160,11 @@ pub enum Output {
     ReadFile,
     /// A cluster-wide config section has changed; `None` if it was removed.
     Section(Arc<str>, Option<Arc<Section>>),
+    /// The current value of a config item that was created through the API; `None` if it was deleted.
+    Item(ItemId, Option<Arc<ApiItem>>),
+    /// A record of the journal, as a buffer and its offset in it; `None` if the record was deleted. Pass
+    /// it to [`Journal::set`](crate::journal::Journal::set).
+    Journal(RecordId, Option<(Arc<[u8]>, usize)>),
     /// A target changed its state, and the change is on disk.
     Event(Event),
     /// A target that is checked from each zone changed its state in one zone. This belongs in the uptime

@@ -21,6 +21,8 @@ mod heartbeat;
 pub mod history;
 mod incidents;
 mod input;
+mod items;
+pub mod journal;
 mod lifecycle;
 mod log_limiter;
 mod node;
@@ -79,6 +81,7 @@ pub use heartbeat::{FIRST_HEARTBEAT, Heartbeat};
 pub use input::{
     Answer, Batch, Diff, Input, Key, Output, Probed, Record, Request, StatsQuery, Write,
 };
+pub use items::{ApiItem, ItemId};
 pub use model::*;
 pub use node::{Config, ConfigError, Node, Totals};
 pub use pause::{Pause, Pauses, Selector};

@@ -1,4 +1,4 @@
-//! The component that schedules the node's once-a-second housekeeping, and its graceful exit from a cluster.
+//! The component that tracks the node's start, its once-a-second housekeeping and its exit from a cluster.
 
 use base::{Duration, Time};
 
@@ -11,15 +11,35 @@ const LEAVING_EVERY: Duration = Duration::from_millis(100);
 /// How long a leaving node waits for a member that could take its targets.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The timers for the housekeeping and for leaving the cluster.
+/// The result of the start, and the timers for the housekeeping and for leaving the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
+    is_restored: bool,
+    unreadable: u64,
     housekeeping_at: Time,
     /// When the node began to leave the cluster, and the deadline for the handover.
     leaving: Option<(Time, Time)>,
 }
 
 impl Lifecycle {
+    /// Notes that the records from the disk have arrived. Until then the node is idle.
+    pub(crate) const fn restore(&mut self) {
+        self.is_restored = true;
+    }
+
+    pub(crate) const fn is_restored(&self) -> bool {
+        self.is_restored
+    }
+
+    pub(crate) const fn count_unreadable(&mut self, records: u64) {
+        self.unreadable += records;
+    }
+
+    /// The number of stored records that this release could not read.
+    pub(crate) const fn unreadable(&self) -> u64 {
+        self.unreadable
+    }
+
     /// When the next housekeeping run is due.
     pub(crate) const fn deadline(&self) -> Time {
         self.housekeeping_at

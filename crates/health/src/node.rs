@@ -25,6 +25,8 @@ use crate::context::Shared;
 use crate::event_log::EventLog;
 use crate::incidents::Incidents;
 use crate::input::{Answer, Input, Output, Probed, Request};
+use crate::items::Items;
+use crate::journal::JournalWriter;
 use crate::lifecycle::Lifecycle;
 use crate::log_limiter::LogLimiter;
 use crate::notice::Ledger;
@@ -55,6 +57,8 @@ pub struct Node {
     push_targets: PushTargets,
     pauses: PauseStore,
     notices: Ledger,
+    items: Items,
+    journal: JournalWriter,
     events: EventLog,
     stats: StatsRequests,
     origins: Origins,
@@ -100,6 +104,8 @@ impl Node {
             push_targets: PushTargets::new(config.calendar),
             pauses: PauseStore::default(),
             notices: Ledger::default(),
+            items: Items::default(),
+            journal: JournalWriter::default(),
             events: EventLog::new(config.fresh_origin),
             stats: StatsRequests::default(),
             origins: Origins::default(),
@@ -108,8 +114,6 @@ impl Node {
             snapshot: Snapshot::new(config.view_every),
             log_limiter: LogLimiter::default(),
             lifecycle: Lifecycle::default(),
-            is_restored: false,
-            unreadable: 0,
             outputs: VecDeque::new(),
             config,
         })
@@ -132,7 +136,7 @@ impl Node {
         if !(self.scheduler.is_stopping() && input.is_request()) {
             self.route(input);
         }
-        if self.is_restored {
+        if self.lifecycle.is_restored() {
             self.turn();
         }
     }
@@ -155,6 +159,10 @@ impl Node {
             }
             Input::Delete(request, name) => {
                 self.config_sync(|it, cx| it.delete(cx, request, &name))
+            }
+            Input::Item(request, id, item) => {
+                let reply = self.items.write(cx, &id, item.as_deref());
+                self.reply(request, reply);
             }
             Input::Pause(request, selectors, pause) => {
                 let reply = self.pauses.pause(cx, selectors, &pause);
@@ -217,6 +225,7 @@ impl Node {
                 self.apply_effects();
             }
             Input::Alerted(id, answer) => {
+                self.journal.answered(cx, id, &answer);
                 if let alerts::Answer::Refused(_) = answer {
                     self.uplink(uplink::Input::Suspicion);
                 }
@@ -227,6 +236,7 @@ impl Node {
                 self.uplink(uplink::Input::Tested(Witness::Server(server), result))
             }
             Input::Silence(request, silence) => {
+                self.journal.silenced(cx, &silence);
                 let write = self.write_entry(
                     Key::Silence(Arc::clone(&silence.id)),
                     Some(silence.encode()),
@@ -246,7 +256,8 @@ impl Node {
                 self.apply_scheduler_effects();
             }
             Input::Stop => {
-                self.shared.cluster.store.finish_reset();
+                cx.cluster.store.finish_reset();
+                self.journal.flush(cx);
                 self.scheduler.stop(now);
                 self.alert(alerts::Input::Stopping);
             }
@@ -259,6 +270,7 @@ impl Node {
         let is_check = !self.verdicts.take_confirmation(cx, &probed);
         if is_check && self.scheduler.accept(cx.active, &probed) {
             self.incidents.update_warnings(cx, &probed);
+            self.journal.probed(cx, &probed);
             cx.active[slot.index()].had_result = true;
             self.verdicts.count(cx, probed);
         }
@@ -292,7 +304,7 @@ impl Node {
 
     /// The next output. Drain until `None` after every [`Node::handle`].
     pub fn poll(&mut self) -> Option<Output> {
-        if self.outputs.is_empty() && self.is_restored {
+        if self.outputs.is_empty() && self.lifecycle.is_restored() {
             if self.scheduler.is_flush_due(self.shared.now) {
                 self.scheduler
                     .flush_streaks(&mut self.shared.context(), &self.verdicts);
@@ -337,7 +349,7 @@ impl Node {
     /// When [`Input::Tick`] is due, unless another input comes first.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        if !self.is_restored {
+        if !self.lifecycle.is_restored() {
             return None;
         }
         let Shared {
@@ -383,7 +395,7 @@ impl Node {
     #[must_use]
     pub fn totals(&self) -> Totals {
         Totals {
-            unreadable: self.unreadable,
+            unreadable: self.lifecycle.unreadable(),
             ..self.scheduler.totals()
         }
     }

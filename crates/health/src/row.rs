@@ -399,6 +399,7 @@ mod tests {
         let vote = Vote {
             node: "n1".into(),
             passed: Some(false),
+            reason: Reason::Refused,
         };
         Some(Arc::new(Votes {
             votes: vec![vote],

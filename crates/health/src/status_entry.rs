@@ -32,10 +32,7 @@ impl StatusEntry {
         if let Some(votes) = &self.votes {
             w.field_number(9, u64::from(votes.contested));
             for vote in &votes.votes {
-                w.field(10, |w| {
-                    w.number(vote.passed.map_or(2, u64::from));
-                    w.bytes(vote.node.as_bytes());
-                });
+                w.field(10, |w| vote.encode(w));
             }
         }
         if self.is_chosen {
@@ -56,15 +53,9 @@ impl StatusEntry {
                 8 => by = field.rest_text()?.into(),
                 9 => votes.get_or_insert_default().contested = field.number()? == 1,
                 10 => {
-                    let passed = match field.number()? {
-                        0 => Some(false),
-                        1 => Some(true),
-                        _ => None,
-                    };
-                    let node = field.text()?.into();
                     let votes = votes.get_or_insert_default();
                     if votes.votes.len() < VOTES_MAX {
-                        votes.votes.push(Vote { node, passed });
+                        votes.votes.push(Vote::decode(field)?);
                     }
                 }
                 _ => {}
@@ -127,12 +118,9 @@ mod tests {
             Some("x".into()),
             0,
         );
-        let vote = |node: &str, passed| Vote {
-            node: node.into(),
-            passed,
-        };
+        let vote = |node: &str, result| Vote::of(node.into(), result);
         let votes = Votes {
-            votes: vec![vote("n1", Some(false)), vote("n2", None)],
+            votes: vec![vote("n1", Some(crate::CheckResult::Failed(Reason::Refused))), vote("n2", None)],
             contested: true,
         };
         let entry = StatusEntry {

@@ -227,6 +227,7 @@ mod tests {
             is_routed: false,
             latency: None,
             cert_expiry: None,
+            excerpt: None,
             detail: None,
         }
     }

@@ -69,6 +69,8 @@ pub(crate) enum Effect {
     AllGapsChanged,
     /// Store these warnings for a target that is checked separately from each zone (`each`).
     Warnings(Slot, Vec<Warning>),
+    /// This node has written a status that begins, amends or ends an outage.
+    Outage(Slot, Box<crate::status_entry::StatusEntry>),
     /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }

@@ -27,6 +27,8 @@ pub struct Outcome {
     pub cert_expiry: Option<Wall>,
     /// Set if a connection needed the OpenSSL fallback.
     pub tls_fallback: Option<Arc<TlsFallback>>,
+    /// After a failure, the start of the response, with its secrets redacted.
+    pub excerpt: Option<Arc<str>>,
 }
 
 /// The parameters of a TLS connection that needed the OpenSSL fallback.
@@ -50,6 +52,7 @@ impl Outcome {
             http_status: None,
             cert_expiry: None,
             tls_fallback: None,
+            excerpt: None,
         }
     }
 }
@@ -495,6 +498,8 @@ pub struct Probed {
     pub cert_expiry: Option<Wall>,
     /// Values that explain the result.
     pub detail: Option<Arc<str>>,
+    /// See [`Outcome::excerpt`].
+    pub excerpt: Option<Arc<str>>,
 }
 
 /// A probe to start.

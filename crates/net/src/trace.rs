@@ -437,6 +437,7 @@ impl Trace {
             http_status: self.status.get(),
             cert_expiry: self.expiry.get(),
             tls_fallback: self.fallback(),
+            excerpt: None,
         }
     }
 }

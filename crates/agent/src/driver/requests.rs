@@ -35,6 +35,7 @@ impl Driver {
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
             NodeRequest::Delete(name, reply) => self.submit(reply, |id| Input::Delete(id, name)),
+            NodeRequest::Item(id, item, reply) => self.submit(reply, |request| Input::Item(request, id, item)),
             NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
                 Some(error) => drop(reply.send(Err(vec![error]))),
                 None => {
@@ -88,6 +89,7 @@ impl Driver {
                 row.is_none_or(|row| found_by(&row.definition()).is_none())
             }
             NodeRequest::Pause(..)
+            | NodeRequest::Item(..)
             | NodeRequest::Resume(..)
             | NodeRequest::ChangeNotice(..)
             | NodeRequest::Silence(..) => true,

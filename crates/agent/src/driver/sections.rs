@@ -1,7 +1,7 @@
 //! Applies the cluster-wide sections other than `targets` with this node's secrets.
 //!
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
-//! separate thread, because they may refer to files.
+//! separate thread, because they may refer to files. Items from the API apply unless a file has their name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use notify::Alerting;
 
 use super::Driver;
 use crate::handle::applied::{Availability, Lists};
+use crate::handle::items::ApiItems;
 use crate::handle::running::{LoadedFile, Running};
 
 /// How often other nodes' items are resolved again: a secret file may appear or change.
@@ -121,6 +122,11 @@ impl Sections {
         self.is_changed = true;
     }
 
+    /// Notes that an item from the API has changed.
+    pub(super) const fn invalidate(&mut self) {
+        self.is_changed = true;
+    }
+
     /// The changes of the last load, for the sections that have any.
     pub(super) fn changes(&self) -> BTreeMap<Arc<str>, Changes> {
         let all = [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE]
@@ -209,7 +215,7 @@ impl Sections {
     }
 
     /// This node's action for each item; `None` until all are resolved.
-    fn assign(&self, zone: &Arc<str>) -> Option<Assignment> {
+    fn assign(&self, zone: &Arc<str>, from_api: &ApiItems) -> Option<Assignment> {
         let mut all = Assignment::default();
         for (kind, section, item) in self.all() {
             let (id, name) = (item.id(), Arc::clone(&item.name));
@@ -255,6 +261,7 @@ impl Sections {
                 },
             );
         }
+        all.add(from_api);
         let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
         all.lists.all = lists.map(|lists| {
             lists
@@ -275,6 +282,26 @@ struct Assignment {
     page: Arc<StatusPage>,
     unusable: BTreeSet<u64>,
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
+}
+
+impl Assignment {
+    /// Adds the items from the API whose names no file has.
+    fn add(&mut self, from_api: &ApiItems) {
+        for section in [ALERTS, MAINTENANCE, STATUS_PAGE] {
+            for (name, item) in from_api.section(section) {
+                if self.items.contains_key(&(section.into(), Arc::clone(name))) {
+                    continue;
+                }
+                match item.resolved.clone().and_then(Result::ok) {
+                    Some(Resolved::Sink(sink)) => self.alerting.sinks.push(*sink),
+                    Some(Resolved::Window(window)) => self.alerting.windows.push(*window),
+                    Some(Resolved::Page(page)) => self.page = page,
+                    None if section == ALERTS => self.elsewhere.push(Arc::clone(name)),
+                    Some(Resolved::List(_)) | None => {}
+                }
+            }
+        }
+    }
 }
 
 impl Driver {
@@ -308,7 +335,7 @@ impl Driver {
         }
         let is_changed = std::mem::take(&mut sections.is_changed);
         let Some(assignment) = is_changed
-            .then(|| sections.assign(&self.handle.identity.zone))
+            .then(|| sections.assign(&self.handle.identity.zone, &self.handle.items.load()))
             .flatten()
         else {
             return;

@@ -13,6 +13,8 @@ mod events;
 mod extract;
 mod failure;
 mod filter;
+pub(crate) mod incidents;
+pub(crate) mod items;
 pub(crate) mod liveness;
 mod metrics;
 mod node;
@@ -62,10 +64,12 @@ type JsonResult<T> = Result<axum::Json<T>, Problem>;
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
     pub(crate) sessions: session::Sessions,
-    /// Serializes the UI's writes to targets, so that two forms cannot overwrite each other.
+    /// Serializes writes to config items and the UI's writes to targets, so that two forms cannot overwrite each other.
     pub(crate) editing: tokio::sync::Mutex<()>,
     /// Limits the checks that the UI runs for unsaved targets.
     pub(crate) trials: Arc<Semaphore>,
+    /// Limits the concurrent searches of the journal.
+    pub(crate) searches: Arc<Semaphore>,
     overview: overview::OverviewCache,
     zone_uptimes: metrics::UptimeCache,
     streams: Arc<Semaphore>,
@@ -80,6 +84,7 @@ impl AppState {
             sessions: session::Sessions::default(),
             editing: tokio::sync::Mutex::default(),
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
+            searches: Arc::new(Semaphore::new(2)),
             overview: overview::OverviewCache::default(),
             zone_uptimes: metrics::UptimeCache::default(),
             streams: Arc::new(Semaphore::new(streams)),

@@ -7,6 +7,7 @@
 mod actions;
 mod assets;
 mod detail;
+mod document;
 mod editor;
 mod form;
 mod format;
@@ -26,6 +27,7 @@ mod timeline;
 mod viewer;
 mod wall;
 mod warnings;
+mod yaml;
 
 use axum::Extension;
 use axum::body::Body;

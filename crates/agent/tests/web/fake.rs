@@ -293,6 +293,18 @@ impl Driver {
         handle.board.store(Arc::new(board));
     }
 
+    fn item(&self, id: health::ItemId, item: Option<&health::ApiItem>) -> Answer {
+        let items = &self.handle().items;
+        let exists = items.load().get(&id.section, &id.name).is_some();
+        items.store(items.load().with(id, item).into());
+        match (item.is_some(), exists) {
+            (true, false) => Answer::Created(self.version()),
+            (true, true) => Answer::Replaced(self.version()),
+            (false, true) => Answer::Deleted(self.version()),
+            (false, false) => Answer::NotFound,
+        }
+    }
+
     fn change_notice(&self, change: Change) -> Answer {
         let (handle, mut ledger) = (self.handle(), self.ledger.lock().expect("no panic"));
         let result = ledger.apply(Time::ZERO, now(), change);
@@ -403,6 +415,7 @@ impl RequestQueue for Driver {
             NodeRequest::ChangeNotice(change, reply) => {
                 let _ = reply.send(self.change_notice(change));
             }
+            NodeRequest::Item(id, item, reply) => drop(reply.send(self.item(id, item.as_deref()))),
             NodeRequest::Test(_, reply) => drop(reply.send(None)),
             // There is no disk here.
             NodeRequest::Backup(reply) => drop(reply),

@@ -14,6 +14,8 @@
 //! | `o`, node id | that node's unretired origins, and its last status write under each earlier origin |
 //! | `x`, node id | like `o`, but for a forgotten node; all nodes then retire its origins |
 //! | `p`, selector | a pause that an operator has set (`pause.rs`) |
+//! | `e`, section, 0, name | a config item that was created through the API (`items.rs`) |
+//! | `j`, time, hashes | a record of the journal (`journal/entry.rs`) |
 //! | `n` … | alert state (`alerts/key.rs`) |
 //!
 //! A target's status and definition have separate keys, so writing a status cannot restore a deleted target.
@@ -26,6 +28,8 @@ use base::{NodeId, Origin, Version};
 use crate::alerts;
 use crate::definition::Source;
 use crate::file::TARGETS;
+use crate::items::ItemId;
+use crate::journal::RecordId;
 use crate::pause::Selector;
 
 /// A parsed store key.
@@ -45,6 +49,8 @@ pub(crate) enum Kind {
     Origins(NodeId),
     Gone(NodeId),
     Alerts(alerts::Key),
+    Item(ItemId),
+    Journal(RecordId),
 }
 
 pub(crate) fn definition_key(source: Source, name: &str) -> Vec<u8> {
@@ -73,6 +79,10 @@ pub(crate) fn chunk_key(sum: u64, index: u16) -> Vec<u8> {
 
 pub(crate) fn update_key(notice: &str, update: u64) -> Vec<u8> {
     [&b"i"[..], &update.to_be_bytes(), notice.as_bytes()].concat()
+}
+
+pub(crate) fn item_key(id: &ItemId) -> Vec<u8> {
+    [b"e", id.section.as_bytes(), &[0], id.name.as_bytes()].concat()
 }
 
 pub(crate) fn reading_key(node: NodeId) -> Vec<u8> {
@@ -182,6 +192,12 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'm' if rest == TARGETS_KEY.as_bytes() => Some(Kind::Manifest(TARGETS.into())),
         b'm' => Some(Kind::Manifest(name()?)),
         b'n' => Some(Kind::Alerts(alerts::Key::of(key)?)),
+        b'j' => Some(Kind::Journal(RecordId::from_bytes(rest)?)),
+        b'e' => {
+            let (section, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
+            let (section, name) = (section.into(), name.into());
+            Some(Kind::Item(ItemId { section, name }))
+        }
         b'u' => {
             let text = std::str::from_utf8(rest).ok()?;
             let (node, target) = text.split_once('\0')?;

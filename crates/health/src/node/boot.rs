@@ -22,8 +22,9 @@ impl Node {
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records, &self.config_sync);
         let is_first_boot = saved.members.is_none();
-        (self.is_restored, self.shared.is_booting) = (true, true);
-        self.unreadable += saved.unreadable;
+        self.lifecycle.restore();
+        self.shared.is_booting = true;
+        self.lifecycle.count_unreadable(saved.unreadable);
         let (mut cluster, event) = saved.take_cluster(self.config.cluster.clone());
         cluster.slice.renew(usize::MAX);
         cluster.defect = self.shared.defect;

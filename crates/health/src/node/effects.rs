@@ -77,6 +77,9 @@ impl Node {
             Effect::Warnings(slot, warnings) => {
                 self.incidents(|it, cx| it.store_warnings(cx, slot, &warnings, Duration::ZERO));
             }
+            Effect::Outage(slot, entry) => {
+                self.journal.status_written(&mut self.shared.context(), slot, *entry);
+            }
             Effect::Avoid(servers) => self.alert(alerts::Input::Avoid(servers)),
         }
     }
@@ -84,7 +87,12 @@ impl Node {
     fn apply_incident_effect(&mut self, effect: incidents::Effect) {
         use incidents::Effect;
         match effect {
-            Effect::Output(output) => self.outputs.push_back(output),
+            Effect::Output(output) => {
+                if let Output::Alert(message) = &output {
+                    self.journal.sending(message);
+                }
+                self.outputs.push_back(output);
+            }
             Effect::ServersResponded(servers) => self.uplink(uplink::Input::Inherited(servers)),
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
             Effect::Notified(subject) => self.push_targets.notified(&subject),
@@ -110,7 +118,7 @@ impl Node {
                     self.orphans.defined(&self.shared.context(), &name);
                 }
                 Effect::Unreadable(name) => {
-                    self.unreadable += 1;
+                    self.lifecycle.count_unreadable(1);
                     self.log_limited(LogEvent::Unread(name));
                 }
                 Effect::Reply(request, reply) => self.reply(request, reply),
@@ -120,6 +128,7 @@ impl Node {
                     let cx = &mut self.shared.context();
                     for (name, status) in self.orphans.file_applied(cx, has_targets) {
                         self.events(|it, cx| it.close_outage(cx, &name, &status));
+                        self.journal.target_deleted(&mut self.shared.context(), &name, &status);
                     }
                     self.end_boot();
                 }
@@ -142,6 +151,7 @@ impl Node {
                     self.verdicts
                         .drop_vote_round(&mut self.shared.context(), slot);
                     self.verdicts.stop_checking(slot);
+                    self.journal.forget(slot);
                     // This node no longer checks the target, so tell the agent to drop the prepared probe. If
                     // the probe is running for another node's vote, it is dropped when that run ends.
                     if !self.verdicts.is_probed_for_others(slot) {

@@ -208,9 +208,12 @@ impl Node {
         }
         self.scheduler(|it, cx| it.remove(cx, &row));
         self.incidents.remove(slot, &name);
+        self.journal.forget(slot);
         self.verdicts(|it, cx| it.take_back_target(cx, &name));
         if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {
-            orphans::delete_status(&mut self.shared.context(), &name);
+            let cx = &mut self.shared.context();
+            self.journal.target_deleted(cx, &name, &status);
+            orphans::delete_status(cx, &name);
         }
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));

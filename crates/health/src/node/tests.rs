@@ -145,6 +145,8 @@ impl Harness {
             | Output::Heartbeat(..)
             | Output::ZoneEvent(_)
             | Output::Overall(..)
+            | Output::Item(..)
+            | Output::Journal(..)
             | Output::Warned(..) => {}
             Output::RestoredEvents(version, events) => {
                 let seqs = events.iter().map(|event| event.transition.seq);
@@ -233,6 +235,7 @@ pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> 
         is_routed: false,
         latency: None,
         cert_expiry: None,
+        excerpt: None,
         detail: None,
     }
 }

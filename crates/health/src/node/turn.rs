@@ -105,6 +105,7 @@ impl Node {
         self.scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
         self.notices.delete_expired(&mut self.shared.context());
+        self.journal.flush(&mut self.shared.context());
         self.orphans.sweep_statuses(&mut self.shared.context());
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
@@ -265,6 +266,8 @@ impl Node {
                 self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
             }
             Kind::Pause(selector) => self.pauses.pause_stored(cx, selector),
+            Kind::Item(id) => self.outputs.push_back(self.items.item_stored(cx, id)),
+            Kind::Journal(id) => self.outputs.push_back(self.journal.record_stored(cx, id)),
             Kind::Origins(node) => {
                 self.origins.list_stored(cx, node, key);
                 self.snapshot.invalidate_members();

@@ -11,7 +11,7 @@ use super::Verdicts;
 use super::status::age_of;
 use crate::active_checks::Role;
 use crate::cluster::{VoteReply, VoteRound};
-use crate::cluster_view::Votes;
+use crate::cluster_view::{Vote, Votes};
 use crate::context::Context;
 use crate::outcome::CheckResult;
 use crate::status::State;
@@ -125,7 +125,8 @@ impl Verdicts {
         let mut votes = Votes::clone(entry.votes.as_ref()?);
         let voter = cx.cluster.name_of(from);
         let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
-        missing.find(|vote| vote.node == voter)?.passed = Some(passed);
+        let vote = missing.find(|vote| vote.node == voter)?;
+        *vote = Vote::of(voter, Some(reply.result));
         if !passed && entry.status.state == State::Down && !self.amendments.admit_agreeing(cx.now) {
             return None;
         }

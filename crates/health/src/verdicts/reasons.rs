@@ -70,8 +70,8 @@ impl Verdicts {
             // move this node's vote to the front.
             let node = Arc::clone(&cx.cluster.name);
             votes.votes.retain(|vote| vote.node != node);
-            let passed = Some(false);
-            votes.votes.insert(0, Vote { node, passed });
+            let result = crate::CheckResult::Failed(reason);
+            votes.votes.insert(0, Vote::of(node, Some(result)));
         }
         self.declare_with(cx, slot, State::Down, (reason, detail), votes);
         self.advance_watermark(cx, slot);

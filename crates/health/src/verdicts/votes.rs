@@ -327,23 +327,15 @@ impl Verdicts {
     }
 
     fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, decision: Decision) -> Votes {
-        let mine = Vote {
-            node: Arc::clone(&cx.cluster.name),
-            passed: Some(false),
-        };
-        let others = vote_round.voters.iter().map(|(id, vote)| Vote {
-            node: cx.cluster.name_of(*id),
-            passed: match vote {
-                Some((CheckResult::Passed, _)) => Some(true),
-                Some((CheckResult::Failed(_), _)) => Some(false),
-                Some((CheckResult::Inconclusive(_), _)) | None => None,
-            },
-        });
+        let failed = CheckResult::Failed(vote_round.reason);
+        let mine = Vote::of(Arc::clone(&cx.cluster.name), Some(failed));
+        let others = (vote_round.voters.iter())
+            .map(|(id, vote)| Vote::of(cx.cluster.name_of(*id), vote.as_ref().map(|it| it.0)));
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
         if decision == Decision::Alone && votes.len() == 1 {
             // No voter was alive. List the only peer as not responding, so that readers see who is missing.
             let partner = cx.cluster.lost_partner(vote_round.zones.as_ref());
-            votes.extend(partner.map(|node| Vote { node, passed: None }));
+            votes.extend(partner.map(|node| Vote::of(node, None)));
         }
         let contested = decision == Decision::Outvoted;
         Votes { votes, contested }

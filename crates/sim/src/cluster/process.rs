@@ -347,6 +347,8 @@ impl Cluster {
             Output::Loaded(_)
             | Output::Section(..)
             | Output::StatsResponse(..)
+            | Output::Item(..)
+            | Output::Journal(..)
             | Output::Warned(..) => {}
         }
     }

@@ -94,6 +94,7 @@ impl Cluster {
             is_routed: env.original(target).vpn,
             latency: Some(took),
             cert_expiry: has_certificate.then(|| Wall(EPOCH_MS.cast_signed() + days * DAY_MS)),
+            excerpt: None,
             detail: None,
         };
         self.send_at(now + took, node, Message::Probed(now + took, probed));
@@ -227,6 +228,7 @@ impl Cluster {
             is_routed: false,
             latency: None,
             cert_expiry: None,
+            excerpt: None,
             detail: outcome.detail,
         };
         self.submit(node, Input::Probed(probed));

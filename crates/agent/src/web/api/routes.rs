@@ -3,15 +3,18 @@
 use std::sync::LazyLock;
 
 use api::openapi::{Access, document};
+use axum::Extension;
+use axum::handler::Handler as _;
 use config::Role;
 
 use super::{
-    alerts, backup, badge, detail, diff, events, liveness, metrics, node, notices, pauses, probe,
+    alerts, backup, badge, detail, diff, events, incidents, items, liveness, metrics, node, notices, pauses, probe,
     push, silences, targets, uptime, writes,
 };
 use crate::web::route::{self, Route, routes};
 
 pub(in crate::web) fn routes() -> Vec<Route> {
+    let (sinks, windows) = (Extension(items::SINKS), Extension(items::WINDOWS));
     routes! {
         GET    "/v1/targets"                   READ    targets::list => list_targets,
         GET    "/v1/targets/{name}"            READ    targets::one => get_target,
@@ -41,6 +44,18 @@ pub(in crate::web) fn routes() -> Vec<Route> {
         GET    "/v1/backup"                    ADMIN   backup::backup => backup,
         GET    "/v1/alerts"                    READ    alerts::board => alerts,
         POST   "/v1/alerts/{name}/test"        OPERATE alerts::test => test_alert,
+        GET    "/v1/sinks"                     READ    items::list.layer(sinks) => list_sinks,
+        GET    "/v1/sinks/{name}"              READ    items::one.layer(sinks) => get_sink,
+        PUT    "/v1/sinks/{name}"              ADMIN   items::put.layer(sinks) => put_sink,
+        DELETE "/v1/sinks/{name}"              ADMIN   items::delete.layer(sinks) => delete_sink,
+        GET    "/v1/maintenance"               READ    items::list.layer(windows) => list_windows,
+        GET    "/v1/maintenance/{name}"        READ    items::one.layer(windows) => get_window,
+        PUT    "/v1/maintenance/{name}"        OPERATE items::put.layer(windows) => put_window,
+        DELETE "/v1/maintenance/{name}"        OPERATE items::delete.layer(windows) => delete_window,
+        GET    "/v1/status-page"               READ    items::page => get_status_page,
+        PUT    "/v1/status-page"               ADMIN   items::put_page => put_status_page,
+        DELETE "/v1/status-page"               ADMIN   items::delete_page => delete_status_page,
+        GET    "/v1/incidents"                 READ    incidents::list => list_incidents,
         GET    "/v1/notices"                   READ    notices::list => list_notices,
         POST   "/v1/notices"                   OPERATE notices::create => post_notice,
         GET    "/v1/notices/{name}"            READ    notices::one => get_notice,

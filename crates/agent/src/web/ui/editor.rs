@@ -3,7 +3,6 @@
 mod draft;
 mod secrets;
 mod trial;
-mod yaml;
 
 use std::sync::Arc;
 

@@ -35,6 +35,12 @@ pub(super) struct Field {
     pub(super) example: &'static str,
 }
 
+impl Field {
+    pub(super) const fn new(name: &'static str, label: &'static str, example: &'static str, hint: &'static str) -> Self {
+        Self { name, label, hint, example }
+    }
+}
+
 impl FromRequest<Arc<AppState>> for Form {
     type Rejection = Problem;
 
@@ -154,6 +160,21 @@ impl Form {
         self.labelled(field, &control)
     }
 
+    /// A checkbox, which is checked if the field has any value.
+    pub(super) fn checkbox(&self, field: Field) -> Markup {
+        let name = field.name;
+        html! {
+            div.field.check {
+                label {
+                    input id=(name) name=(name) type="checkbox" checked[!self.get(name).is_empty()]
+                        aria-describedby={ (name) "-notes" };
+                    (field.label)
+                }
+                (self.notes(field))
+            }
+        }
+    }
+
     /// One checkbox per option, whose name is `prefix` followed by the option.
     pub(super) fn checkboxes(&self, field: Field, prefix: &str, options: &[&str]) -> Markup {
         let control = html! {
@@ -178,10 +199,16 @@ impl Form {
             div.field {
                 label for=(field.name) { (field.label) }
                 (control)
-                div id={ (field.name) "-notes" } {
-                    @for message in self.errors_of(field.name) { p.invalid { (sentence(message)) } }
-                    @if !field.hint.is_empty() { p.hint { (field.hint) } }
-                }
+                (self.notes(field))
+            }
+        }
+    }
+
+    fn notes(&self, field: Field) -> Markup {
+        html! {
+            div id={ (field.name) "-notes" } {
+                @for message in self.errors_of(field.name) { p.invalid { (sentence(message)) } }
+                @if !field.hint.is_empty() { p.hint { (field.hint) } }
             }
         }
     }

@@ -7,6 +7,16 @@ use maud::{DOCTYPE, Markup, html};
 use super::{Viewer, assets, format, parts};
 use crate::web::api::Freshness;
 
+/// The navigation bar.
+const PAGES: [(&str, &str); 6] = [
+    ("/", "Targets"),
+    ("/incidents", "Incidents"),
+    ("/notifications", "Notifications"),
+    ("/maintenance", "Maintenance"),
+    ("/page", "Status page"),
+    ("/nodes", "Nodes"),
+];
+
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     pub(super) viewer: &'a Viewer,
@@ -58,8 +68,7 @@ impl Frame<'_> {
                 @if viewer.may(Role::Read) { span.node { "node " b { (viewer.app.handle.identity.name) } } }
                 @if self.is_live { (self.pulse()) }
                 nav aria-label="Main" {
-                    @if viewer.may(Role::Admin) { a href="/new-target" { "Add target" } }
-                    @if viewer.may(Role::Operate) { a href="/notices" { "Notices" } }
+                    @for (path, label) in PAGES { a href=(path) { (label) } }
                     @if let Some(session) = &viewer.caller.session {
                         @let (name, role) = (&*session.token.name, session.token.role.name());
                         span.user { (name) @if name != role { " " span.badge title="Role" { (role) } } }

@@ -78,3 +78,23 @@ pub(super) fn shares(class: &str, segments: &[(&str, u64)]) -> Markup {
         }
     }
 }
+
+/// A block of text with a button that copies it. Without the script, the button is hidden.
+pub(super) fn copyable(button: &str, text: &str) -> Markup {
+    html! {
+        div.copyable {
+            pre tabindex="0" { code { (text) } }
+            button type="button" data-copy { (button) }
+        }
+    }
+}
+
+/// An item as it would appear in a config file, collapsed. `file` is the whole file, such as `{"alerts": [..]}`.
+pub(super) fn as_yaml(file: &serde_json::Value) -> Markup {
+    html! {
+        details.yaml {
+            summary { "Show as YAML" }
+            (copyable("Copy as YAML", &super::yaml::write(file)))
+        }
+    }
+}

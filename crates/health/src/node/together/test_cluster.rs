@@ -62,6 +62,8 @@ pub(super) struct Agent {
     pub(super) sections: BTreeMap<Arc<str>, Option<Arc<Section>>>,
     pub(super) names: BTreeMap<Slot, Arc<str>>,
     pub(super) events: Vec<String>,
+    pub(super) items: BTreeMap<crate::ItemId, Arc<crate::ApiItem>>,
+    pub(super) journal: crate::journal::Journal,
     pub(super) replies: Vec<(Request, Answer)>,
     pub(super) restored: Vec<(Origin, Vec<crate::input::Event>)>,
     pub(super) stats: Vec<(Time, Request, Result<OwnerStats, Missing>)>,
@@ -338,6 +340,9 @@ impl TestCluster {
                 self.reply(20 * MS, at, Reply::Alerted(id));
             }
             Output::AlertStatus(_) | Output::Heartbeat(..) | Output::Warned(..) => {}
+            Output::Item(id, Some(item)) => drop(agent.items.insert(id, item)),
+            Output::Item(id, None) => drop(agent.items.remove(&id)),
+            Output::Journal(id, record) => agent.journal.set(id, record),
             Output::ZoneEvent(_) | Output::Overall(..) => {}
             Output::Connect(server) => self.reply(20 * MS, at, Reply::Connected(server)),
             Output::Left => agent.has_left = true,

@@ -13,7 +13,8 @@ use probes::Probe;
 use probes::target::{parse_target_node, target_to_json};
 use serde_json::Value;
 
-use super::{secrets, yaml};
+use super::secrets;
+use crate::web::ui::yaml;
 use crate::web::api::Problem;
 use crate::web::ui::form::{Field, Form};
 

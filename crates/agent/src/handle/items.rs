@@ -1,0 +1,70 @@
+//! The config items that were created through the API, as the driver publishes them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::Wall;
+use config::shared::{ALERTS, Resolved, STATUS_PAGE};
+use health::section::MAINTENANCE;
+use health::{ApiItem, ItemId};
+use serde_json::Value;
+
+/// An item, parsed once when it arrives.
+#[derive(Debug)]
+pub struct StoredItem {
+    /// The item's settings without its name, including its secrets.
+    pub settings: Value,
+    /// Who wrote the item.
+    pub by: Arc<str>,
+    /// When the item was written.
+    pub at: Wall,
+    /// The parsed item, or why this release cannot use it. `None` unless config files have the section too.
+    pub resolved: Option<Result<Resolved, String>>,
+}
+
+/// The items of all sections.
+#[derive(Clone, Debug, Default)]
+pub struct ApiItems(BTreeMap<Arc<str>, Arc<BTreeMap<Arc<str>, Arc<StoredItem>>>>);
+
+impl ApiItems {
+    /// Returns a copy in which one item is replaced or deleted.
+    #[must_use]
+    pub fn with(&self, id: ItemId, item: Option<&ApiItem>) -> Self {
+        let item = item.map(|item| Arc::new(StoredItem::parse(&id, item)));
+        let mut all = self.clone();
+        let section = Arc::make_mut(all.0.entry(id.section).or_default());
+        match item {
+            Some(item) => section.insert(id.name, item),
+            None => section.remove(&id.name),
+        };
+        all
+    }
+
+    /// The item with this name in `section`.
+    #[must_use]
+    pub fn get(&self, section: &str, name: &str) -> Option<&Arc<StoredItem>> {
+        self.0.get(section)?.get(name)
+    }
+
+    /// The items of one section, by name.
+    pub fn section(&self, section: &str) -> impl Iterator<Item = (&Arc<str>, &Arc<StoredItem>)> + use<'_> {
+        self.0.get(section).into_iter().flat_map(|it| it.iter())
+    }
+}
+
+impl StoredItem {
+    fn parse(id: &ItemId, item: &ApiItem) -> Self {
+        let settings = serde_json::from_slice(&item.content).unwrap_or_default();
+        let parse = || {
+            let node = config::items::node_of(&settings);
+            config::items::parse(&id.section, &id.name, node)
+                .map_err(|errors| Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; "))
+        };
+        Self {
+            resolved: [ALERTS, MAINTENANCE, STATUS_PAGE].contains(&&*id.section).then(parse),
+            settings,
+            by: Arc::clone(&item.by),
+            at: item.at,
+        }
+    }
+}

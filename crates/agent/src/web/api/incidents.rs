@@ -1,0 +1,137 @@
+//! `/v1/incidents`: the stored outages. The web UI uses [`find`] too.
+
+use std::sync::Arc;
+
+use api::{IncidentAcknowledgement, IncidentNotification, IncidentObservation, IncidentVote, Incidents};
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::{Extension, Json};
+use base::Wall;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use config_reader::text::parse_rfc3339;
+use health::journal::{Cursor, Incident, Observation, Selection};
+use health::{Reason, View, Vote};
+
+use super::access::Caller;
+use super::failure::failure;
+use super::{App, AppState, JsonResult, Problem, Query, time};
+
+const LIMIT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+
+/// `GET /v1/incidents`.
+pub(super) async fn list(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> JsonResult<Incidents> {
+    query.allow(&["target", "since", "until", "after", "limit"], &[])?;
+    Ok(Json(find(&app, &caller, selection(&query)?).await?))
+}
+
+/// Reads the parameters of [`list`], and ignores others.
+pub(crate) fn selection(query: &Query) -> Result<Selection, Problem> {
+    let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
+    let limit = |text: &str| text.parse().ok().filter(|n| (1..=LIMIT_MAX).contains(n));
+    Ok(Selection {
+        target: query.get("target").map(Arc::from),
+        since: query.parse("since", expected, parse_rfc3339)?,
+        until: query.parse("until", expected, parse_rfc3339)?,
+        after: query.parse("after", "the value of 'next' in a response", parse_cursor)?,
+        limit: (query.parse("limit", "a number from 1 to 1000", limit)?).unwrap_or(LIMIT),
+    })
+}
+
+/// One page of incidents. A response body may be private, so only a caller with a token gets excerpts.
+pub(crate) async fn find(
+    app: &AppState,
+    caller: &Caller,
+    mut selection: Selection,
+) -> Result<Incidents, Problem> {
+    let (handle, has_token) = (Arc::clone(&app.handle), caller.token.is_some());
+    // Each search holds a copy of the journal's index, and a full journal takes too long for a request thread.
+    let permit = Arc::clone(&app.searches).acquire_owned().await;
+    let search = move || {
+        let _permit = permit;
+        let (view, now, limit) = (handle.view.load_full(), handle.clock.wall(), selection.limit);
+        selection.limit += 1;
+        let mut found = handle.journal().incidents(&view, &selection);
+        let has_more = found.len() > limit;
+        found.truncate(limit);
+        Incidents {
+            next: found.last().filter(|_| has_more).map(format_cursor),
+            items: Vec::from_iter(found.iter().map(|it| describe(it, &view, now, has_token))),
+        }
+    };
+    let found = tokio::task::spawn_blocking(search).await;
+    found.map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))
+}
+
+fn format_cursor(incident: &Incident) -> String {
+    let (began, target, zone) = incident.cursor();
+    URL_SAFE_NO_PAD.encode(serde_json::json!([began.0, &*target, zone.as_deref()]).to_string())
+}
+
+fn parse_cursor(text: &str) -> Option<Cursor> {
+    let (began, target, zone): (i64, String, Option<String>) =
+        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
+    Some((Wall(began), target.into(), zone.map(Arc::from)))
+}
+
+fn describe(incident: &Incident, view: &View, now: Wall, has_token: bool) -> api::Incident {
+    let end = incident.ended.map_or(now, |(at, _)| at);
+    let observations = incident.observations.iter().map(|(at, seen)| IncidentObservation {
+        at: time(*at),
+        reason: seen.reason.code(),
+        error: error(seen),
+        node: Some(seen.node.to_string()).filter(|node| !node.is_empty()),
+        votes: seen.votes.iter().map(|it| vote(it, view)).collect(),
+    });
+    let notifications = incident.notifications.iter().map(|(at, it)| IncidentNotification {
+        at: time(*at),
+        sink: it.sink.to_string(),
+        recovery: it.is_recovery,
+    });
+    let acknowledgements = incident.acknowledgements.iter().map(|(at, it)| IncidentAcknowledgement {
+        at: time(*at),
+        by: it.by.to_string(),
+        comment: it.comment.to_string(),
+    });
+    let zones = incident.zones.iter();
+    api::Incident {
+        target: incident.target.to_string(),
+        zone: incident.zone.as_deref().map(String::from),
+        began_at: time(incident.began),
+        ended_at: incident.ended.map(|(at, _)| time(at)),
+        ending: incident.ended.map(|(_, how)| how.name().into()),
+        duration_ms: u64::try_from(end.0.saturating_sub(incident.began.0)).unwrap_or(0),
+        reason: incident.cause().reason.code(),
+        error: error(incident.cause()),
+        excerpt: incident.excerpt().filter(|_| has_token).map(String::from),
+        observations: observations.collect(),
+        zones: zones.map(|it| describe(it, view, now, has_token)).collect(),
+        notifications: notifications.collect(),
+        acknowledgements: acknowledgements.collect(),
+    }
+}
+
+/// Unlike [`failure`], this keeps all lines of the detail, such as the output of a job.
+fn error(seen: &Observation) -> String {
+    match (seen.reason, &seen.detail) {
+        (Reason::None, Some(detail)) => detail.to_string(),
+        (reason, Some(detail)) => format!("{}: {detail}", reason.description()),
+        (reason, None) => reason.description(),
+    }
+}
+
+fn vote(vote: &Vote, view: &View) -> IncidentVote {
+    let mut members = view.cluster_view().into_iter().flat_map(|it| it.members.iter());
+    let member = members.find(|member| member.name == vote.node && !member.zone.is_empty());
+    IncidentVote {
+        node: vote.node.to_string(),
+        zone: member.map(|member| member.zone.to_string()),
+        passed: vote.passed,
+        error: failure(vote.reason, None),
+    }
+}

@@ -1,0 +1,83 @@
+//! Stored outages.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::Time;
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Incidents {
+    /// Newest first.
+    pub items: Vec<Incident>,
+    /// The value of 'after' for the next page; null on the last page.
+    pub next: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Incident {
+    pub target: String,
+    /// Set if this describes only the checks from one zone.
+    pub zone: Option<String>,
+    pub began_at: Time,
+    /// null while the outage lasts.
+    pub ended_at: Option<Time>,
+    /// recovered, paused, deleted or unknown; null while the outage lasts.
+    pub ending: Option<String>,
+    /// Up to now, while the outage lasts.
+    pub duration_ms: u64,
+    /// The stable code of the first cause.
+    pub reason: String,
+    /// The first cause, in full.
+    pub error: String,
+    /// The start of the first failing response, with its secrets redacted; null if the request has no token.
+    pub excerpt: Option<String>,
+    /// The first cause and each later change of it.
+    pub observations: Vec<IncidentObservation>,
+    /// For a target with from.each, the zones whose checks failed.
+    pub zones: Vec<Incident>,
+    pub notifications: Vec<IncidentNotification>,
+    pub acknowledgements: Vec<IncidentAcknowledgement>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct IncidentObservation {
+    pub at: Time,
+    pub reason: String,
+    pub error: String,
+    /// The node that checked the target.
+    pub node: Option<String>,
+    pub votes: Vec<IncidentVote>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct IncidentVote {
+    pub node: String,
+    /// The node's current zone, if it has one.
+    pub zone: Option<String>,
+    /// null if the node did not vote.
+    pub passed: Option<bool>,
+    /// Why the node's check failed.
+    pub error: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct IncidentNotification {
+    /// When the sink accepted the notification.
+    pub at: Time,
+    pub sink: String,
+    /// Whether it reported the end of the outage.
+    pub recovery: bool,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct IncidentAcknowledgement {
+    pub at: Time,
+    pub by: String,
+    pub comment: String,
+}

@@ -1,0 +1,34 @@
+//! Sinks, maintenance windows and status page settings, from config files and from the API.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::Time;
+
+/// The keys of the item in the config file. 'name' is optional. Variables and files are not allowed.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+pub struct ItemSettings(pub Map<String, Value>);
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Items {
+    pub items: Vec<Item>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Item {
+    pub name: String,
+    /// An item from a config file is read-only, and overrides one of the same name from the API.
+    #[schemars(extend("enum" = ["file", "api"]))]
+    pub source: String,
+    /// The keys of the item in the config file, with *** in place of values that may be secrets.
+    pub settings: Map<String, Value>,
+    /// null for an item from a config file.
+    pub updated_at: Option<Time>,
+    /// The name of the author's token; null for an item from a config file, or if the request has no token.
+    pub updated_by: Option<String>,
+    /// Why this node cannot use the item.
+    pub error: Option<String>,
+}

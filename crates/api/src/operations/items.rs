@@ -1,0 +1,78 @@
+//! The operations on sinks, maintenance windows and the status page settings.
+
+use crate::openapi::Operation;
+use crate::{Item, ItemSettings, Items};
+
+const READ_ONLY: &str = "The item is defined in a config file, or a node runs an older release.";
+
+fn list(id: &str, summary: &str) -> Operation {
+    Operation::read(id, summary).json::<Items>(200, "The items from config files and from the API.")
+}
+
+fn get(id: &str, summary: &str) -> Operation {
+    Operation::read(id, summary).json::<Item>(200, "The item, without its secrets.")
+}
+
+fn put(id: &str, summary: &str) -> Operation {
+    Operation::write(id, summary)
+        .body::<ItemSettings>()
+        .json::<Item>(200, "The item was replaced, and applies to all nodes.")
+        .json::<Item>(201, "The item was created, and applies to all nodes.")
+        .error(409, READ_ONLY)
+        .error(422, "The settings are invalid.")
+        .error(507, "There are too many items.")
+}
+
+fn delete(id: &str, summary: &str) -> Operation {
+    Operation::write(id, summary)
+        .empty(204, "The item is deleted.")
+        .error(409, READ_ONLY)
+}
+
+fn named(operation: Operation) -> Operation {
+    operation.named("The item's name, percent-encoded.", "There is no such item.")
+}
+
+pub fn list_sinks() -> Operation {
+    list("listSinks", "List the sinks")
+}
+
+pub fn get_sink() -> Operation {
+    named(get("getSink", "Get a sink"))
+}
+
+pub fn put_sink() -> Operation {
+    named(put("putSink", "Create or replace a sink"))
+}
+
+pub fn delete_sink() -> Operation {
+    named(delete("deleteSink", "Delete a sink"))
+}
+
+pub fn list_windows() -> Operation {
+    list("listWindows", "List the maintenance windows")
+}
+
+pub fn get_window() -> Operation {
+    named(get("getWindow", "Get a maintenance window"))
+}
+
+pub fn put_window() -> Operation {
+    named(put("putWindow", "Create or replace a maintenance window"))
+}
+
+pub fn delete_window() -> Operation {
+    named(delete("deleteWindow", "Delete a maintenance window"))
+}
+
+pub fn get_status_page() -> Operation {
+    get("getStatusPage", "Get the settings of the status page").error(404, "The defaults apply.")
+}
+
+pub fn put_status_page() -> Operation {
+    put("putStatusPage", "Replace the settings of the status page")
+}
+
+pub fn delete_status_page() -> Operation {
+    delete("deleteStatusPage", "Reset the settings of the status page").error(404, "The defaults apply.")
+}

@@ -1,0 +1,18 @@
+//! The journal: a replicated record of what happened during each outage, from which readers assemble incidents.
+//!
+//! The node that observes a fact writes it as an immutable [`Entry`], so entries never conflict and a takeover
+//! needs no handover. Start reading at [`Journal::incidents`]. See `docs/internals/journal.md`.
+
+mod entry;
+mod incident;
+mod reader;
+mod retention;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub use entry::{Acknowledgement, Entry, Fact, Notification, Observation, RecordId};
+pub use incident::{Ending, Incident};
+pub use reader::{Cursor, Journal, Selection};
+pub use retention::{BYTES_MAX, RECORDS_PER_TARGET};
+pub(crate) use writer::JournalWriter;
