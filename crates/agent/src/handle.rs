@@ -181,7 +181,11 @@ pub enum NodeRequest {
     /// Delete a target that was created through the API.
     Delete(Arc<str>, oneshot::Sender<Answer>),
     /// Store a config item, or delete it. Completes once another node has stored the change too.
-    Item(health::ItemId, Option<Arc<health::ApiItem>>, oneshot::Sender<Answer>),
+    Item(
+        health::ItemId,
+        Option<Arc<health::ApiItem>>,
+        oneshot::Sender<Answer>,
+    ),
     /// Pause the selected targets on all nodes.
     Pause(
         Vec<health::Selector>,

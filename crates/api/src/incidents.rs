@@ -36,7 +36,7 @@ pub struct Incident {
     /// The first cause and each later change of it.
     pub observations: Vec<IncidentObservation>,
     /// For a target with from.each, the zones whose checks failed.
-    pub zones: Vec<Incident>,
+    pub zones: Vec<Self>,
     pub notifications: Vec<IncidentNotification>,
     pub acknowledgements: Vec<IncidentAcknowledgement>,
 }

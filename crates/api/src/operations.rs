@@ -406,13 +406,24 @@ pub fn acknowledge() -> Operation {
 pub fn list_incidents() -> Operation {
     let time = || json!({ "type": "string", "format": "date-time" });
     let limit = json!({ "type": "integer", "minimum": 1, "maximum": 1000, "default": 100 });
-    Operation::read("listIncidents", "List outages with their causes, newest first")
-        .query("target", "Only this target, which may have been deleted.")
-        .query_of("since", "Only incidents that had not ended before this time.", time())
-        .query_of("until", "Only incidents that began no later than this time.", time())
-        .query("after", "The value of 'next' in the previous page.")
-        .query_of("limit", "The maximum number of items.", limit)
-        .json::<Incidents>(200, "One page of incidents.")
+    Operation::read(
+        "listIncidents",
+        "List outages with their causes, newest first",
+    )
+    .query("target", "Only this target, which may have been deleted.")
+    .query_of(
+        "since",
+        "Only incidents that had not ended before this time.",
+        time(),
+    )
+    .query_of(
+        "until",
+        "Only incidents that began no later than this time.",
+        time(),
+    )
+    .query("after", "The value of 'next' in the previous page.")
+    .query_of("limit", "The maximum number of items.", limit)
+    .json::<Incidents>(200, "One page of incidents.")
 }
 
 pub fn list_notices() -> Operation {

@@ -39,7 +39,10 @@ fn set_name(decoder: &mut Decoder<'_>, node: &mut Node<'_>, name: &str) {
         return;
     };
     for (key, given) in pairs.extract_if(.., |(key, _)| key.text == "name") {
-        if decoder.expanded("name", &given).is_some_and(|it| it != name) {
+        if decoder
+            .expanded("name", &given)
+            .is_some_and(|it| it != name)
+        {
             let message = format!("'name' must be '{name}', as in the URL; change or remove it");
             decoder.error(key.at, message);
         }
@@ -78,7 +81,9 @@ pub fn node_of(value: &Value) -> Node<'static> {
 #[must_use]
 pub fn settings_of(section: &str, item: &Item) -> Value {
     if section == STATUS_PAGE {
-        return StatusPage::decode(&item.content).unwrap_or_default().to_json();
+        return StatusPage::decode(&item.content)
+            .unwrap_or_default()
+            .to_json();
     }
     let mut fields: std::collections::BTreeMap<String, Tree> =
         serde_json::from_slice(&item.content).unwrap_or_default();
@@ -108,7 +113,10 @@ impl Tree {
                 Node { at, kind }.into_value()
             }
             Self::List(items) => items.into_iter().map(Self::into_json).collect(),
-            Self::Map(fields) => fields.into_iter().map(|(k, v)| (k, v.into_json())).collect(),
+            Self::Map(fields) => fields
+                .into_iter()
+                .map(|(k, v)| (k, v.into_json()))
+                .collect(),
             Self::Withheld(_) => model::redact::HIDDEN.into(),
         }
     }

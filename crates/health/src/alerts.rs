@@ -515,6 +515,7 @@ impl Alerts {
                 .retain(|node| !delivery.is_elsewhere || *node != self.me);
             let unserved = delivery.unserved.take().unwrap_or_else(|| Failure {
                 at: wall,
+                since: wall,
                 why: "no live node has the secrets or files that this sink needs".into(),
                 times: 1,
                 is_partial: false,

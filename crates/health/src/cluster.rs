@@ -44,8 +44,8 @@ pub use effect::{Dropped, LogEvent};
 pub(crate) use file_checksums::{PartChecksums, Reading};
 pub(crate) use freshness::OwnWatermark;
 pub(crate) use keys::{
-    Kind, NodeOrigins, chunk_key, definition_key, gone_key, item_key, kind_of, manifest_key, origins_key,
-    reading_key, status_key, unable_key, update_key,
+    Kind, NodeOrigins, chunk_key, definition_key, gone_key, item_key, kind_of, manifest_key,
+    origins_key, reading_key, status_key, unable_key, update_key,
 };
 pub use packet::contents;
 #[cfg(test)]

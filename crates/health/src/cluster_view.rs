@@ -219,7 +219,11 @@ impl Vote {
             Some(CheckResult::Failed(reason)) => (Some(false), reason),
             Some(CheckResult::Inconclusive(_)) | None => (None, Reason::None),
         };
-        Self { node, passed, reason }
+        Self {
+            node,
+            passed,
+            reason,
+        }
     }
 
     pub(crate) fn encode(&self, w: &mut Writer) {

@@ -68,10 +68,6 @@ pub struct Node {
     log_limiter: LogLimiter,
     lifecycle: Lifecycle,
 
-    /// Whether [`Input::Restored`] has arrived. The node is idle until it does.
-    is_restored: bool,
-    /// The number of stored records that could not be read.
-    unreadable: u64,
     outputs: VecDeque<Output>,
 }
 

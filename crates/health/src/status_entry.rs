@@ -120,7 +120,10 @@ mod tests {
         );
         let vote = |node: &str, result| Vote::of(node.into(), result);
         let votes = Votes {
-            votes: vec![vote("n1", Some(crate::CheckResult::Failed(Reason::Refused))), vote("n2", None)],
+            votes: vec![
+                vote("n1", Some(crate::CheckResult::Failed(Reason::Refused))),
+                vote("n2", None),
+            ],
             contested: true,
         };
         let entry = StatusEntry {

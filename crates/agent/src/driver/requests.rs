@@ -35,7 +35,9 @@ impl Driver {
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
             NodeRequest::Delete(name, reply) => self.submit(reply, |id| Input::Delete(id, name)),
-            NodeRequest::Item(id, item, reply) => self.submit(reply, |request| Input::Item(request, id, item)),
+            NodeRequest::Item(id, item, reply) => {
+                self.submit(reply, |request| Input::Item(request, id, item))
+            }
             NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
                 Some(error) => drop(reply.send(Err(vec![error]))),
                 None => {

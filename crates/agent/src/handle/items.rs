@@ -24,7 +24,9 @@ pub struct StoredItem {
 
 /// The items of all sections.
 #[derive(Clone, Debug, Default)]
-pub struct ApiItems(BTreeMap<Arc<str>, Arc<BTreeMap<Arc<str>, Arc<StoredItem>>>>);
+pub struct ApiItems(BTreeMap<Arc<str>, Arc<ByName>>);
+
+type ByName = BTreeMap<Arc<str>, Arc<StoredItem>>;
 
 impl ApiItems {
     /// Returns a copy in which one item is replaced or deleted.
@@ -47,7 +49,10 @@ impl ApiItems {
     }
 
     /// The items of one section, by name.
-    pub fn section(&self, section: &str) -> impl Iterator<Item = (&Arc<str>, &Arc<StoredItem>)> + use<'_> {
+    pub fn section(
+        &self,
+        section: &str,
+    ) -> impl Iterator<Item = (&Arc<str>, &Arc<StoredItem>)> + use<'_> {
         self.0.get(section).into_iter().flat_map(|it| it.iter())
     }
 }
@@ -57,11 +62,14 @@ impl StoredItem {
         let settings = serde_json::from_slice(&item.content).unwrap_or_default();
         let parse = || {
             let node = config::items::node_of(&settings);
-            config::items::parse(&id.section, &id.name, node)
-                .map_err(|errors| Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; "))
+            config::items::parse(&id.section, &id.name, node).map_err(|errors| {
+                Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; ")
+            })
         };
         Self {
-            resolved: [ALERTS, MAINTENANCE, STATUS_PAGE].contains(&&*id.section).then(parse),
+            resolved: [ALERTS, MAINTENANCE, STATUS_PAGE]
+                .contains(&&*id.section)
+                .then(parse),
             settings,
             by: Arc::clone(&item.by),
             at: item.at,

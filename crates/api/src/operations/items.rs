@@ -30,7 +30,10 @@ fn delete(id: &str, summary: &str) -> Operation {
 }
 
 fn named(operation: Operation) -> Operation {
-    operation.named("The item's name, percent-encoded.", "There is no such item.")
+    operation.named(
+        "The item's name, percent-encoded.",
+        "There is no such item.",
+    )
 }
 
 pub fn list_sinks() -> Operation {
@@ -74,5 +77,6 @@ pub fn put_status_page() -> Operation {
 }
 
 pub fn delete_status_page() -> Operation {
-    delete("deleteStatusPage", "Reset the settings of the status page").error(404, "The defaults apply.")
+    delete("deleteStatusPage", "Reset the settings of the status page")
+        .error(404, "The defaults apply.")
 }

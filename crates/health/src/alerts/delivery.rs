@@ -33,6 +33,8 @@ pub(super) struct Delivery {
     /// or node with such a record, this holds the time until which no recovery is sent.
     pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
+    /// When the sink last accepted a message from this process.
+    pub(super) delivered_at: Option<base::Wall>,
     pub(super) retries: Retries,
     /// The sink has requested a pause until this time.
     pub(super) postponed: Option<(Time, Failure)>,

@@ -76,6 +76,7 @@ impl Alerts {
         let me = Arc::clone(&self.me);
         let why = match answer {
             Answer::Delivered => {
+                delivery.delivered_at = Some(wall);
                 delivery.retries.succeeded(&batch.alerts);
                 // Clear the `FAILING` mark only once no pending retry is likely to succeed. The mark keeps
                 // nodes from reporting to external monitors that alerting works.
@@ -110,6 +111,10 @@ impl Alerts {
         let diagnosis = delivery.retries.failed(batch, answer, may_split, now);
         let failure = Failure {
             at: delivery.failures.timestamp(wall),
+            since: delivery
+                .failures
+                .since(delivery.delivered_at)
+                .unwrap_or(wall),
             why: Arc::clone(why),
             times: delivery.retries.streak,
             is_partial: !delivery.retries.blame_sink(),

@@ -28,6 +28,8 @@ pub(super) const FAILING: &str = "  ";
 pub struct Failure {
     /// The time of the last attempt.
     pub at: Wall,
+    /// The time of the first failed attempt since the last delivery, by any node.
+    pub since: Wall,
     /// The error message.
     pub why: Arc<str>,
     /// The number of consecutive failures.
@@ -43,24 +45,27 @@ impl Failure {
         w.field_bytes(2, self.why.as_bytes());
         w.field_number(3, u64::from(self.times));
         w.field_number(4, u64::from(self.is_partial));
+        w.field(5, |w| w.signed(self.since.0));
         w.finish()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let (mut at, mut why, mut times) = (Wall(0), Arc::from(""), 1);
-        let mut is_partial = false;
+        let (mut is_partial, mut since) = (false, None);
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => at = Wall(field.signed()?),
                 2 => why = field.rest_text()?.into(),
                 3 => times = field.small("times")?,
                 4 => is_partial = field.number()? == 1,
+                5 => since = Some(Wall(field.signed()?)),
                 _ => {}
             }
         }
         Ok(Self {
             at,
+            since: since.unwrap_or(at),
             why,
             times,
             is_partial,
@@ -82,6 +87,13 @@ pub(crate) fn order(sink: &str, members: &[Member]) -> Vec<Arc<str>> {
 pub(super) struct Failures(BTreeMap<Arc<str>, (Failure, Time)>);
 
 impl Failures {
+    /// When the sink began to fail. Records from before this node's last delivery describe an earlier failure.
+    pub(super) fn since(&self, delivered_at: Option<Wall>) -> Option<Wall> {
+        let records = self.0.iter().filter(|(node, _)| ***node != *REJECTED);
+        let starts = records.map(|(_, (failure, _))| failure.since);
+        starts.filter(|since| Some(*since) >= delivered_at).min()
+    }
+
     pub(super) fn get(&self, node: &str) -> Option<&Failure> {
         self.0.get(node).map(|(failure, _)| failure)
     }
@@ -143,6 +155,7 @@ mod tests {
         {
             let failure = Failure {
                 at: failures.timestamp(Wall(clock)),
+                since: Wall(7),
                 why: "refused".into(),
                 times: 1,
                 is_partial: turn == 4,

@@ -125,15 +125,19 @@ impl Entry {
             let (outage, fact) = if is_outage(transition) {
                 let is_last = transition.number == status.transition;
                 let observation = Observation {
-                    reason: if is_last { status.reason } else { transition.reason },
+                    reason: if is_last {
+                        status.reason
+                    } else {
+                        transition.reason
+                    },
                     detail: status.detail.clone().filter(|_| is_last),
                     ..Observation::default()
                 };
                 // A change of cause keeps `since`, so it may be older than all recent transitions.
                 let start = match transition.from {
- State::Down => transition.at.min(status.since),
- _ => transition.at,
-};
+                    State::Down => transition.at.min(status.since),
+                    _ => transition.at,
+                };
                 (*began.get_or_insert(start), Fact::Failing(observation))
             } else {
                 (began.take()?, Fact::Ended(transition.to, transition.reason))
@@ -252,7 +256,12 @@ impl<'a> RawEntry<'a> {
                 by: r.text()?.into(),
                 comment: r.text()?.into(),
             }),
-            value => return Err(DecodeError::Unknown { what: "fact", value }),
+            value => {
+                return Err(DecodeError::Unknown {
+                    what: "fact",
+                    value,
+                });
+            }
         };
         Ok(Entry {
             name: self.name.into(),

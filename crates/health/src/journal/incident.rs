@@ -27,7 +27,7 @@ pub struct Incident {
     /// The first cause, and each later change of it. There is at least one.
     pub observations: Vec<(Wall, Observation)>,
     /// For a target that is checked from each zone: the outages of single zones during this one.
-    pub zones: Vec<Incident>,
+    pub zones: Vec<Self>,
     /// The delivered notifications, oldest first.
     pub notifications: Vec<(Wall, Notification)>,
     /// The acknowledgements, oldest first.
@@ -151,7 +151,10 @@ fn of_one_check(name: &str, mut entries: Vec<Entry>, current: Option<Wall>) -> V
         .into_iter()
         .partition(|it| matches!(it.fact, Fact::Failing(_) | Fact::Ended(..)));
     let mut all: Vec<Incident> = Vec::new();
-    for Entry { outage, at, fact, .. } in changes {
+    for Entry {
+        outage, at, fact, ..
+    } in changes
+    {
         // Writers may disagree about the start: across a partition, or once a status has dropped it.
         let open = all.last_mut().filter(|it| {
             outage == it.began || outage < it.last() || outage == it.last() && it.ended.is_none()

@@ -119,7 +119,12 @@ impl Journal {
         selected.map(|(start, _)| start).collect()
     }
 
-    fn of_targets(&self, view: &View, selection: &Selection, names: BTreeSet<&str>) -> Vec<Incident> {
+    fn of_targets(
+        &self,
+        view: &View,
+        selection: &Selection,
+        names: BTreeSet<&str>,
+    ) -> Vec<Incident> {
         let hashes = BTreeSet::from_iter(names.iter().map(|name| RecordId::hash_of(name)));
         let mut by_target: BTreeMap<&str, Vec<Entry>> =
             names.into_iter().map(|name| (name, Vec::new())).collect();

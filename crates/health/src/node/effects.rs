@@ -78,7 +78,8 @@ impl Node {
                 self.incidents(|it, cx| it.store_warnings(cx, slot, &warnings, Duration::ZERO));
             }
             Effect::Outage(slot, entry) => {
-                self.journal.status_written(&mut self.shared.context(), slot, *entry);
+                self.journal
+                    .status_written(&mut self.shared.context(), slot, *entry);
             }
             Effect::Avoid(servers) => self.alert(alerts::Input::Avoid(servers)),
         }
@@ -128,7 +129,8 @@ impl Node {
                     let cx = &mut self.shared.context();
                     for (name, status) in self.orphans.file_applied(cx, has_targets) {
                         self.events(|it, cx| it.close_outage(cx, &name, &status));
-                        self.journal.target_deleted(&mut self.shared.context(), &name, &status);
+                        self.journal
+                            .target_deleted(&mut self.shared.context(), &name, &status);
                     }
                     self.end_boot();
                 }

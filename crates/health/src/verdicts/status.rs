@@ -99,11 +99,13 @@ impl Verdicts {
             votes: votes.map(Arc::new),
             is_chosen: false,
         };
-        let is_about_outage = status.is_outage() || status.transition > 1 && self.newest(cx, slot).is_outage();
+        let is_about_outage =
+            status.is_outage() || status.transition > 1 && self.newest(cx, slot).is_outage();
         self.ahead.insert(slot, status);
         cx.cluster.write(now, key, Some(entry.encode()));
         if is_about_outage {
-            self.effects.push_back(Effect::Outage(slot, Box::new(entry)));
+            self.effects
+                .push_back(Effect::Outage(slot, Box::new(entry)));
         }
     }
 

@@ -51,7 +51,7 @@ fn sink(sink: &Standing) -> api::Sink {
     api::Sink {
         name: sink.name.to_string(),
         sender: sink.sender.as_deref().map(String::from),
-        failing_since: failure.map(|failure| time(failure.at)),
+        failing_since: failure.map(|failure| time(failure.since)),
         failure: failure.map(|failure| failure.why.to_string()),
         rejected: sink.rejected.as_ref().map(|it| it.why.to_string()),
     }

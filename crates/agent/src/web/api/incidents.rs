@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use api::{IncidentAcknowledgement, IncidentNotification, IncidentObservation, IncidentVote, Incidents};
+use api::{
+    IncidentAcknowledgement, IncidentNotification, IncidentObservation, IncidentVote, Incidents,
+};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -54,7 +56,11 @@ pub(crate) async fn find(
     let permit = Arc::clone(&app.searches).acquire_owned().await;
     let search = move || {
         let _permit = permit;
-        let (view, now, limit) = (handle.view.load_full(), handle.clock.wall(), selection.limit);
+        let (view, now, limit) = (
+            handle.view.load_full(),
+            handle.clock.wall(),
+            selection.limit,
+        );
         selection.limit += 1;
         let mut found = handle.journal().incidents(&view, &selection);
         let has_more = found.len() > limit;
@@ -81,23 +87,33 @@ fn parse_cursor(text: &str) -> Option<Cursor> {
 
 fn describe(incident: &Incident, view: &View, now: Wall, has_token: bool) -> api::Incident {
     let end = incident.ended.map_or(now, |(at, _)| at);
-    let observations = incident.observations.iter().map(|(at, seen)| IncidentObservation {
-        at: time(*at),
-        reason: seen.reason.code(),
-        error: error(seen),
-        node: Some(seen.node.to_string()).filter(|node| !node.is_empty()),
-        votes: seen.votes.iter().map(|it| vote(it, view)).collect(),
-    });
-    let notifications = incident.notifications.iter().map(|(at, it)| IncidentNotification {
-        at: time(*at),
-        sink: it.sink.to_string(),
-        recovery: it.is_recovery,
-    });
-    let acknowledgements = incident.acknowledgements.iter().map(|(at, it)| IncidentAcknowledgement {
-        at: time(*at),
-        by: it.by.to_string(),
-        comment: it.comment.to_string(),
-    });
+    let observations = incident
+        .observations
+        .iter()
+        .map(|(at, seen)| IncidentObservation {
+            at: time(*at),
+            reason: seen.reason.code(),
+            error: error(seen),
+            node: Some(seen.node.to_string()).filter(|node| !node.is_empty()),
+            votes: seen.votes.iter().map(|it| vote(it, view)).collect(),
+        });
+    let notifications = incident
+        .notifications
+        .iter()
+        .map(|(at, it)| IncidentNotification {
+            at: time(*at),
+            sink: it.sink.to_string(),
+            recovery: it.is_recovery,
+        });
+    let acknowledgements =
+        incident
+            .acknowledgements
+            .iter()
+            .map(|(at, it)| IncidentAcknowledgement {
+                at: time(*at),
+                by: it.by.to_string(),
+                comment: it.comment.to_string(),
+            });
     let zones = incident.zones.iter();
     api::Incident {
         target: incident.target.to_string(),
@@ -126,7 +142,10 @@ fn error(seen: &Observation) -> String {
 }
 
 fn vote(vote: &Vote, view: &View) -> IncidentVote {
-    let mut members = view.cluster_view().into_iter().flat_map(|it| it.members.iter());
+    let mut members = view
+        .cluster_view()
+        .into_iter()
+        .flat_map(|it| it.members.iter());
     let member = members.find(|member| member.name == vote.node && !member.zone.is_empty());
     IncidentVote {
         node: vote.node.to_string(),

@@ -32,9 +32,21 @@ pub(crate) struct Section {
     limit: usize,
 }
 
-pub(crate) const SINKS: Section = Section { key: ALERTS, noun: "sink", limit: 100 };
-pub(crate) const WINDOWS: Section = Section { key: MAINTENANCE, noun: "maintenance window", limit: 500 };
-pub(crate) const PAGES: Section = Section { key: STATUS_PAGE, noun: "status page", limit: 1 };
+pub(crate) const SINKS: Section = Section {
+    key: ALERTS,
+    noun: "sink",
+    limit: 100,
+};
+pub(crate) const WINDOWS: Section = Section {
+    key: MAINTENANCE,
+    noun: "maintenance window",
+    limit: 500,
+};
+pub(crate) const PAGES: Section = Section {
+    key: STATUS_PAGE,
+    noun: "status page",
+    limit: 1,
+};
 /// The name of the only item of [`PAGES`].
 pub(crate) const PAGE: &str = "page";
 
@@ -46,12 +58,19 @@ impl Section {
             _ => serde_json::Map::new(),
         };
         let (running, stored) = (handle.applied.running.load(), handle.items.load());
-        let in_files = running.sections.get(self.key).into_iter().flat_map(|it| &it.items);
+        let in_files = running
+            .sections
+            .get(self.key)
+            .into_iter()
+            .flat_map(|it| &it.items);
         let in_files = in_files.map(|item| api::Item {
             name: item.name.to_string(),
             source: "file".into(),
             settings: object(settings_of(self.key, item)),
-            error: handle.applied.get(self.key, &item.name).and_then(|it| it.error),
+            error: handle
+                .applied
+                .get(self.key, &item.name)
+                .and_then(|it| it.error),
             ..api::Item::default()
         });
         let in_api = stored.section(self.key).map(|(name, item)| api::Item {
@@ -60,7 +79,10 @@ impl Section {
             settings: object(without_secrets(self.key, &item.settings)),
             updated_at: Some(time(item.at)),
             updated_by: Some(item.by.to_string()),
-            error: item.resolved.as_ref().and_then(|it| it.as_ref().err().cloned()),
+            error: item
+                .resolved
+                .as_ref()
+                .and_then(|it| it.as_ref().err().cloned()),
         });
         let mut all = Vec::from_iter(in_files.chain(in_api));
         // The sort is stable, so the file's item stays.
@@ -96,17 +118,34 @@ impl Section {
             return Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, detail));
         }
         let answer = store(handle, self.key, name, Some((&settings, by))).await?;
-        tracing::info!(event = "item_defined", section = self.key, name, by, "config item defined through the API");
+        tracing::info!(
+            event = "item_defined",
+            section = self.key,
+            name,
+            by,
+            "config item defined through the API"
+        );
         Ok(matches!(answer, Answer::Created(_)))
     }
 
     /// Deletes an item that was created through the API, also if a config file overrides it.
-    pub(crate) async fn delete(self, handle: &NodeHandle, name: &str, by: &str) -> Result<(), Problem> {
+    pub(crate) async fn delete(
+        self,
+        handle: &NodeHandle,
+        name: &str,
+        by: &str,
+    ) -> Result<(), Problem> {
         if store(handle, self.key, name, None).await? == Answer::NotFound {
             self.reject_from_file(handle, name)?;
             return Err(self.not_found(name));
         }
-        tracing::info!(event = "item_removed", section = self.key, name, by, "config item removed through the API");
+        tracing::info!(
+            event = "item_removed",
+            section = self.key,
+            name,
+            by,
+            "config item removed through the API"
+        );
         Ok(())
     }
 
@@ -138,15 +177,30 @@ pub(crate) async fn store(
         by: by.into(),
         at: handle.clock.wall(),
     });
-    if item.as_ref().is_some_and(|it| it.content.len() > ApiItem::CONTENT_MAX) {
-        let detail = format!("the settings are too large (limit: {} KiB)", ApiItem::CONTENT_MAX >> 10);
+    if item
+        .as_ref()
+        .is_some_and(|it| it.content.len() > ApiItem::CONTENT_MAX)
+    {
+        let detail = format!(
+            "the settings are too large (limit: {} KiB)",
+            ApiItem::CONTENT_MAX >> 10
+        );
         return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail));
     }
-    let id = ItemId { section: section.into(), name: name.into() };
-    match handle.call(|reply| NodeRequest::Item(id, item.map(Arc::new), reply)).await? {
+    let id = ItemId {
+        section: section.into(),
+        name: name.into(),
+    };
+    match handle
+        .call(|reply| NodeRequest::Item(id, item.map(Arc::new), reply))
+        .await?
+    {
         Answer::Full => Err(Problem::new(
             StatusCode::INSUFFICIENT_STORAGE,
-            format!("'{section}' has too many items (limit: {}); delete one first", ApiItem::COUNT_MAX),
+            format!(
+                "'{section}' has too many items (limit: {}); delete one first",
+                ApiItem::COUNT_MAX
+            ),
         )),
         answer => Ok(answer),
     }
@@ -155,7 +209,10 @@ pub(crate) async fn store(
 /// An older release would ignore the item. For example, it would send notifications during a window.
 pub(crate) fn reject_older_members(handle: &NodeHandle, noun: &str) -> Result<(), Problem> {
     let view = handle.view.load();
-    let mut members = view.cluster_view().into_iter().flat_map(|it| it.members.iter());
+    let mut members = view
+        .cluster_view()
+        .into_iter()
+        .flat_map(|it| it.members.iter());
     let is_older = |it: &&health::MemberView| {
         it.release.is_empty() && it.state == "alive" && it.name != handle.identity.name
     };
@@ -217,12 +274,18 @@ pub(super) async fn delete(
     Name(name): Name,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    section.delete(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    section
+        .delete(&app.handle, &name, &caller.author(&app.handle, ""))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// `GET /v1/status-page`.
-pub(super) async fn page(app: App, caller: Extension<Caller>, query: NoQuery) -> JsonResult<api::Item> {
+pub(super) async fn page(
+    app: App,
+    caller: Extension<Caller>,
+    query: NoQuery,
+) -> JsonResult<api::Item> {
     one(app, Extension(PAGES), caller, Name(PAGE.into()), query).await
 }
 
@@ -237,7 +300,11 @@ pub(super) async fn put_page(
 }
 
 /// `DELETE /v1/status-page`.
-pub(super) async fn delete_page(app: App, caller: Authorized, query: NoQuery) -> Result<StatusCode, Problem> {
+pub(super) async fn delete_page(
+    app: App,
+    caller: Authorized,
+    query: NoQuery,
+) -> Result<StatusCode, Problem> {
     delete(app, Extension(PAGES), caller, Name(PAGE.into()), query).await
 }
 
@@ -250,7 +317,10 @@ async fn write(
 ) -> Result<Response, Problem> {
     let ItemSettings(settings) = read_json(body, section.noun).await?;
     let (handle, _lock) = (&*app.handle, app.editing.lock().await);
-    let status = match section.put(handle, name, settings.into(), &caller.author(handle, "")).await? {
+    let status = match section
+        .put(handle, name, settings.into(), &caller.author(handle, ""))
+        .await?
+    {
         true => StatusCode::CREATED,
         false => StatusCode::OK,
     };

@@ -8,8 +8,8 @@ use axum::handler::Handler as _;
 use config::Role;
 
 use super::{
-    alerts, backup, badge, detail, diff, events, incidents, items, liveness, metrics, node, notices, pauses, probe,
-    push, silences, targets, uptime, writes,
+    alerts, backup, badge, detail, diff, events, incidents, items, liveness, metrics, node,
+    notices, pauses, probe, push, silences, targets, uptime, writes,
 };
 use crate::web::route::{self, Route, routes};
 

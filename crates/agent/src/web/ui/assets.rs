@@ -16,11 +16,25 @@ pub(super) struct Asset {
     text: &'static str,
 }
 
-pub(super) static STYLE: LazyLock<Asset> =
-    LazyLock::new(|| Asset::new("css", "text/css; charset=utf-8", concat!(include_str!("static/app.css"), include_str!("static/access.css"), include_str!("static/notifications.css"), include_str!("static/maintenance.css"), include_str!("static/target.css"), include_str!("static/editor.css"))));
+pub(super) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
+    Asset::new(
+        "css",
+        "text/css; charset=utf-8",
+        concat!(
+            include_str!("static/app.css"),
+            include_str!("static/access.css"),
+            include_str!("static/notifications.css"),
+            include_str!("static/maintenance.css"),
+            include_str!("static/target.css"),
+            include_str!("static/editor.css")
+        ),
+    )
+});
 pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| script(include_str!("static/app.js")));
-pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| script(include_str!("static/clock.js")));
-pub(super) static PUBLIC: LazyLock<Asset> = LazyLock::new(|| script(include_str!("static/public.js")));
+pub(super) static CLOCK: LazyLock<Asset> =
+    LazyLock::new(|| script(include_str!("static/clock.js")));
+pub(super) static PUBLIC: LazyLock<Asset> =
+    LazyLock::new(|| script(include_str!("static/public.js")));
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("static/icon.svg")));
 

@@ -138,10 +138,17 @@ impl Document {
         match parsed.map(|root| root.filter(|root| !is_empty(root))) {
             Ok(None) => {}
             Ok(Some(given)) if matches!(given.kind, Kind::Map(_)) => root.kind = given.kind,
-            Ok(Some(other)) => errors.push(other.at, "expected keys with values, such as 'timeout: 5s'".to_owned()),
+            Ok(Some(other)) => errors.push(
+                other.at,
+                "expected keys with values, such as 'timeout: 5s'".to_owned(),
+            ),
             Err(error) => errors.push(error.at, error.message),
         }
-        let document = Self { root, yaml, fields: Vec::new() };
+        let document = Self {
+            root,
+            yaml,
+            fields: Vec::new(),
+        };
         let errors = errors.into_sorted("");
         document.fail_all(form, &errors);
         errors.is_empty().then_some(document)
@@ -154,18 +161,28 @@ impl Document {
 
     /// Adds the value of a setting's field, unless the field is empty.
     pub(super) fn add(&mut self, form: &mut Form, setting: &Setting) {
-        let Setting { field, keys, control } = *setting;
+        let Setting {
+            field,
+            keys,
+            control,
+        } = *setting;
         let given = form.get(field.name).to_owned();
         let value = match control {
             _ if given.is_empty() => return,
             Control::Text | Control::Choice(_) => text(&given),
             Control::Template => form.raw(field.name).into(),
             Control::Flag(value) => value.into(),
-            Control::List => given.split(',').filter(|it| !it.trim().is_empty()).map(text).collect(),
+            Control::List => given
+                .split(',')
+                .filter(|it| !it.trim().is_empty())
+                .map(text)
+                .collect(),
             Control::Pairs => {
                 for pair in given.lines().filter(|it| !it.trim().is_empty()) {
                     match pair.split_once(':') {
-                        Some((key, value)) => self.set(form, field, &[keys, &[key.trim()]].concat(), &text(value)),
+                        Some((key, value)) => {
+                            self.set(form, field, &[keys, &[key.trim()]].concat(), &text(value))
+                        }
                         None => form.fail(field.name, "each line must have the form 'name: value'"),
                     }
                 }
@@ -183,7 +200,10 @@ impl Document {
         move_to(&mut value, line);
         if insert(&mut self.root, keys, value).is_none() {
             let key = keys.join(".");
-            form.fail(field.name, format!("'{key}' conflicts with another value in this form; remove one"));
+            form.fail(
+                field.name,
+                format!("'{key}' conflicts with another value in this form; remove one"),
+            );
         }
     }
 

@@ -36,8 +36,18 @@ pub(super) struct Field {
 }
 
 impl Field {
-    pub(super) const fn new(name: &'static str, label: &'static str, example: &'static str, hint: &'static str) -> Self {
-        Self { name, label, hint, example }
+    pub(super) const fn new(
+        name: &'static str,
+        label: &'static str,
+        example: &'static str,
+        hint: &'static str,
+    ) -> Self {
+        Self {
+            name,
+            label,
+            hint,
+            example,
+        }
     }
 }
 

@@ -14,9 +14,9 @@ use probes::target::{parse_target_node, target_to_json};
 use serde_json::Value;
 
 use super::secrets;
-use crate::web::ui::yaml;
 use crate::web::api::Problem;
 use crate::web::ui::form::{Field, Form};
+use crate::web::ui::yaml;
 
 const fn field(
     name: &'static str,
