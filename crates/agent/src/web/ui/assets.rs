@@ -31,8 +31,13 @@ pub(super) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
     )
 });
 pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| script(include_str!("static/app.js")));
-pub(super) static CLOCK: LazyLock<Asset> =
-    LazyLock::new(|| script(include_str!("static/clock.js")));
+/// The script that every page loads.
+pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
+    script(concat!(
+        include_str!("static/clock.js"),
+        include_str!("static/copy.js")
+    ))
+});
 pub(super) static PUBLIC: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("static/public.js")));
 pub(super) static ICON: LazyLock<Asset> =
