@@ -142,6 +142,16 @@ pub struct PeerDetails {
     pub expiry: Option<Wall>,
 }
 
+/// The start of a response that did not pass. It is not redacted yet.
+pub struct Sample {
+    /// The decoded body.
+    pub text: String,
+    /// Whether the body continues after `text`.
+    pub is_cut: bool,
+    /// The values of the cookies in the request and the response.
+    pub cookies: Vec<String>,
+}
+
 /// One check's progress. It uses cells because the check and its timeout share it.
 pub struct Trace {
     phase: Cell<Option<Phase>>,
@@ -166,6 +176,8 @@ pub struct Trace {
     pub reservation: Cell<Option<tokio::sync::OwnedSemaphorePermit>>,
     /// How far a good response exceeded `expect.latency`.
     pub excess: Cell<Option<Duration>>,
+    /// The source of the outcome's excerpt.
+    pub sample: Cell<Option<Box<Sample>>>,
     /// Allocated on first use, because most checks have none.
     remarks: OnceCell<Box<RefCell<Remarks>>>,
 }
@@ -189,6 +201,7 @@ impl Trace {
             untimed: Cell::default(),
             reservation: Cell::new(None),
             excess: Cell::new(None),
+            sample: Cell::new(None),
             remarks: OnceCell::new(),
         }
     }
@@ -416,7 +429,7 @@ impl Trace {
         }
     }
 
-    /// Builds the outcome of the check.
+    /// Builds the outcome of the check. The caller knows the secrets, so it adds the excerpt.
     pub fn outcome(&self, found: Result<(), ProbeError>) -> Outcome {
         self.settle();
         let (result, detail) = match found {

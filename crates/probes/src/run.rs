@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use base::Slot;
 use config_reader::secret::ENVIRONMENT;
-use model::Outcome;
+use model::{CheckResult, Outcome};
 use net::{ConnectOptions, Connector, ProbeError, Trace, resolver, tls};
 
 use crate::capacity::Capacity;
 use crate::exec::run::Programs;
-use crate::http::Http;
 use crate::http::idle::Idle;
 use crate::http::oauth2::cache::Client;
 use crate::http::secret_file::SecretFile;
+use crate::http::{Http, excerpt};
 use crate::pattern::Patterns;
 use crate::weak_map::WeakMap;
 use crate::{Prepared, PreparedKind, ProbeKind};
@@ -140,6 +140,9 @@ impl Prepared {
     /// Every outcome passes through here, so this is where echoed secrets are removed.
     pub(crate) fn outcome(&self, trace: &Trace, found: Result<(), ProbeError>) -> Outcome {
         let mut outcome = trace.outcome(found);
+        if let CheckResult::Failed(_) = outcome.result {
+            outcome.excerpt = excerpt::of(trace, self.secrets.as_deref());
+        }
         if let Some(remarks) = trace.recorded_remarks() {
             remarks.apply(&mut outcome, self.secrets.as_deref());
             return outcome;

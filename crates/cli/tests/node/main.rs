@@ -12,6 +12,7 @@ mod cluster;
 mod crash;
 mod diff;
 mod discover;
+mod excerpts;
 mod exporter;
 mod flood;
 mod history;

@@ -71,6 +71,38 @@ impl Content {
         })
     }
 
+    /// Like [`Self::read`], for a body that may be incomplete. Returns the text of at most `most`
+    /// bytes and whether there is more, or `None` for binary data.
+    pub(crate) fn read_start(&self, body: &[u8], most: usize) -> Option<(String, bool)> {
+        if self.codings.len() > CODINGS_MAX {
+            return None;
+        }
+        let mut is_cut = body.len() > most;
+        let mut plain = body[..body.len().min(most)].to_vec();
+        for coding in self.codings.iter().rev() {
+            let mut unpacked = Vec::new();
+            let result = match coding.decoder(&plain).ok()? {
+                Some(decoder) => decoder.take(most as u64 + 1).read_to_end(&mut unpacked),
+                None => continue,
+            };
+            // The text before an error is still useful, unless the body was never compressed.
+            if result.is_ok() || std::str::from_utf8(&plain).is_err() {
+                is_cut |= result.is_err() || unpacked.len() > most;
+                plain = unpacked;
+            }
+        }
+        let error = std::str::from_utf8(&plain).err();
+        // Half a character at the cut would make the whole text look like another charset.
+        let half = error.filter(|error| is_cut && error.error_len().is_none());
+        plain.truncate(half.map_or(plain.len(), |error| error.valid_up_to()));
+        let is_utf8 = error.is_none() || half.is_some();
+        let text = String::from_utf8_lossy(&self.decode(&plain)).into_owned();
+        // The type alone does not decide, because nginx declares its own messages as binary.
+        let controls = text.matches(is_unprintable).count();
+        let is_binary = controls * 4 > text.len() || !is_utf8 && (self.is_binary || controls > 0);
+        (!is_binary).then_some((text, is_cut))
+    }
+
     fn decompress<'b>(&self, body: &'b [u8], most: u32) -> Result<Cow<'b, [u8]>, ProbeError> {
         if self.codings.len() > CODINGS_MAX {
             let detail = format!(
@@ -110,6 +142,11 @@ impl Content {
             None => to_utf8(WINDOWS_1252, bytes),
         }
     }
+}
+
+/// Whether `c` is a control character other than white space.
+pub(crate) fn is_unprintable(c: char) -> bool {
+    c.is_control() && !c.is_whitespace()
 }
 
 /// Converts `bytes` to UTF-8. Invalid sequences become U+FFFD.
@@ -177,14 +214,14 @@ impl Coding {
     }
 
     /// Returns `None` if `bytes` are not compressed, whatever the headers declare.
-    fn decompress(self, bytes: &[u8], most: u32) -> Result<Option<Vec<u8>>, ProbeError> {
-        let unpacked = match self {
+    fn decoder(self, bytes: &[u8]) -> Result<Option<Box<dyn Read + '_>>, ProbeError> {
+        Ok(Some(match self {
             _ if bytes.is_empty() => return Ok(None),
             Self::Gzip if !bytes.starts_with(&[0x1f, 0x8b]) => return Ok(None),
-            Self::Gzip => take(MultiGzDecoder::new(bytes), most),
-            Self::Deflate if is_zlib(bytes) => take(ZlibDecoder::new(bytes), most),
+            Self::Gzip => Box::new(MultiGzDecoder::new(bytes)),
+            Self::Deflate if is_zlib(bytes) => Box::new(ZlibDecoder::new(bytes)),
             // `deflate` means zlib, but some servers send a raw deflate stream.
-            Self::Deflate => take(DeflateDecoder::new(bytes), most),
+            Self::Deflate => Box::new(DeflateDecoder::new(bytes)),
             // This header is invalid in RFC 7932. The decoder would allocate up to 1 GiB for it.
             Self::Brotli if bytes[0] & 0x7f == 0x11 => {
                 return Err(ProbeError::new(
@@ -192,13 +229,20 @@ impl Coding {
                     "the brotli window exceeds 16 MiB",
                 ));
             }
-            Self::Brotli => take(brotli_decompressor::Decompressor::new(bytes, 4_096), most),
+            Self::Brotli => Box::new(brotli_decompressor::Decompressor::new(bytes, 4_096)),
             Self::Unknown(name) => {
                 let detail = format!("the content encoding {name} is not supported");
                 return Err(ProbeError::new(Reason::BodyMismatch, detail));
             }
+        }))
+    }
+
+    /// Returns `None` if `bytes` are not compressed.
+    fn decompress(self, bytes: &[u8], most: u32) -> Result<Option<Vec<u8>>, ProbeError> {
+        let Some(decoder) = self.decoder(bytes)? else {
+            return Ok(None);
         };
-        match unpacked {
+        match take(decoder, most) {
             Ok(unpacked) if unpacked.len() > most as usize => {
                 let detail = format!("the decompressed body is too large (limit: {most} bytes)");
                 Err(ProbeError::new(Reason::TooLarge, detail))

@@ -12,6 +12,8 @@ use super::response::Response;
 
 /// More than browsers keep for a site. The size of each is limited by that of a response head.
 const COOKIES_MAX: usize = 200;
+/// Shorter cookie values are settings rather than session ids.
+pub(crate) const SECRET_COOKIE_MIN: usize = 8;
 /// Non-ASCII bytes are stored as private-use characters, at this offset.
 const BYTE_OFFSET: u32 = 0xF700;
 /// The stored name of a cookie without one. No byte maps to it.

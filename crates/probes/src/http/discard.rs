@@ -6,13 +6,17 @@
 use std::time::{Duration, Instant};
 
 use net::ProbeError;
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 
 use super::response::Response;
 use crate::Run;
 
 /// How long a stream is read. Most servers log an aborted request if the client disconnects earlier.
 pub(crate) const STREAM_TIMEOUT: Duration = Duration::from_millis(100);
+/// How much longer the body of a failed response may take, for the excerpt.
+const EXCERPT_TIMEOUT: Duration = Duration::from_millis(100);
+/// That wait ends this long before the check's timeout, which would replace the reason.
+const MARGIN: Duration = Duration::from_millis(10);
 const STREAM_BYTES_MAX: u64 = 64 << 10;
 /// Bounds the traffic of checking a download that is announced to exceed `max_body`.
 const DOWNLOAD_BYTES_MAX: u64 = 1 << 20;
@@ -29,10 +33,19 @@ pub(super) async fn body(
             while response.body_bytes() <= STREAM_BYTES_MAX && !next(response).await? {}
             Ok(())
         };
-        return timeout(STREAM_TIMEOUT, sample).await.unwrap_or_else(|_| {
-            run.trace.exclude_elapsed();
-            Ok(())
-        });
+        if let Ok(result) = timeout(STREAM_TIMEOUT, sample).await {
+            return result;
+        }
+        let now = Instant::now();
+        let left = run.until.saturating_duration_since(now + MARGIN);
+        if !left.is_zero() && response.lacks_start() {
+            response.set_overdue();
+            let rest =
+                async { while response.lacks_start() && next(response).await == Ok(false) {} };
+            let _ = timeout_at((now + left.min(EXCERPT_TIMEOUT)).into(), rest).await;
+        }
+        run.trace.exclude_elapsed();
+        return Ok(());
     }
     let now = Instant::now();
     let halfway = now + run.until.saturating_duration_since(now) / 2;

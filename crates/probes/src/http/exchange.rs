@@ -6,6 +6,7 @@ use model::Phase;
 use net::proxy::proxied_request;
 use net::{Endpoint, ProbeError, Socket, io_error};
 
+use super::excerpt::Reading;
 use super::response::Response;
 use super::{discard, http2};
 use crate::Run;
@@ -42,6 +43,8 @@ pub(crate) async fn http1(
     // A server may respond and close before it has read the whole request.
     let send_error = socket.send(request).await.err();
     let mut phase = Phase::Processing;
+    let mut reading = Reading::new(run, request, response);
+    let response = &mut *reading.response;
     loop {
         let is_done = match (receive(socket, response, phase).await, &send_error) {
             (Err(_), Some(error)) if response.is_empty() => {
@@ -56,7 +59,7 @@ pub(crate) async fn http1(
             run.trace.record_status(response.status());
         }
         if is_done {
-            return Ok(());
+            break;
         }
         socket.acknowledge();
         run.reserve(response).await?;
@@ -68,9 +71,12 @@ pub(crate) async fn http1(
                 }
                 Ok(is_done)
             };
-            return Box::pin(discard::body(run, response, next)).await;
+            Box::pin(discard::body(run, response, next)).await?;
+            break;
         }
     }
+    reading.finish();
+    Ok(())
 }
 
 /// Reads once. Returns whether the response is complete.

@@ -175,20 +175,31 @@ fn unfolded(value: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(lines.collect::<Vec<_>>().join(" ").into_bytes())
 }
 
-/// Checks `status` against the expected ranges. The default is 200 to 299.
-pub(crate) fn check_status(expected: &[(u16, u16)], status: u16) -> Result<(), ProbeError> {
-    let expected = if expected.is_empty() {
-        &[(200, 299)]
-    } else {
-        expected
-    };
-    if expected
-        .iter()
-        .any(|&(from, to)| (from..=to).contains(&status))
-    {
+/// The ranges of statuses that pass. The default needs no allocation.
+#[derive(Clone, Debug)]
+pub(crate) struct Statuses(Option<Arc<[(u16, u16)]>>);
+
+impl Statuses {
+    pub(crate) fn new(ranges: &[(u16, u16)]) -> Self {
+        Self((!ranges.is_empty()).then(|| ranges.into()))
+    }
+
+    pub(crate) fn ranges(&self) -> &[(u16, u16)] {
+        self.0.as_deref().unwrap_or(&[(200, 299)])
+    }
+
+    pub(crate) fn contains(&self, status: u16) -> bool {
+        let mut ranges = self.ranges().iter();
+        ranges.any(|&(from, to)| (from..=to).contains(&status))
+    }
+}
+
+pub(crate) fn check_status(expected: &Statuses, status: u16) -> Result<(), ProbeError> {
+    if expected.contains(status) {
         return Ok(());
     }
     let ranges: Vec<String> = expected
+        .ranges()
         .iter()
         .map(|(from, to)| {
             if from == to {

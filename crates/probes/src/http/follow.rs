@@ -8,12 +8,12 @@ use net::{Alpn, Endpoint, Host, ProbeError, TlsOptions, TlsTarget, name_of};
 use url::Url;
 
 use super::cookie::Jar;
-use super::exchange;
 use super::expect::check_status;
 use super::prepare::PreparedHttp;
 use super::redirect::{self, Client, is_redirect, is_same_origin, location, redacted, unusable};
 use super::request::Request;
 use super::response::{ReadOptions, Response};
+use super::{excerpt, exchange};
 use crate::Run;
 
 /// Follows the redirect in `response`, and those after it, and evaluates the final response.
@@ -57,6 +57,7 @@ impl Session {
         is_body_secret: bool,
     ) -> Result<(), ProbeError> {
         self.last = None;
+        excerpt::forget(run);
         let run = &run.extended(run.trace.untimed_total());
         let mut check = Check::new(run, http, ReadOptions { head: true, ..read });
         let (request, url) = origin(run, http).ok_or_else(unparsable)?;
@@ -86,6 +87,8 @@ struct Check<'a> {
     read: ReadOptions,
     /// The only origin that may receive the request body, if that is restricted.
     body_origin: Option<Box<Url>>,
+    /// The latest request, unless it is the prepared one.
+    sent: Option<Box<[u8]>>,
     /// The response with which the check passed or failed.
     last: Option<Arc<Response>>,
 }
@@ -97,6 +100,7 @@ impl<'a> Check<'a> {
             http,
             read,
             body_origin: None,
+            sent: None,
             last: None,
         }
     }
@@ -127,17 +131,18 @@ impl Client for Check<'_> {
             .then(|| secure_for(self.run, &endpoint.host).ok_or_else(|| unusable(url)))
             .transpose()?;
         let socket = connect(self.run, endpoint, secure.as_ref(), false).await?;
-        let mut response = Response::new(ReadOptions {
+        let mut response = self.http.response(ReadOptions {
             bodiless: request.method == "HEAD",
             ..self.read
         });
-        exchange::once(self.run, socket, endpoint, &request.bytes(), &mut response).await?;
+        let request = self.sent.insert(request.bytes());
+        exchange::once(self.run, socket, endpoint, request, &mut response).await?;
         Ok(response)
     }
 
     /// True if the check passes with this response; an error if it fails.
     async fn is_final(&mut self, response: &Arc<Response>) -> Result<bool, ProbeError> {
-        let (expected, status) = (&self.http.status, response.status());
+        let (expected, status) = (self.http.status.ranges(), response.status());
         self.run.trace.record_status(status);
         let contains = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
         let is_last = self.http.redirects == 0
@@ -148,7 +153,10 @@ impl Client for Check<'_> {
         if !is_last && !expected.iter().any(|it| only_redirects(it) && contains(it)) {
             return Ok(false);
         }
-        let result = match (check_status(expected, status), &self.http.conditions) {
+        let result = match (
+            check_status(&self.http.status, status),
+            &self.http.conditions,
+        ) {
             (Ok(()), Some(conditions)) => conditions.check(self.run, response).await,
             (result, _) => result,
         };
@@ -158,6 +166,10 @@ impl Client for Check<'_> {
             Err(error) if may_continue && error.reason().is_some() => Ok(false),
             result => {
                 self.last = Some(Arc::clone(response));
+                if result.is_err() {
+                    let request = self.sent.as_ref().unwrap_or(&self.http.request);
+                    excerpt::record(self.run, request, response);
+                }
                 result.map(|()| true)
             }
         }

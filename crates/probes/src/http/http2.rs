@@ -13,6 +13,7 @@ use net::{ProbeError, Socket, io_error};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::discard;
+use super::excerpt::Reading;
 use super::request::Request;
 use super::response::{HEAD_MAX, Response};
 use crate::Run;
@@ -41,10 +42,18 @@ pub(crate) async fn exchange(
     response: &mut Response,
 ) -> Result<(), ProbeError> {
     run.enter(Phase::Processing);
-    with_client(socket, async |client| {
-        send(run, client, request, response).await
-    })
-    .await
+    let mut reading = Reading::new(run, request, response);
+    let response = &mut *reading.response;
+    let call = async |client| send(run, client, request, response).await;
+    let result = with_client(socket, call).await;
+    // The connection may fail while the body is read only for the excerpt.
+    if reading.response.is_overdue() {
+        run.trace.exclude_elapsed();
+    } else {
+        result?;
+    }
+    reading.finish();
+    Ok(())
 }
 
 /// Starts HTTP/2 on `socket` and drives the connection until `call` returns.

@@ -42,7 +42,7 @@ pub(crate) async fn reuse(
     }
     run.trace.reuse_peer(kept.peer);
     let mut old = pin!(async {
-        let mut response = Response::new(http.read_options());
+        let mut response = http.response(http.read_options());
         let result = send_and_keep(run, http, (kept.socket, kept.opened), &mut response).await;
         (response, result)
     });

@@ -7,6 +7,7 @@ pub(crate) mod content;
 pub(crate) mod cookie;
 mod discard;
 pub(crate) mod dynamic;
+pub(crate) mod excerpt;
 pub(crate) mod exchange;
 pub(crate) mod expect;
 mod export;

@@ -10,7 +10,7 @@ use url::Url;
 
 use super::auth::Auth;
 use super::dynamic::Dynamic;
-use super::expect::Conditions;
+use super::expect::{Conditions, Statuses};
 use super::keep::is_repeatable;
 use super::request::Request;
 use super::{BodyRule, Http};
@@ -35,7 +35,7 @@ impl HttpCheck {
 #[derive(Clone)]
 pub(crate) struct PreparedHttp {
     pub(crate) request: Box<[u8]>,
-    pub(crate) status: Box<[(u16, u16)]>,
+    pub(crate) status: Statuses,
     pub(crate) conditions: Option<Arc<Conditions>>,
     pub(crate) max_body: u32,
     pub(crate) redirects: u8,
@@ -77,7 +77,7 @@ impl Preparer<'_> {
         self.hide_secrets(http, &request);
         let prepared = PreparedHttp {
             request,
-            status: http.expect.status.clone(),
+            status: Statuses::new(&http.expect.status),
             conditions,
             max_body: http.max_body,
             redirects: http.redirects,

@@ -6,6 +6,7 @@
 
 mod chunked;
 mod head;
+mod start;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ use net::ProbeError;
 use super::content::Content;
 use chunked::Chunk;
 use head::{Framing, check_beginning, has_stream_type, lenient, not_http, repair};
+pub(crate) use start::Sampling;
 
 /// The size limit of a head, including interim responses. Browsers have the same limit.
 pub(crate) const HEAD_MAX: usize = 256 << 10;
@@ -81,6 +83,12 @@ pub(crate) struct Response {
     is_1_1: bool,
     persistent: bool,
     surplus: bool,
+    /// Which responses may become an excerpt. `None` if this is not the response of a target.
+    sampling: Option<Sampling>,
+    /// Whether the start of a discarded body is stored.
+    keeps_start: bool,
+    /// Whether the check has its result, and reads on only for the excerpt.
+    is_overdue: bool,
     /// The memory reserved for a large body.
     pub(crate) reservation: Option<tokio::sync::OwnedSemaphorePermit>,
 }
@@ -111,6 +119,9 @@ impl Response {
             is_1_1: false,
             persistent: false,
             surplus: false,
+            sampling: None,
+            keeps_start: false,
+            is_overdue: false,
             reservation: None,
         }
     }
@@ -247,7 +258,7 @@ impl Response {
 
     /// Whether the connection can be used for another request.
     pub(crate) fn is_reusable(&self) -> bool {
-        self.stage == Stage::Done && self.persistent && !self.surplus
+        self.stage == Stage::Done && self.persistent && !self.surplus && !self.is_overdue
     }
 
     /// The raw values of the header `name`; empty if the head was not stored.
@@ -322,7 +333,7 @@ impl Response {
     const fn wants_head(&self) -> bool {
         let is_redirect = matches!(self.status, 300..400);
         !matches!(self.stage, Stage::Head)
-            && (self.options.head || (self.options.redirect && is_redirect))
+            && (self.options.head || self.keeps_start || (self.options.redirect && is_redirect))
     }
 
     fn parse_head(&mut self, head: &[u8]) -> Result<(), ProbeError> {
@@ -384,7 +395,8 @@ impl Response {
         self.status = status;
         self.is_endless = matches!(self.stage, Stage::Chunked(_) | Stage::UntilClose)
             && has_stream_type(parsed.headers);
-        if self.options.body.is_stored() {
+        self.keeps_start = self.may_fail();
+        if self.options.body.is_stored() || self.keeps_start {
             let content = Content::of(parsed.headers);
             self.content = (content != Content::default()).then(|| Box::new(content));
         }
@@ -408,6 +420,8 @@ impl Response {
         self.check_size(self.body_bytes)?;
         if self.options.body.is_stored() {
             self.body.extend_from_slice(part);
+        } else if self.keeps_start {
+            self.keep_start(part);
         }
         Ok(())
     }

@@ -12,8 +12,8 @@ use super::discard::STREAM_TIMEOUT;
 use super::expect::check_status;
 use super::idle::Connection;
 use super::prepare::PreparedHttp;
-use super::response::{Body, ReadOptions, Response};
-use super::{exchange, follow, http2, keep, redirect};
+use super::response::{Body, ReadOptions, Response, Sampling};
+use super::{excerpt, exchange, follow, http2, keep, redirect};
 use crate::Run;
 
 /// A larger request needs several packets, so Nagle's algorithm is disabled for it.
@@ -52,6 +52,7 @@ pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeE
 
 /// Sends the request, follows redirects if configured, and evaluates the final response.
 async fn request(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {
+    excerpt::forget(run);
     let reused = match http.keep_alive {
         true => Box::pin(keep::reuse(run, http)).await,
         false => None,
@@ -64,11 +65,14 @@ async fn request(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {
         return Box::pin(follow::check(run, http, response)).await;
     }
     run.trace.record_status(response.status());
-    check_status(&http.status, response.status())?;
-    match &http.conditions {
-        Some(conditions) => Box::pin(conditions.check(run, &Arc::new(response))).await,
-        None => Ok(()),
-    }
+    check_status(&http.status, response.status())
+        .inspect_err(|_| excerpt::record(run, &http.request, &response))?;
+    let Some(conditions) = &http.conditions else {
+        return Ok(());
+    };
+    let response = Arc::new(response);
+    let result = Box::pin(conditions.check(run, &response)).await;
+    result.inspect_err(|_| excerpt::record(run, &http.request, &response))
 }
 
 /// Connects to the target and returns the response to its prepared request.
@@ -80,7 +84,7 @@ pub(crate) async fn over_new_connection(
     let secure = secure.filter(|_| run.options.starts_secure);
     let no_delay = http.request.len() > PACKET_SIZE;
     let socket = connect(run, &run.options.endpoint, secure, no_delay).await?;
-    let mut response = Response::new(http.read_options());
+    let mut response = http.response(http.read_options());
     if run.options.proxy.is_some() || http2::is_negotiated(&socket) {
         let origin = &run.options.endpoint;
         Box::pin(exchange::once(
@@ -124,6 +128,15 @@ pub(crate) async fn send_and_keep(
 }
 
 impl PreparedHttp {
+    /// An empty response that keeps enough for an excerpt if the check may fail with it.
+    pub(crate) fn response(&self, options: ReadOptions) -> Response {
+        let conditions = self.conditions.as_ref();
+        Response::new(options).sampled(Sampling {
+            expected: self.status.clone(),
+            has_header_rules: conditions.is_some_and(|c| c.needs_head()),
+        })
+    }
+
     /// The parts of a response that the check needs.
     pub(crate) fn read_options(&self) -> ReadOptions {
         let conditions = self.conditions.as_ref();
@@ -135,9 +148,14 @@ impl PreparedHttp {
             body: match (needs_body, self.is_stream) {
                 (true, _) => Body::Store,
                 (false, true) => Body::Stream,
-                (false, false) => {
-                    Body::Skip(self.status.iter().map(|it| it.1).max().unwrap_or(299))
-                }
+                (false, false) => Body::Skip(
+                    self.status
+                        .ranges()
+                        .iter()
+                        .map(|it| it.1)
+                        .max()
+                        .unwrap_or(299),
+                ),
             },
             max_body: self.max_body,
         }

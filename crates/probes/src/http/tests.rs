@@ -1,6 +1,7 @@
 //! HTTP checks against local servers.
 
 mod dynamic;
+mod excerpt;
 mod fallback;
 mod keep;
 mod oauth2;

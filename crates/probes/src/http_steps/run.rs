@@ -7,14 +7,13 @@ use net::{ConnectOptions, ProbeError};
 use super::Step;
 use super::capture::{Extractor, extract_all};
 use super::placeholder::{self, Filler, Values};
+use crate::http::cookie::SECRET_COOKIE_MIN;
 use crate::http::dynamic::Dynamic;
+use crate::http::excerpt;
 use crate::http::follow::Session;
 use crate::http::request::Request;
-use crate::http::response::Body;
+use crate::http::response::{Body, Response};
 use crate::{Preparer, Run};
-
-/// Shorter cookie values are settings rather than session ids.
-const SECRET_COOKIE_MIN: usize = 8;
 
 pub(crate) struct PreparedStep {
     name: Arc<str>,
@@ -56,13 +55,19 @@ pub(super) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), Pro
     let (mut session, mut values) = (Session::default(), Values::new());
     for step in steps {
         run.trace.remarks().step = Some(Arc::clone(&step.name));
+        excerpt::forget(run);
         let earlier = run.trace.begin_step();
         let run = &run.with_options(&step.options);
         let result = step.send(run, &mut session, &values).await;
         // An error may quote the response, so its secrets are collected even after a failure.
         hide_cookies(run, &session);
-        let captured = step.capture(run, &mut session, &mut values).await;
-        result.and(captured)?;
+        let response = session.last.take();
+        let captured = step.capture(run, response.as_ref(), &mut values).await;
+        result?;
+        if let (Err(_), Some(response)) = (&captured, &response) {
+            excerpt::record(run, &step.http.request.bytes(), response);
+        }
+        captured?;
         run.trace
             .check_latency_since(earlier, step.http.base.slowest)?;
     }
@@ -115,14 +120,13 @@ impl PreparedStep {
     async fn capture(
         &self,
         run: &Run<'_>,
-        session: &mut Session,
+        response: Option<&Arc<Response>>,
         values: &mut Values,
     ) -> Result<(), ProbeError> {
-        let response = session.last.take();
         let Some(response) = response.filter(|_| !self.extractors.is_empty()) else {
             return Ok(());
         };
-        let results = extract_all(run, &self.extractors, response).await?;
+        let results = extract_all(run, &self.extractors, Arc::clone(response)).await?;
         let mut first = Ok(());
         for (extractor, result) in self.extractors.iter().zip(results) {
             first = first.and(result.map(|value| {

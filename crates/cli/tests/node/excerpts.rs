@@ -1,0 +1,39 @@
+//! The excerpt of a failing response reaches the incident, and only callers with a token.
+
+use serde_json::json;
+
+use crate::support::client::TOKEN;
+use crate::support::http::{Server, response};
+use crate::support::node::Node;
+use crate::support::webhook::Webhook;
+
+#[test]
+fn only_a_caller_with_a_token_sees_the_excerpt() {
+    let server = Server::start(|_| response(503, "text/plain", "database pool exhausted"));
+    let (webhook, hook) = Webhook::start();
+    let node = Node::start(&format!(
+        "alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]
+targets: [{{ name: shop, fall: 1, http: '{}', labels: {{ status_page: 'true' }} }}]
+",
+        server.url
+    ));
+    node.wait("the excerpt", || {
+        let request = ureq::get(node.url("/v1/incidents"));
+        let response = request.header("Authorization", format!("Bearer {TOKEN}"));
+        let text = response.call().unwrap().body_mut().read_to_string();
+        text.unwrap().contains(r#""database pool exhausted""#)
+    });
+    node.wait("a notification", || !webhook.messages().is_empty());
+
+    let mut outputs = vec![json!(webhook.messages()).to_string(), node.log()];
+    outputs.push(node.cli(&["events"]).out);
+    for path in "/ /incidents /targets/shop /status /metrics /v1/incidents /v1/targets \
+                 /v1/targets/shop /v1/alerts"
+        .split(' ')
+    {
+        outputs.push(node.try_get(path).expect("a response").text);
+    }
+    for output in outputs {
+        assert!(!output.contains("pool exhausted"), "{output}");
+    }
+}
