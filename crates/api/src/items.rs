@@ -23,7 +23,8 @@ pub struct Item {
     /// An item from a config file is read-only, and overrides one of the same name from the API.
     #[schemars(extend("enum" = ["file", "api"]))]
     pub source: String,
-    /// The keys of the item in the config file, with *** in place of values that may be secrets.
+    /// The keys of the item in the config file, with *** in place of values that may be secrets. Without a
+    /// token, a sink has only the key of its kind.
     pub settings: Map<String, Value>,
     /// null for an item from a config file.
     pub updated_at: Option<Time>,

@@ -2,10 +2,13 @@
 //!
 //! They use the same parsers as the config file, but cannot read this node's files or environment.
 
+pub mod sink;
+
 use std::sync::Arc;
 
 use config_reader::{ConfigError, Decoder, Key, Kind, Node, Position, escape};
 use model::section::{Item, MAINTENANCE};
+use notify::config::Source;
 use serde_json::Value;
 
 use crate::shared::{ALERTS, Resolved, STATUS_PAGE, Tree};
@@ -19,12 +22,14 @@ pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, 
         status_page::read(&mut decoder, node).map(|page| Resolved::Page(Arc::new(page)))
     } else {
         set_name(&mut decoder, &mut node, name);
-        let kind = Kind::List(vec![node]);
         match section {
-            ALERTS => (notify::config::sinks(&mut decoder, Node { at, kind }).pop())
+            ALERTS => sink::read(&mut decoder, node, Source::Store)
                 .map(|sink| Resolved::Sink(Box::new(sink))),
-            MAINTENANCE => (notify::config::windows(&mut decoder, Node { at, kind }).pop())
-                .map(|window| Resolved::Window(Box::new(window))),
+            MAINTENANCE => {
+                let kind = Kind::List(vec![node]);
+                (notify::config::windows(&mut decoder, Node { at, kind }).pop())
+                    .map(|window| Resolved::Window(Box::new(window)))
+            }
             _ => decoder.fail(at, format!("this version has no section '{section}'")),
         }
     };
@@ -91,14 +96,11 @@ pub fn settings_of(section: &str, item: &Item) -> Value {
     Tree::Map(fields).into_json()
 }
 
-/// Hides the values of an API item that may be secrets, by the rules that apply to config files.
+/// Hides the values of an API item that may be secrets.
 #[must_use]
 pub fn without_secrets(section: &str, settings: &Value) -> Value {
-    match Tree::of(&node_of(settings)) {
-        Tree::Map(mut fields) if section == ALERTS => {
-            crate::shared::literals::visit(section, &mut fields, &mut |it| *it = Tree::Withheld(0));
-            Tree::Map(fields).into_json()
-        }
+    match section {
+        ALERTS => sink::secrets::hidden(settings),
         _ => settings.clone(),
     }
 }

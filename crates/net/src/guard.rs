@@ -1,12 +1,18 @@
-//! Restricts the addresses of API targets, and of discovered targets whose source has an allow-list.
+//! Restricts the addresses of API targets and sinks, and of discovered targets whose source has an allow-list.
 //!
 //! The check runs after resolution, for every connection and redirect, so a name that resolves to
 //! loopback is denied too. Targets from files are exempt.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
+use base::Duration;
 use ipnet::IpNet;
+
+use crate::resolver::lookup_host;
+
+/// How long [`Guard::check_host`] waits for a name server.
+const LOOKUP_MAX: Duration = Duration::from_secs(2);
 
 /// The origin of a target, which determines the addresses that it may reach.
 #[derive(Clone, Debug)]
@@ -70,6 +76,44 @@ impl Guard {
             return None;
         }
         range_of(inner.map_or(address, IpAddr::V4)).or(self.is_exclusive.then_some("not allowed"))
+    }
+
+    /// Like [`Self::denies`]. The error ends with the config line that also allows `address`.
+    pub fn check(&self, address: IpAddr) -> Result<(), String> {
+        let Some(range) = self.denies(address) else {
+            return Ok(());
+        };
+        let needed = IpNet::from(embedded(address).map_or(address, IpAddr::V4));
+        let networks = self.allow.iter().chain([&needed]).map(|net| match net {
+            IpNet::V4(_) => net.to_string(),
+            IpNet::V6(_) => format!("\"{net}\""),
+        });
+        Err(format!(
+            "{address} is a restricted address ({range}); to allow it, set this in the config file \
+             and reload: api: {{ allow_targets: [{}] }}",
+            Vec::from_iter(networks).join(", ")
+        ))
+    }
+
+    /// Fails like [`Self::check`] if `host`, a name or an IP address, has only denied addresses.
+    ///
+    /// This reports a mistake early, but does not replace the check of each connection: a name
+    /// that cannot be resolved passes.
+    pub async fn check_host(&self, host: &str) -> Result<(), String> {
+        let found = tokio::time::timeout(LOOKUP_MAX, lookup_host(host, 0)).await;
+        let found = found.ok().and_then(Result::ok).unwrap_or_default();
+        self.allowed_of(found).map(drop)
+    }
+
+    /// Removes the denied addresses. Fails if that leaves none.
+    pub(crate) fn allowed_of(&self, mut all: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
+        // Local servers are more likely to listen on IPv4.
+        let preferred = all.iter().map(SocketAddr::ip).min_by_key(IpAddr::is_ipv6);
+        all.retain(|it| self.denies(it.ip()).is_none());
+        if let Some(denied) = preferred.filter(|_| all.is_empty()) {
+            self.check(denied)?;
+        }
+        Ok(all)
     }
 }
 
@@ -147,6 +191,14 @@ mod tests {
         ] {
             assert_eq!(denied(address), None, "{address}");
         }
+    }
+
+    #[test]
+    fn the_suggested_line_keeps_the_allowed_ranges() {
+        let guard = Guard::opening(vec!["fe80::/10".parse().unwrap()]);
+        let error = guard.check("::ffff:127.0.0.1".parse().unwrap());
+        let line = r#"api: { allow_targets: ["fe80::/10", 127.0.0.1/32] }"#;
+        assert!(error.unwrap_err().ends_with(line));
     }
 
     #[test]

@@ -31,7 +31,7 @@ use tokio_rustls::TlsConnector;
 use url::{Position, Url};
 
 use crate::resolver::lookup_host;
-use crate::{Alpn, Tls, lock, tls, to_base64};
+use crate::{Alpn, Guard, Tls, lock, tls, to_base64};
 
 pub use route::{Proxy, Route};
 
@@ -66,6 +66,8 @@ pub struct HttpClient {
     /// The last known addresses of each host.
     known: Arc<Mutex<Addresses>>,
     may_have_sent: AtomicBool,
+    /// Set for a sink that was created through the API.
+    guard: Option<Guard>,
 }
 
 type Addresses = HashMap<(String, u16), Vec<SocketAddr>>;
@@ -78,6 +80,7 @@ impl HttpClient {
         Self {
             known: Arc::default(),
             may_have_sent: AtomicBool::new(false),
+            guard: None,
         }
     }
 
@@ -87,6 +90,26 @@ impl HttpClient {
         Self {
             known: Arc::clone(&self.known),
             may_have_sent: AtomicBool::new(false),
+            guard: self.guard.clone(),
+        }
+    }
+
+    /// Restricts the client to the addresses that `guard` allows, and denies it this node's files.
+    #[must_use]
+    pub fn restricted(self, guard: Option<Guard>) -> Self {
+        Self { guard, ..self }
+    }
+
+    /// Whether [`Self::restricted`] applies.
+    pub const fn is_restricted(&self) -> bool {
+        self.guard.is_some()
+    }
+
+    /// Fails if the client is restricted and the TLS options name files.
+    pub fn check_files(&self, tls: Option<&Tls>) -> Result<(), String> {
+        match self.is_restricted() && tls.is_some_and(Tls::reads_files) {
+            true => Err("a sink that was created through the API cannot read files".to_owned()),
+            false => Ok(()),
         }
     }
 
@@ -131,6 +154,7 @@ impl HttpClient {
         outgoing: &HttpRequest,
     ) -> Result<(Box<dyn Stream>, Request<String>), String> {
         let (url, route) = (&outgoing.url, &outgoing.route);
+        self.check_files(route.tls.as_ref())?;
         let Some(proxy) = route.proxy_for(url) else {
             let request = request(outgoing, None)?;
             let stream = self.connect(url).await?;
@@ -138,7 +162,12 @@ impl HttpClient {
         };
         let is_told = route::forwards_requests(&proxy, url);
         let request = request(outgoing, is_told.then_some(&proxy))?;
-        let stream = self.to_proxy(&proxy).await?;
+        self.check_proxied(url).await?;
+        let stream = match route.proxy {
+            // The node's operator chose this proxy, so it may have any address.
+            Proxy::FromEnvironment => self.for_delivery().restricted(None).to_proxy(&proxy).await,
+            _ => self.to_proxy(&proxy).await,
+        }?;
         if is_told {
             return Ok((stream, request));
         }
@@ -146,11 +175,31 @@ impl HttpClient {
         // Unlike with `socks5h`, the client resolves the name.
         if proxy.uri().scheme_str() == Some("socks5") {
             let found = self.resolve(url.host_str().unwrap_or_default(), 0).await?;
+            let found = self.allowed_of(found)?;
             let replaced = destination.set_ip_host(found[0].ip());
             replaced.map_err(|()| "the URL has no host")?;
         }
         let stream = route::tunnel(proxy, stream, destination).await?;
         Ok((secured(url, stream, route).await?, request))
+    }
+
+    /// A proxy may choose any address of the destination, so the guard must allow all of them.
+    async fn check_proxied(&self, url: &Url) -> Result<(), String> {
+        let Some(guard) = &self.guard else {
+            return Ok(());
+        };
+        let found = self.resolve(url.host_str().unwrap_or_default(), 0).await;
+        let found = found.map_err(|why| {
+            format!("{why}; if only the proxy can resolve it, define the sink in the config file")
+        })?;
+        found.iter().try_for_each(|it| guard.check(it.ip()))
+    }
+
+    fn allowed_of(&self, addresses: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
+        match &self.guard {
+            Some(guard) => guard.allowed_of(addresses),
+            None => Ok(addresses),
+        }
     }
 
     async fn to_proxy(&self, proxy: &Intercept) -> Result<Box<dyn Stream>, String> {
@@ -173,7 +222,7 @@ impl HttpClient {
     /// Connects to the first address of `host` that accepts.
     pub async fn connect_to(&self, host: &str, port: u16) -> Result<TcpStream, String> {
         let mut last = format!("'{host}' has no address");
-        for address in self.resolve(host, port).await? {
+        for address in self.allowed_of(self.resolve(host, port).await?)? {
             match tokio::time::timeout(CONNECT, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => return Ok(stream),
                 Ok(Err(error)) => last = format!("{address}: {error}"),

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use base::Duration;
-use config_reader::decode::{Decoder, one_of};
+use config_reader::decode::{Decoder, Fields, one_of};
 use config_reader::error::quote;
 use config_reader::yaml::Node;
 use model::alerting::{Matcher, Sink, Subscriptions};
@@ -24,6 +24,22 @@ pub(crate) const NO_STATES: Subscriptions = Subscriptions {
     warning: false,
 };
 
+/// Where the settings of a sink come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A config file.
+    File,
+    /// A request to the API.
+    Request,
+    /// An earlier request, which was validated then. Templates are not rendered again, because that is slow.
+    Store,
+}
+
+/// The keys that select a kind of sink.
+pub fn kinds() -> impl Iterator<Item = &'static str> {
+    KINDS.iter().map(|kind| kind.name)
+}
+
 /// Reads the `alerts` section. Errors go to `decoder`.
 pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
     let at = node.at;
@@ -35,7 +51,7 @@ pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
     let mut sinks: Vec<SinkConfig> = Vec::new();
     for item in items {
         let at = item.at;
-        if let Some(new) = sink(decoder, item) {
+        if let Some(new) = sink(decoder, item, Source::File) {
             if sinks.iter().any(|other| other.sink.name == new.sink.name) {
                 let name = quote(&new.sink.name);
                 decoder.error(at, format!("two sinks are named {name}; rename one"));
@@ -46,7 +62,8 @@ pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
     sinks
 }
 
-fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
+/// Reads one entry of `alerts`.
+pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option<SinkConfig> {
     let (at, before) = (node.at, decoder.errors.count());
     let mut fields = decoder.fields("an entry of 'alerts'", node)?;
     let name = fields.read(decoder, "name", name);
@@ -57,23 +74,21 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
         && ["states", "match", "after", "remind"]
             .iter()
             .any(|key| fields.has(key));
-    let mut sink = Sink::new(name.as_deref().unwrap_or("unnamed"));
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
-    if let Some(node) = fields.take("states") {
-        sink.subscriptions = states(decoder, node);
-    }
-    if let Some(after) = fields.read(decoder, "after", duration_or_zero) {
-        sink.after = after;
-    }
-    sink.remind = fields.read(decoder, "remind", Decoder::duration);
-    if let Some(node) = fields.take("match") {
-        sink.of = matchers(decoder, node);
-    }
+    let mut sink = filter(decoder, &mut fields, name.as_deref().unwrap_or("unnamed"));
     let route = net::http_client::route::route(decoder, &mut fields);
     let mut given = KINDS.iter().filter(|kind| fields.has(kind.name));
     let (Some(kind), None) = (given.next(), given.next()) else {
-        let names = one_of(&Vec::from_iter(KINDS.iter().map(|kind| kind.name)));
-        decoder.error(at, format!("a sink needs exactly one of {names}"));
+        // A misspelled kind is reported as an unknown key, which gives a suggestion.
+        let (before, names) = (decoder.errors.count(), Vec::from_iter(kinds()));
+        kinds().for_each(|kind| drop(fields.take(kind)));
+        fields.finish(decoder, &[]);
+        if decoder.errors.count() == before {
+            decoder.error(
+                at,
+                format!("a sink needs exactly one of {}", one_of(&names)),
+            );
+        }
         return None;
     };
     sink.deadline = timeout.unwrap_or(kind.timeout);
@@ -84,6 +99,8 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
         sink,
         route,
         every: None,
+        hosts: Vec::new(),
+        source,
     };
     let settings = fields.take(kind.name)?;
     crate::lint::placeholders(&mut parser, &settings, false);
@@ -99,13 +116,33 @@ fn sink(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<SinkConfig> {
     } else if parser.sink.remind.is_some() && parser.sink.repeat.is_some() {
         parser.warn("Alertmanager decides about reminders; remove 'remind' from");
     }
-    let Parser { sink, every, .. } = parser;
+    let Parser {
+        sink, every, hosts, ..
+    } = parser;
     fields.finish(decoder, &[]);
     (decoder.errors.count() == before).then_some(SinkConfig {
         sink,
         channel: channel?,
         every,
+        hosts,
+        is_restricted: source != Source::File,
     })
+}
+
+/// Reads the keys that decide which alerts a sink receives, and when.
+pub fn filter(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, name: &str) -> Sink {
+    let mut sink = Sink::new(name);
+    if let Some(node) = fields.take("states") {
+        sink.subscriptions = states(decoder, node);
+    }
+    if let Some(after) = fields.read(decoder, "after", duration_or_zero) {
+        sink.after = after;
+    }
+    sink.remind = fields.read(decoder, "remind", Decoder::duration);
+    if let Some(node) = fields.take("match") {
+        sink.of = matchers(decoder, node);
+    }
+    sink
 }
 
 /// Reads the name of a sink or maintenance window.

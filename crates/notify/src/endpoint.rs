@@ -112,6 +112,16 @@ impl Endpoint {
         self.route.server_for(&self.url)
     }
 
+    /// The host of the URL, and that of a configured proxy.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = String> {
+        let proxy = match &self.route.proxy {
+            Proxy::Url(proxy) => Url::parse(proxy.expose()).ok(),
+            Proxy::None | Proxy::FromEnvironment => None,
+        };
+        let urls = [self.url.clone()].into_iter().chain(proxy);
+        urls.filter_map(|url| url.host_str().map(str::to_owned))
+    }
+
     fn check_headers(&self) -> Result<(), String> {
         self.headers.iter().try_for_each(|(name, value)| {
             let invalid = "invalid header name in 'headers'; use letters, digits and '-'";
@@ -152,10 +162,8 @@ impl Endpoint {
         for value in headers.chain(&self.redacted) {
             secrets.add(value.expose());
         }
-        if let Proxy::Url(proxy) = &self.route.proxy
-            && let Ok(url) = proxy.expose().parse()
-        {
-            secrets.add_url(&url);
+        if let Some(login) = self.route.proxy_login(&self.url) {
+            secrets.add(login.expose());
         }
         secrets
     }

@@ -9,6 +9,7 @@ use config_reader::yaml::Node;
 use model::alerting::{Answer, Message, Sink};
 use net::http_client::{HttpClient, Route};
 
+use crate::config::Source;
 use crate::endpoint::Endpoint;
 use crate::{Channel, Origin};
 
@@ -51,12 +52,15 @@ pub(crate) struct Parser<'a, 'e> {
     /// The keys `proxy` and `tls`, if either is set. A kind must use or reject them.
     pub(crate) route: Option<Route>,
     pub(crate) every: Option<Duration>,
+    pub(crate) hosts: Vec<String>,
+    pub(crate) source: Source,
 }
 
 impl Parser<'_, '_> {
     /// Notes that the sink is reached through `endpoint`.
     pub(crate) fn connects_to(&mut self, endpoint: &Endpoint) {
         self.sink.servers.extend(endpoint.server().map(Arc::from));
+        self.hosts.extend(endpoint.hosts());
         if endpoint.url.scheme() == "http" && self.route.as_ref().is_some_and(|it| it.tls.is_some())
         {
             self.warn(UNUSED_TLS);

@@ -51,6 +51,10 @@ pub struct SinkConfig {
     pub channel: Channel,
     /// The ping interval, if the sink is a dead man's switch.
     pub every: Option<Duration>,
+    /// The hosts of its servers and of a configured proxy.
+    pub hosts: Vec<String>,
+    /// Whether it was created through the API, and therefore needs a restricted client.
+    pub is_restricted: bool,
 }
 
 impl Alerting {

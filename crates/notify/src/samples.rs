@@ -6,9 +6,16 @@ use base::Wall;
 use model::State;
 use model::alerting::{Act, Condition, End, Item, Kind, Message, Subject};
 
+/// No check fails for this reason, so it identifies a test.
+const TEST_REASON: &str = "this is only a test";
+
+pub(crate) fn is_test(item: &Item) -> bool {
+    *item.subject.reason == *TEST_REASON
+}
+
 /// A test notification. Its key is derived from `now`, so each test is a separate incident.
 pub fn test_message(sink: &str, now: Wall) -> Message {
-    let mut subject = Subject::example("roundsman test", State::Down, "this is only a test");
+    let mut subject = Subject::example("roundsman test", State::Down, TEST_REASON);
     subject.since = now;
     let mut item = item(subject, Kind::Outage, None);
     item.group = now.0.unsigned_abs();

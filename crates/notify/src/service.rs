@@ -78,6 +78,26 @@ impl<'m> Content<'m> {
     pub(crate) fn fit<T>(&self, build: impl Fn(&str) -> T, fits: impl Fn(&T) -> bool) -> T {
         build(&fitted(self.items, self.now, |text| fits(&build(text))))
     }
+
+    /// Like [`Self::fit`], for a chat message that begins with the title. The text about one target
+    /// begins with it too, so `build` receives only the rest, with a final line break unless it is empty.
+    pub(crate) fn fit_below_title<T>(
+        &self,
+        build: impl Fn(&str) -> T,
+        fits: impl Fn(&T) -> bool,
+    ) -> T {
+        let below = |text: &str| {
+            let rest = text.strip_prefix(&self.title).map_or(text, |rest| {
+                let rest = rest.trim_start_matches([':', ';', ',', ' ']);
+                rest.trim_start_matches('\n')
+            });
+            build(&format!(
+                "{rest}{}",
+                if rest.is_empty() { "" } else { "\n" }
+            ))
+        };
+        self.fit(below, fits)
+    }
 }
 
 /// A [`Service`] with its endpoint.

@@ -62,6 +62,13 @@ pub(crate) fn send(keys: &str) -> Answer {
     deliver(keys, &test_message("s", Wall(60_000)))
 }
 
+/// A message about one outage.
+fn outage() -> Message {
+    let subject = Subject::example("web", State::Down, "refused");
+    let item = samples::item(subject, Kind::Outage, None);
+    samples::message("s", Act::Begins, vec![item])
+}
+
 /// The body of the last request to `server`.
 fn received(server: &Recorder) -> Value {
     serde_json::from_str(server.last().split_once("\r\n\r\n").unwrap().1).unwrap()
@@ -110,6 +117,30 @@ fn a_program_receives_the_message_and_its_exit_status_is_the_result() {
     }
 }
 
+/// The parser of API items rejects these settings too.
+#[test]
+fn a_restricted_client_runs_no_program_and_reads_no_file() {
+    let ca = TempFile::new(Identity::new(&params("hooks"), None).pem);
+    let tls = format!("tls: {{ ca_file: '{ca}' }}");
+    let server = closed_port();
+    let client = Arc::new(HttpClient::new().restricted(Some(net::Guard::default())));
+    let mail = format!("mail: {{ server: '{server}', from: a@example.org, to: b@example.org }}");
+    for (keys, expected) in [
+        ("exec: ['true']".to_owned(), "cannot run programs"),
+        (
+            format!("{tls}, slack: 'https://{server}/'"),
+            "cannot read files",
+        ),
+        (format!("{tls}, {mail}"), "cannot read files"),
+        (mail, "allow_targets: [127.0.0.1/32]"),
+    ] {
+        let channel = parse(&keys).unwrap().channel;
+        let answer = block_on(channel.deliver(&outage(), &origin(), &client));
+        let is_expected = matches!(&answer, Answer::Refused(why) if why.contains(expected));
+        assert!(is_expected, "{keys}: {answer:?}");
+    }
+}
+
 #[test]
 fn invalid_sinks_and_templates_are_config_errors() {
     assert!(parse_list("[{ webhook: 'http://x/' }]").is_err());
@@ -117,6 +148,10 @@ fn invalid_sinks_and_templates_are_config_errors() {
         ("webhook: { url: 'h://x' }", "starts with http://"),
         ("webhook: { url: 'http://x/', body: '{{ x }}' }", "template"),
         ("after: 0s", "exactly one of"),
+        (
+            "email: { server: x }",
+            "unknown key 'email'; did you mean 'mail'?",
+        ),
         ("slack: 'http://x/', discord: 'http://x/'", "exactly one of"),
         ("slack: 'ftp://x/'", "starts with http://"),
         ("gotify: { url: 'http://x/' }", "'token'"),
@@ -156,15 +191,15 @@ fn a_recovery_states_the_duration() {
 
 #[test]
 fn a_reminder_differs_from_a_new_outage() {
-    let mut message = test_message("s", Wall(60_000));
+    let mut message = outage();
     message.items[0].times = 3;
     let title = title(&message.items, Wall(60_000 + 7_200_000));
-    assert_eq!(title, "roundsman test is still down after 2h (reminder 3)");
+    assert_eq!(title, "web is still down after 2h (reminder 3)");
 }
 
 #[test]
 fn a_large_group_names_the_common_cause_and_lists_only_some_targets() {
-    let mut message = test_message("s", Wall(60_000));
+    let mut message = outage();
     let mut item = message.items.remove(0);
     let subject = Arc::make_mut(&mut item.subject);
     subject.address = "http://10.0.0.9:80/healthz".into();

@@ -10,6 +10,7 @@ use model::{Reason, State};
 use serde_json::{Value, json};
 
 use crate::layout::{shortened, text};
+use crate::samples::is_test;
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;
@@ -89,6 +90,7 @@ pub(crate) const fn noun(subject: &Subject) -> &'static str {
 pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
     let page = &origin.page;
     match items {
+        [only] if is_test(only) => format!("{page}/notifications"),
         [only] if !only.subject.is_node => {
             format!("{page}/targets/{}", encode_target(&only.subject.name))
         }
@@ -245,6 +247,9 @@ fn lost_zones(item: &Item) -> Option<&str> {
 }
 
 fn headline(item: &Item, now: Wall, width: usize) -> String {
+    if is_test(item) {
+        return "Test notification".to_owned();
+    }
     let name = &item.subject.name;
     let lasted = format_duration(lasted(item, now));
     if let Some((_, end)) = item.ended {
@@ -364,7 +369,9 @@ pub(crate) fn has_reason(item: &Item) -> bool {
 /// An item in one line, with at most `width` bytes of the first line of its detail.
 pub(crate) fn line(item: &Item, now: Wall, width: usize) -> String {
     let mut line = headline(item, now, width);
-    if by_zone(item).is_some() {
+    if is_test(item) {
+        line.push_str(": roundsman can deliver notifications here.");
+    } else if by_zone(item).is_some() {
         line.push_str(&format!(", since {}", format_time(item.began)));
     } else if has_reason(item) {
         let subject = &item.subject;

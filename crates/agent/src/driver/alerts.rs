@@ -24,6 +24,14 @@ impl Driver {
             self.handle
                 .meters
                 .has_sinks(alerting.sinks.iter().map(|way| &*way.sink.name));
+            // Earlier attempts say nothing about a sink that has a new destination.
+            let before = self.dispatcher.alerting();
+            self.handle.applied.deliveries.retain(|name| {
+                let [old, new] = [&*before, &alerting]
+                    .map(|all| all.sinks.iter().find(|way| *way.sink.name == *name));
+                old.zip(new)
+                    .is_some_and(|(old, new)| old.channel == new.channel)
+            });
             self.dispatcher.configure(alerting);
             self.plan(true);
         }
@@ -48,7 +56,9 @@ impl Driver {
     }
 
     /// Sends a test notification, or explains why this node cannot.
-    pub(super) fn test_sink(&self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
+    pub(super) fn test_sink(&mut self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
+        // The sink may have been stored in this turn.
+        self.apply_sections();
         let item = self.handle.applied.get(ALERTS, sink);
         let item = item.filter(|_| self.sections.elsewhere.iter().any(|name| **name == *sink));
         let Some(item) = item else {
@@ -63,7 +73,12 @@ impl Driver {
     pub(super) fn test_connection(&self, server: Arc<str>) {
         let (name, queue) = (Arc::clone(&server), self.queue.clone());
         let done = move |result| drop(queue.send(Message::Connected(name, result)));
-        self.dispatcher.test_connection(server, done);
+        let alerting = self.dispatcher.alerting();
+        let mut from_files = alerting.sinks.iter().filter(|way| !way.is_restricted);
+        let is_trusted = from_files.any(|way| way.sink.servers.contains(&server))
+            || self.handle.settings.load().uplink.contains(&server);
+        let guard = (!is_trusted).then(|| self.handle.sink_guard());
+        self.dispatcher.test_connection(server, guard, done);
     }
 
     pub(super) fn alert(&self, alert: Box<Alert>) {

@@ -11,8 +11,9 @@ use arc_swap::ArcSwap;
 use base::{Duration, Wall};
 use health::Connection;
 use health::alerting::{Answer, Message};
+use net::Guard;
 use net::http_client::HttpClient;
-use notify::{Alerting, Origin, recovery_of, test_message};
+use notify::{Alerting, recovery_of, test_message};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior};
@@ -93,9 +94,10 @@ impl Dispatcher {
     pub(crate) fn test_connection(
         &self,
         server: Arc<str>,
+        guard: Option<Guard>,
         done: impl FnOnce(Connection) + Send + 'static,
     ) {
-        let client = Arc::clone(&self.client);
+        let client = self.client.for_delivery().restricted(guard);
         self.runtime.spawn(async move {
             let result = client.test(&server).await;
             tokio::task::spawn_blocking(move || done(result));
@@ -191,7 +193,10 @@ impl Worker {
             .find(|way| way.sink.name == message.sink)
             .cloned();
         let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
-        let (origin, client) = (self.origin(), Arc::new(self.client.for_delivery()));
+        let is_restricted = way.as_ref().is_some_and(|way| way.is_restricted);
+        let guard = is_restricted.then(|| self.handle.sink_guard());
+        let client = Arc::new(self.client.for_delivery().restricted(guard));
+        let origin = self.handle.origin();
         let (worker, message) = (Arc::clone(self), Arc::new(message));
         let (sent, progress) = (Arc::clone(&message), Arc::clone(&client));
         let mut is_stopping = self.is_stopping.subscribe();
@@ -217,14 +222,6 @@ impl Worker {
         });
     }
 
-    fn origin(&self) -> Origin {
-        Origin {
-            node: Arc::clone(&self.handle.identity.name),
-            page: self.handle.page(),
-            now: self.handle.clock.wall(),
-        }
-    }
-
     fn record(&self, message: &Message, answer: &Answer) {
         let sink = &*message.sink;
         let count = message.items.len();
@@ -237,6 +234,8 @@ impl Worker {
             Answer::Later(_, why) => ("postponed", Some(why)),
         };
         self.handle.meters.alerted(sink, result);
+        let deliveries = &self.handle.applied.deliveries;
+        deliveries.record(&message.sink, self.handle.clock.wall(), why);
         match why {
             None => {
                 tracing::info!(event = "notification_delivered", sink, count, act = ?message.act, "alert delivered")

@@ -9,6 +9,7 @@ use arc_swap::ArcSwap;
 use discovery::config::{Discovery, FOUND_BY};
 use health::Definition;
 
+use super::deliveries::Deliveries;
 use super::running::Running;
 
 /// A section, and the name of an item in it.
@@ -22,6 +23,7 @@ pub(crate) struct Applied {
     pub(crate) running: ArcSwap<Running>,
     /// The warnings about the config file that was loaded last.
     pub(crate) config_warnings: ArcSwap<Vec<String>>,
+    pub(crate) deliveries: Deliveries,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
     list_errors: Mutex<BTreeMap<Arc<str>, Option<String>>>,
 }

@@ -29,6 +29,7 @@ mod query;
 mod routes;
 pub(crate) mod session;
 pub(crate) mod silences;
+pub(crate) mod sinks;
 mod target;
 mod targets;
 mod token;
@@ -66,10 +67,11 @@ pub(crate) struct AppState {
     pub(crate) sessions: session::Sessions,
     /// Serializes writes to config items and the UI's writes to targets, so that two forms cannot overwrite each other.
     pub(crate) editing: tokio::sync::Mutex<()>,
-    /// Limits the checks that the UI runs for unsaved targets.
+    /// Limits the concurrent tests of unsaved targets and sinks.
     pub(crate) trials: Arc<Semaphore>,
     /// Limits the concurrent searches of the journal.
     pub(crate) searches: Arc<Semaphore>,
+    pub(crate) survey: sinks::survey::SurveyCache,
     overview: overview::OverviewCache,
     zone_uptimes: metrics::UptimeCache,
     streams: Arc<Semaphore>,
@@ -85,6 +87,7 @@ impl AppState {
             editing: tokio::sync::Mutex::default(),
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             searches: Arc::new(Semaphore::new(2)),
+            survey: sinks::survey::SurveyCache::default(),
             overview: overview::OverviewCache::default(),
             zone_uptimes: metrics::UptimeCache::default(),
             streams: Arc::new(Semaphore::new(streams)),

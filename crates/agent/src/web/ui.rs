@@ -17,6 +17,7 @@ mod layout;
 mod list;
 mod nodes;
 mod notices;
+mod notifications;
 mod options;
 mod overview;
 mod parts;
@@ -70,6 +71,14 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/targets/{name}/edit"          ADMIN   editor::update,
         GET    "/targets/{name}/delete"        ADMIN   editor::confirm,
         POST   "/targets/{name}/delete"        ADMIN   editor::delete,
+        GET    "/notifications"                READ    notifications::show,
+        GET    "/notifications/new"            ADMIN   notifications::editor::new,
+        POST   "/notifications/new"            ADMIN   notifications::editor::create,
+        GET    "/notifications/{name}/edit"    ADMIN   notifications::editor::edit,
+        POST   "/notifications/{name}/edit"    ADMIN   notifications::editor::update,
+        GET    "/notifications/{name}/delete"  ADMIN   notifications::editor::confirm,
+        POST   "/notifications/{name}/delete"  ADMIN   notifications::editor::delete,
+        POST   "/notifications/{name}/test"    OPERATE notifications::test,
         GET    "/sign-in"                      OPEN    sign_in::show,
         POST   "/sign-in"                      OPEN    sign_in::submit,
         POST   "/sign-out"                     READ    sign_in::sign_out,

@@ -24,6 +24,8 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         {
             Some(Role::Admin)
         }
+        (_, "test") if is_under(&["/notifications/"]) => Some(Role::Operate),
+        _ if is_under(&["/notifications/"]) => Some(Role::Admin),
         _ if is_under(&["/notices"]) => Some(Role::Operate),
         ("GET", _) | (_, "probe" | "sign-out") => Some(Role::Read),
         (_, "ack" | "acknowledge" | "silence" | "end-silence" | "pause" | "resume") => {

@@ -1,7 +1,7 @@
 //! The operations on sinks, maintenance windows and the status page settings.
 
 use crate::openapi::Operation;
-use crate::{Item, ItemSettings, Items};
+use crate::{Accepted, Item, ItemSettings, Items};
 
 const READ_ONLY: &str = "The item is defined in a config file, or a node runs an older release.";
 
@@ -46,6 +46,19 @@ pub fn get_sink() -> Operation {
 
 pub fn put_sink() -> Operation {
     named(put("putSink", "Create or replace a sink"))
+}
+
+pub fn test_sink() -> Operation {
+    let operation = Operation::write(
+        "testSink",
+        "Send a test notification without saving the sink",
+    )
+    .body::<ItemSettings>()
+    .json::<Accepted>(200, "The service accepted the notification.")
+    .error(422, "The settings are invalid.")
+    .error(429, "Too many tests are running.")
+    .error(502, "Delivery failed.");
+    named(operation)
 }
 
 pub fn delete_sink() -> Operation {

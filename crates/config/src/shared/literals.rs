@@ -37,16 +37,20 @@ pub(crate) fn visit(
     }
 }
 
-fn visit_value(parent: &str, key: &str, value: &mut Tree, withhold: &mut dyn FnMut(&mut Tree)) {
-    let is_public = match (parent, key) {
+/// Whether the value of `key` in the mapping `parent` is never a secret.
+pub(crate) fn is_public(parent: &str, key: &str) -> bool {
+    match (parent, key) {
         ("headers", _) => is_among("accept content-type user-agent", key),
         ("mail", "user") | ("authorization", "type") | (_, "file") => true,
-        // Templates have no variables, so a key that a receiver wants is written into them.
-        (_, "body") => return withhold(value),
         _ => is_among(PUBLIC_KEYS, key) || key.ends_with("_file"),
-    };
+    }
+}
+
+fn visit_value(parent: &str, key: &str, value: &mut Tree, withhold: &mut dyn FnMut(&mut Tree)) {
     match value {
-        _ if is_public => {}
+        _ if is_public(parent, key) => {}
+        // Templates have no variables, so a key that a receiver wants is written into them.
+        _ if key == "body" && parent != "headers" => withhold(value),
         Tree::Map(fields) => fields
             .iter_mut()
             .for_each(|(inner, value)| visit_value(key, inner, value, withhold)),
@@ -58,7 +62,7 @@ fn visit_value(parent: &str, key: &str, value: &mut Tree, withhold: &mut dyn FnM
     }
 }
 
-fn is_harmless(key: &str, text: &str) -> bool {
+pub(crate) fn is_harmless(key: &str, text: &str) -> bool {
     let literal = Pieces(text).map(|piece| match piece {
         Ok(Piece::Literal(literal)) => literal,
         Ok(Piece::Variable { default, .. }) => default.unwrap_or(""),

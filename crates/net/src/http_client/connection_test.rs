@@ -34,6 +34,8 @@ impl HttpClient {
             Ok(Err(why)) => return Connection::Failed(None, why.into()),
             Err(_) => return Connection::Failed(None, format!("cannot resolve '{host}'").into()),
         };
+        // A denied server proves nothing about the uplink, like a local one. A delivery reports the denial.
+        let addresses = self.allowed_of(addresses).unwrap_or_default();
         if addresses
             .iter()
             .all(|it| Scope::of(it.ip()) == Scope::Local)

@@ -7,6 +7,7 @@ use std::future::{Ready, ready};
 use std::io;
 use std::task::{Context, Poll};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use config_reader::{Decoder, Fields, Secret};
 use hyper::Uri;
 use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
@@ -83,6 +84,18 @@ impl Route {
         // Only SOCKS URLs lack a known default port.
         let port = url.port_or_known_default().unwrap_or(1080);
         Some(format!("{}:{port}", url.host_str()?))
+    }
+
+    /// The credentials that the proxy for `url` receives, which its error pages may repeat.
+    #[must_use]
+    pub fn proxy_login(&self, url: &Url) -> Option<Secret> {
+        let proxy = self.proxy_for(url)?;
+        if let Some((user, password)) = proxy.raw_auth() {
+            return Some(Secret::new(&format!("{user}:{password}")));
+        }
+        let encoded = proxy.basic_auth()?.as_bytes().strip_prefix(b"Basic ")?;
+        let login = BASE64_STANDARD.decode(encoded).ok()?;
+        Some(Secret::new(&String::from_utf8_lossy(&login)))
     }
 
     /// The proxy for `url`, if any.

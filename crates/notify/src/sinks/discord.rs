@@ -22,9 +22,9 @@ impl Service for Discord {
 
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
         let (title, url) = (escape(&content.title), escape(&content.url));
-        let build = |text: &str| format!("**{title}**\n{}\n{url}", escape(text));
+        let build = |text: &str| format!("**{title}**\n{}{url}", escape(text));
         let mut request = endpoint.json(&json!({
-            "content": content.fit(build, |text| utf16_len(text) <= CONTENT_MAX),
+            "content": content.fit_below_title(build, |text| utf16_len(text) <= CONTENT_MAX),
             "allowed_mentions": { "parse": [] },
             "flags": SUPPRESS_EMBEDS,
         }));

@@ -58,6 +58,10 @@ impl SinkKind for Exec {
 
     /// Exit status 0 is success. After any other, the program may have done part of its job.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
+        if delivery.client.is_restricted() {
+            let why = "a sink that was created through the API cannot run programs";
+            return Answer::Refused(why.into());
+        }
         let message = context(delivery.message, delivery.origin);
         let text = |key: &str| message[key].as_str().unwrap_or_default();
         let mut command = self.command();

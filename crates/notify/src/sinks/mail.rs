@@ -21,6 +21,7 @@ use net::Alpn;
 use net::http_client::{HttpClient, Proxy, Stream, start_tls};
 use tokio::net::TcpStream;
 
+use crate::config::Source;
 use crate::kind::{Delivery, Parser, SinkKind, UNUSED_TLS};
 use crate::layout::{shortened, text};
 use crate::redact::Redactor;
@@ -110,6 +111,13 @@ impl SinkKind for Mail {
         if encryption == Some(Encryption::None) && route.tls.is_some() {
             parser.warn(UNUSED_TLS);
         }
+        // Connection errors name the host.
+        if parser.source != Source::File && host.contains(['@', '/']) {
+            let message =
+                "'server' must be HOST or HOST:PORT; put credentials in 'user' and 'password'";
+            parser.decoder.error(at, message);
+        }
+        parser.hosts.push(host.to_owned());
         parser.sink.servers.push(format!("{host}:{port}").into());
         Some(Self {
             host: host.to_owned(),
@@ -175,6 +183,7 @@ impl Mail {
 
     /// Connects, encrypts and logs in.
     async fn open(&self, client: &HttpClient) -> Result<AsyncSmtpConnection, Answer> {
+        client.check_files(self.tls.as_ref()).map_err(refused)?;
         let stream = client.connect_to(&self.host, self.port).await;
         let stream = stream.map_err(refused)?;
         let transport = match self.encryption {

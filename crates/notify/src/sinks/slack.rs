@@ -21,13 +21,13 @@ impl Service for Slack {
 
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
         let build = |text: &str| {
-            format!("{}\n{text}\n{}", content.title, content.url)
+            format!("{}\n{text}{}", content.title, content.url)
                 .replace('&', "&amp;")
                 .replace('<', "&lt;")
                 .replace('>', "&gt;")
         };
         Some(endpoint.json(&json!({
-            "text": content.fit(build, |text| text.len() <= TEXT_MAX),
+            "text": content.fit_below_title(build, |text| text.len() <= TEXT_MAX),
             // Slack has no escape for `*`, `_`, `~` and backticks.
             "mrkdwn": false,
             "unfurl_links": false,

@@ -26,18 +26,20 @@ impl Service for Teams {
             json!({ "type": "TextBlock", "text": text, "weight": weight, "wrap": true })
         };
         let card = |text: &str| {
+            let mut body = vec![block(&content.title, "Bolder")];
+            body.extend(text.strip_suffix('\n').map(|text| block(text, "Default")));
             json!({ "type": "message", "attachments": [{
             "contentType": "application/vnd.microsoft.card.adaptive",
             "content": {
                 "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
                 "type": "AdaptiveCard",
                 "version": "1.4",
-                "body": [block(&content.title, "Bolder"), block(text, "Default")],
+                "body": body,
                 "actions": [{ "type": "Action.OpenUrl", "title": "Open", "url": content.url }],
             },
         }] })
         };
-        let card = content.fit(card, |card| card.to_string().len() <= PAYLOAD_MAX);
+        let card = content.fit_below_title(card, |card| card.to_string().len() <= PAYLOAD_MAX);
         Some(endpoint.json(&card))
     }
 

@@ -26,10 +26,10 @@ impl Service for Telegram {
     }
 
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
-        let build = |text: &str| format!("{}\n{text}\n{}", content.title, content.url);
+        let build = |text: &str| format!("{}\n{text}{}", content.title, content.url);
         Some(endpoint.json(&json!({
             "chat_id": self.chat,
-            "text": content.fit(build, |text| utf16_len(text) <= TEXT_MAX),
+            "text": content.fit_below_title(build, |text| utf16_len(text) <= TEXT_MAX),
             "disable_web_page_preview": true,
         })))
     }

@@ -5,6 +5,7 @@ use config_reader::yaml::{Kind, Node};
 use model::alerting::Answer;
 use serde_json::Value;
 
+use crate::config::Source;
 use crate::endpoint::{self, Endpoint};
 use crate::kind::{Delivery, Parser, SinkKind};
 use crate::samples::of_every_state;
@@ -30,7 +31,11 @@ impl SinkKind for Webhook {
             page: "http://127.0.0.1:7717".into(),
             now: base::Wall(120_000),
         };
-        for message in of_every_state(&parser.sink.name) {
+        let samples = match parser.source {
+            Source::File | Source::Request => of_every_state(&parser.sink.name),
+            Source::Store => Vec::new(),
+        };
+        for message in samples {
             let rendered = body.render(&context(&message, &origin));
             parser.decoder.value(parser.at, rendered)?;
         }

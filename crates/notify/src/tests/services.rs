@@ -43,7 +43,7 @@ pub(crate) fn sent(service: (&str, &str), message: &Message) -> Value {
 
 /// A message about failed jobs with this output.
 pub(crate) fn jobs(count: usize, name: &str, output: &str) -> Message {
-    let mut message = test_message("s", Wall(60_000));
+    let mut message = outage();
     message.items = vec![message.items[0].clone(); count];
     for (n, item) in message.items.iter_mut().enumerate() {
         let subject = Arc::make_mut(&mut item.subject);
@@ -75,6 +75,25 @@ fn every_service_gets_names_address_runbook_exit_status_and_last_lines() {
                 assert!(body.contains(part), "{service:?} lacks {part}: {body}");
             }
         }
+    }
+}
+
+#[test]
+fn a_test_has_its_own_title_and_links_to_a_page_that_exists() {
+    for service in SERVICES {
+        let body = sent(service, &test_message("s", Wall(0))).to_string();
+        let has_link = body.contains("https://status.example/notifications");
+        assert!(body.contains("Test notification") && has_link, "{body}");
+        assert!(!body.contains("is down"), "{body}");
+    }
+}
+
+#[test]
+fn a_chat_message_does_not_repeat_its_title() {
+    for kind in ["slack", "discord", "teams", "telegram"] {
+        let body = sent(service(kind), &outage()).to_string();
+        assert_eq!(body.matches("web is down").count(), 1, "{body}");
+        assert!(body.contains("refused, since"), "{body}");
     }
 }
 

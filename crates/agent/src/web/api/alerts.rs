@@ -193,23 +193,32 @@ pub(super) async fn test(
     Name(name): Name,
     _: NoQuery,
 ) -> JsonResult<Accepted> {
-    let failed = |why: &str| {
-        let detail = format!("delivery to '{name}' failed: {why}");
-        Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
-    };
-    match app.handle.test_alert(&name).await? {
+    test_sink(&app.handle, &name).await
+}
+
+/// Sends a test notification through a sink in effect.
+pub(crate) async fn test_sink(handle: &NodeHandle, name: &str) -> JsonResult<Accepted> {
+    match handle.test_alert(name).await? {
         None => Err(Problem::not_found(format!("there is no sink '{name}'"))),
-        Some(Answer::Delivered) => Ok(Json(Accepted {
-            status: "heard".into(),
-        })),
-        Some(
-            Answer::Refused(why)
-            | Answer::Lost(why)
-            | Answer::Rejected(why)
-            | Answer::Partial(_, why),
-        ) => failed(&why),
-        Some(Answer::Later(wait, why)) => failed(&format!("{why}; retry after {wait:?}")),
+        Some(answer) => delivered(name, answer),
     }
+}
+
+/// The response to a test of the sink `name`.
+pub(super) fn delivered(name: &str, answer: Answer) -> JsonResult<Accepted> {
+    let why = match answer {
+        Answer::Delivered => {
+            let status = "heard".into();
+            return Ok(Json(Accepted { status }));
+        }
+        Answer::Refused(why)
+        | Answer::Lost(why)
+        | Answer::Rejected(why)
+        | Answer::Partial(_, why) => why.to_string(),
+        Answer::Later(wait, why) => format!("{why}; retry after {wait:?}"),
+    };
+    let detail = format!("delivery to '{name}' failed: {why}");
+    Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
 }
 
 /// `POST /v1/targets/{name}/ack`.

@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use config::items::{node_of, parse, settings_of, without_secrets};
 use config::shared::{ALERTS, STATUS_PAGE};
+use health::redact::HIDDEN;
 use health::section::MAINTENANCE;
 use health::{Answer, ApiItem, ItemId};
 use serde_json::Value;
@@ -106,6 +107,9 @@ impl Section {
     ) -> Result<bool, Problem> {
         self.reject_from_file(handle, name)?;
         reject_older_members(handle, self.noun)?;
+        if self.key == ALERTS {
+            (_, settings) = super::sinks::validate(handle, name, &settings).await?;
+        }
         parse(self.key, name, node_of(&settings)).map_err(|errors| {
             Problem::refused(errors.into_iter().map(|error| error.message).collect())
         })?;
@@ -153,7 +157,7 @@ impl Section {
         Problem::not_found(format!("there is no {} '{name}'", self.noun))
     }
 
-    fn reject_from_file(self, handle: &NodeHandle, name: &str) -> Result<(), Problem> {
+    pub(crate) fn reject_from_file(self, handle: &NodeHandle, name: &str) -> Result<(), Problem> {
         match self.get(handle, name) {
             Ok(item) if item.source == "file" => Err(Problem::conflict(format!(
                 "this {} is defined in the config file, which overrides the API; change '{}' there and reload",
@@ -225,8 +229,12 @@ pub(crate) fn reject_older_members(handle: &NodeHandle, noun: &str) -> Result<()
     })
 }
 
-/// Authors are shown only to callers with a token.
-fn shown(caller: &Caller, mut item: api::Item) -> api::Item {
+/// Authors and the settings of sinks are shown only to callers with a token.
+fn shown(section: Section, caller: &Caller, mut item: api::Item) -> api::Item {
+    if section.key == ALERTS && caller.token.is_none() {
+        let kind = config::items::sink::kind_of(&item.settings.into());
+        item.settings = serde_json::Map::from_iter([(kind.into(), HIDDEN.into())]);
+    }
     item.updated_by.take_if(|_| caller.token.is_none());
     item
 }
@@ -239,7 +247,7 @@ pub(super) async fn list(
     _: NoQuery,
 ) -> Json<Items> {
     let items = section.list(&app.handle).into_iter();
-    let items = items.map(|item| shown(&caller, item)).collect();
+    let items = items.map(|item| shown(section, &caller, item)).collect();
     Json(Items { items })
 }
 
@@ -251,7 +259,11 @@ pub(super) async fn one(
     Name(name): Name,
     _: NoQuery,
 ) -> JsonResult<api::Item> {
-    Ok(Json(shown(&caller, section.get(&app.handle, &name)?)))
+    Ok(Json(shown(
+        section,
+        &caller,
+        section.get(&app.handle, &name)?,
+    )))
 }
 
 /// `PUT` of one sink or window.

@@ -48,6 +48,7 @@ pub(in crate::web) fn routes() -> Vec<Route> {
         GET    "/v1/sinks/{name}"              READ    items::one.layer(sinks) => get_sink,
         PUT    "/v1/sinks/{name}"              ADMIN   items::put.layer(sinks) => put_sink,
         DELETE "/v1/sinks/{name}"              ADMIN   items::delete.layer(sinks) => delete_sink,
+        POST   "/v1/sinks/{name}/test"         ADMIN   super::sinks::test => test_sink,
         GET    "/v1/maintenance"               READ    items::list.layer(windows) => list_windows,
         GET    "/v1/maintenance/{name}"        READ    items::one.layer(windows) => get_window,
         PUT    "/v1/maintenance/{name}"        OPERATE items::put.layer(windows) => put_window,

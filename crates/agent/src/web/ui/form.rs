@@ -156,6 +156,16 @@ impl Form {
         self.labelled(field, &control)
     }
 
+    /// A masked field for another service's password. It keeps what was just typed.
+    pub(super) fn masked(&self, field: Field) -> Markup {
+        let name = field.name;
+        let control = html! {
+            input id=(name) name=(name) type="password" value=(self.raw(name)) autocomplete="new-password"
+                aria-describedby={ (name) "-notes" } aria-invalid=[self.invalid(name)];
+        };
+        self.labelled(field, &control)
+    }
+
     /// `options` are values with their labels.
     pub(super) fn select(&self, field: Field, options: &[(&str, &str)]) -> Markup {
         let name = field.name;

@@ -1,0 +1,58 @@
+//! What this node needs to deliver a notification, and how its own deliveries went.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use base::Wall;
+use net::{Guard, lock};
+use notify::Origin;
+
+use super::NodeHandle;
+
+/// The attempts of this process, by sink. Unlike the journal, they include tests, warnings and the
+/// calls to dead man's switches.
+#[derive(Debug, Default)]
+pub(crate) struct Deliveries(Mutex<BTreeMap<Arc<str>, Attempts>>);
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Attempts {
+    pub(crate) delivered: Option<Wall>,
+    /// The time of the first failure after that, and the latest error.
+    pub(crate) failure: Option<(Wall, Arc<str>)>,
+}
+
+impl Deliveries {
+    pub(crate) fn record(&self, sink: &Arc<str>, now: Wall, error: Option<&Arc<str>>) {
+        let mut all = lock(&self.0);
+        let attempts = all.entry(Arc::clone(sink)).or_default();
+        let since = attempts.failure.take().map_or(now, |it| it.0);
+        match error {
+            Some(error) => attempts.failure = Some((since, Arc::clone(error))),
+            None => attempts.delivered = Some(now),
+        }
+    }
+
+    pub(crate) fn of(&self, sink: &str) -> Attempts {
+        lock(&self.0).get(sink).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn retain(&self, is_kept: impl Fn(&str) -> bool) {
+        lock(&self.0).retain(|sink, _| is_kept(sink));
+    }
+}
+
+impl NodeHandle {
+    /// The sender of a notification that is sent now.
+    pub(crate) fn origin(&self) -> Origin {
+        Origin {
+            node: Arc::clone(&self.identity.name),
+            page: self.page(),
+            now: self.clock.wall(),
+        }
+    }
+
+    /// The address rules for sinks from the API.
+    pub(crate) fn sink_guard(&self) -> Guard {
+        Guard::opening(self.settings.load().allow_targets.clone())
+    }
+}

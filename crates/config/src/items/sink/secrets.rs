@@ -1,0 +1,142 @@
+//! Hides the secrets of a sink from the API, and puts them back into edited settings.
+//!
+//! Only values that are known to be harmless are shown. Unlike in a config file, no path of a URL is
+//! harmless, because a user cannot move it to a variable.
+
+use config_reader::{Decoder, Kind, Node, Position, quote_key};
+use model::redact::HIDDEN;
+use notify::config::kinds;
+use serde_json::Value;
+use url::Url;
+
+use super::{kind_of, long_form, main_key};
+use crate::items::node_of;
+use crate::shared::literals::{is_harmless, is_public};
+
+/// The settings with `***` in place of each secret.
+pub(crate) fn hidden(settings: &Value) -> Value {
+    hide("", "", settings)
+}
+
+fn hide(parent: &str, key: &str, value: &Value) -> Value {
+    let is_url = match parent {
+        "" => key == "proxy" || kinds().any(|kind| kind == key),
+        _ => key == "url" && parent != "headers",
+    };
+    match value {
+        _ if is_public(parent, key) || (parent, key) == ("mail", "server") => value.clone(),
+        // A template may contain a key for the receiver.
+        _ if key == "body" => HIDDEN.into(),
+        Value::Object(fields) => {
+            let field = |(inner, value): (&String, _)| (inner.clone(), hide(key, inner, value));
+            fields.iter().map(field).collect()
+        }
+        Value::Array(items) => items.iter().map(|it| hide(parent, key, it)).collect(),
+        Value::String(text) if key == "proxy" && text == "none" => value.clone(),
+        Value::String(text) if is_url => server_of(text).unwrap_or(HIDDEN.into()).into(),
+        Value::Null => Value::Null,
+        _ => HIDDEN.into(),
+    }
+}
+
+/// A URL with `***` in place of all but its scheme, host and port.
+fn server_of(text: &str) -> Option<String> {
+    let url = Url::parse(text).ok()?;
+    let place = &url[url::Position::BeforeHost..url::Position::AfterPort];
+    let server = format!("{}://{place}", url.scheme());
+    // Some services put the secret in a generated host name.
+    (url.has_host() && is_harmless("url", &server)).then(|| {
+        match text.strip_suffix('/').unwrap_or(text) == server {
+            true => text.to_owned(),
+            false => format!("{server}/{HIDDEN}"),
+        }
+    })
+}
+
+/// Replaces each placeholder with the value at the same place of the `stored` settings. It is an
+/// error if there is none, or if the secret would be sent to another destination.
+pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Option<&Value>) {
+    let real = long_form(stored.unwrap_or(&Value::Null));
+    let mut restored = Vec::new();
+    let mut visitor = Restorer {
+        decoder,
+        restored: &mut restored,
+    };
+    visitor.visit("", "", root, (&hidden(&real), &real));
+    if destination(&long_form(&root.clone().into_value())) != destination(&real) {
+        for (at, key) in restored {
+            let message = format!(
+                "{key}: the destination was changed, and a stored secret is not sent to a new one; \
+                 enter it again in place of {HIDDEN}"
+            );
+            decoder.error(at, message);
+        }
+    }
+}
+
+/// The values that decide who receives the secrets. A path counts, because hosts can be shared.
+fn destination(settings: &Value) -> [&Value; 3] {
+    let own = &settings[kind_of(settings)];
+    [&own["url"], &own["server"], &settings["proxy"]]
+}
+
+struct Restorer<'a, 'e> {
+    decoder: &'a mut Decoder<'e>,
+    /// The position and quoted key of each restored value.
+    restored: &'a mut Vec<(Position, String)>,
+}
+
+impl Restorer<'_, '_> {
+    /// `before` is the stored value at this place, as it is shown and as it is.
+    fn visit(&mut self, parent: &str, key: &str, node: &mut Node<'_>, before: (&Value, &Value)) {
+        let is_short = parent.is_empty() && kinds().any(|kind| kind == key);
+        let (shown, real) = match &node.kind {
+            Kind::Scalar { text, .. } if is_short => {
+                let main = main_key(key, text);
+                (&before.0[main], &before.1[main])
+            }
+            Kind::List(_) if is_short => (&before.0["url"], &before.1["url"]),
+            _ => before,
+        };
+        match &mut node.kind {
+            Kind::Scalar { text, .. } => {
+                let is_bare = text.trim() == HIDDEN;
+                // Asterisks are markup in a template.
+                let is_template = parent == "body" || key == "body";
+                if !is_bare && (is_template || !text.contains(HIDDEN)) {
+                    return;
+                }
+                let name = quote_key(key).to_string();
+                if real.is_string() && *shown == **text || is_bare && !real.is_null() {
+                    node.kind = node_of(real).kind;
+                    self.restored.push((node.at, name));
+                } else {
+                    let message = format!(
+                        "{name}: no stored secret matches this value with {HIDDEN}; enter the whole value"
+                    );
+                    self.decoder.error(node.at, message);
+                }
+            }
+            Kind::Map(pairs) => {
+                let outer = if parent == "body" { parent } else { key };
+                for (inner, value) in pairs {
+                    let inner = &*inner.text;
+                    self.visit(outer, inner, value, (&shown[inner], &real[inner]));
+                }
+            }
+            Kind::List(items) => {
+                // The items are not short forms themselves.
+                let outer = if is_short { key } else { parent };
+                for (at, item) in items.iter_mut().enumerate() {
+                    // A list of one equals its item.
+                    let [shown, real] = [shown, real].map(|it| match it {
+                        Value::String(_) if at == 0 => it,
+                        _ => &it[at],
+                    });
+                    self.visit(outer, key, item, (shown, real));
+                }
+            }
+            Kind::Refused => {}
+        }
+    }
+}
