@@ -308,7 +308,7 @@ impl<'a> Builder<'a> {
                 .windows
                 .extend(notify::config::windows(decoder, node)),
             shared::STATUS_PAGE => {
-                config.status_page = status_page::read(decoder, node).map(Arc::new);
+                config.status_page = status_page::read(decoder, node, true).map(Arc::new);
                 let items = config.status_page.iter().map(|page| page.item());
                 config.shared.sections.insert(name.into(), items.collect());
             }

@@ -107,6 +107,10 @@ pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<K
         let groups: Vec<Value> = groups.collect();
         let mut all = leaves(&json!({ "title": &*page.title, "groups": groups }));
         all.remove("groups");
+        for (target, name) in &page.targets {
+            let name = name.as_ref().unwrap_or(target);
+            all.extend(leaves(&json!({ "targets": { &**target: &**name } })));
+        }
         all.extend(
             page.url
                 .iter()

@@ -19,7 +19,7 @@ pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, 
     let mut decoder = Decoder::without_files(&|_| None);
     let at = node.at;
     let resolved = if section == STATUS_PAGE {
-        status_page::read(&mut decoder, node).map(|page| Resolved::Page(Arc::new(page)))
+        status_page::read(&mut decoder, node, false).map(|page| Resolved::Page(Arc::new(page)))
     } else {
         set_name(&mut decoder, &mut node, name);
         match section {

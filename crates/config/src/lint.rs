@@ -126,8 +126,10 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
     let mut names = BTreeSet::new();
     for window in &alerting.windows {
         let (name, next) = (&window.name, window.next(now, 50));
-        if next.is_empty() {
-            warn(format!("maintenance window '{name}' never starts"));
+        if let Some(why) = window.why_over(now) {
+            warn(format!(
+                "maintenance window '{name}' {why}; change or remove it"
+            ));
         } else if next.windows(2).any(|pair| pair[1].0 < pair[0].1)
             || next.len() > 1 && next.windows(2).all(|pair| pair[1].0 == pair[0].1)
         {

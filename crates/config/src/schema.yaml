@@ -6,8 +6,8 @@ config:
   metrics: metrics | Per-target Prometheus metrics
   probe_modules: text | The path of a blackbox_exporter module file, which enables /probe
   alerts: list of sink | Notification sinks
-  maintenance: list of window | Recurring maintenance windows
-  status_page: status_page | The title, logo and groups of the public page
+  maintenance: list of window | Recurring and one-time maintenance windows
+  status_page: status_page | The title, targets, logo and groups of the public page
   defaults: defaults | Settings for the targets that do not specify them
   discover: list of discovery | Sources of target lists
   targets: list of target | The targets to check
@@ -55,8 +55,14 @@ metrics:
 status_page:
   title: text | The title of the public page
   url: text | The address at which visitors reach the public page. Defaults to that of the web UI.
+  targets: list of status_page_entry | The targets to publish, besides those with the label 'status_page'
+  logo: text | An image of up to 32 KiB, as a base64 data URL
   logo_file: text | A PNG, JPEG, GIF, WebP or SVG image of up to 256 KiB
   groups: list of status_page_group | The groups of services, in display order
+status_page_entry: text or status_page_target
+status_page_target:
+  target!: text | The name of the target
+  name: text | The public name. Targets with the same public name share a row.
 status_page_group:
   name!: text | The heading of the group
   services: some text | The public names of the services in the group

@@ -1,24 +1,26 @@
-//! The `status_page` section: the title, logo and groups of the public page.
+//! The `status_page` section: the title, targets, logo and groups of the public page.
 //!
 //! The section is public, so it is replicated with its variables expanded and its logo read. Other
 //! nodes need neither.
 
 mod labels;
+mod logo;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use config_reader::secret::{SecretError, read_bounded};
-use config_reader::{Decoder, Node, quote};
+use config_reader::{Decoder, Kind, Node, quote};
 use model::section::Item;
+use serde_json::{Value, json};
 
-pub use labels::{GROUP_LABEL, LABEL, public_group, public_name};
+pub use labels::{GROUP_LABEL, LABEL, labelled_name, public_group};
+pub use logo::Logo;
 
 const NAME_MAX: usize = 200;
 const GROUPS_MAX: usize = 200;
 const SERVICES_MAX: usize = 1_000;
-const LOGO_MAX: u64 = 256 << 10;
+const TARGETS_MAX: usize = 1_000;
 
 /// The appearance of the public page.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,49 +29,12 @@ pub struct StatusPage {
     pub title: Arc<str>,
     /// The address at which visitors reach the page, for the links in the feed.
     pub url: Option<Arc<str>>,
+    /// The targets that are public without a label, each with its public name if that differs.
+    pub targets: BTreeMap<Arc<str>, Option<Arc<str>>>,
     /// The image beside the title.
     pub logo: Option<Logo>,
     /// The groups in display order, each with the public names of the services that it lists.
     pub groups: Vec<(Arc<str>, Vec<Arc<str>>)>,
-}
-
-/// An image in a format that browsers display.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Logo {
-    /// The media type, which is detected from the content.
-    pub media_type: &'static str,
-    /// The content of the file.
-    pub bytes: Arc<[u8]>,
-    /// The hash of the content.
-    pub hash: u64,
-}
-
-impl Logo {
-    /// Returns `None` unless `bytes` are a PNG, JPEG, GIF, WebP or SVG image.
-    #[must_use]
-    pub fn new(bytes: &[u8]) -> Option<Self> {
-        // Browsers do not display an SVG file that lacks the namespace.
-        let is_svg = |text: &str| {
-            text.trim_start_matches('\u{feff}').trim().starts_with('<')
-                && text.contains("<svg")
-                && text.contains("http://www.w3.org/2000/svg")
-        };
-        let media_type = match bytes {
-            [0x89, b'P', b'N', b'G', ..] => "image/png",
-            [0xff, 0xd8, 0xff, ..] => "image/jpeg",
-            [b'G', b'I', b'F', b'8', ..] => "image/gif",
-            [b'R', b'I', b'F', b'F', _, _, _, _, rest @ ..] if rest.starts_with(b"WEBP") => {
-                "image/webp"
-            }
-            _ if is_svg(&String::from_utf8_lossy(bytes)) => "image/svg+xml",
-            _ => return None,
-        };
-        Some(Self {
-            media_type,
-            bytes: bytes.into(),
-            hash: base::hash64(bytes),
-        })
-    }
 }
 
 impl Default for StatusPage {
@@ -77,6 +42,7 @@ impl Default for StatusPage {
         Self {
             title: "Status".into(),
             url: None,
+            targets: BTreeMap::new(),
             logo: None,
             groups: Vec::new(),
         }
@@ -84,7 +50,14 @@ impl Default for StatusPage {
 }
 
 impl StatusPage {
-    /// The only item of the replicated section. An older release reports it as too new.
+    /// The public name of a target with this value of [`LABEL`]; `None` if it is not public.
+    #[must_use]
+    pub fn public_name<'a>(&'a self, target: &'a str, label: Option<&'a str>) -> Option<&'a str> {
+        let labelled = label.and_then(|value| labelled_name(target, value));
+        labelled.or_else(|| Some(self.targets.get(target)?.as_deref().unwrap_or(target)))
+    }
+
+    /// The only item of the replicated section. An older release skips the tags that it does not know.
     pub(crate) fn item(&self) -> Item {
         let mut w = Writer::new();
         w.field_bytes(1, self.title.as_bytes());
@@ -98,21 +71,36 @@ impl StatusPage {
         if let Some(url) = &self.url {
             w.field_bytes(4, url.as_bytes());
         }
+        for (target, name) in &self.targets {
+            let texts = [target].into_iter().chain(name);
+            w.field(5, |w| texts.for_each(|text| w.bytes(text.as_bytes())));
+        }
         Item {
             name: "page".into(),
             content: w.finish().into(),
         }
     }
 
-    /// The section as a config file would state it, without the logo.
-    pub(crate) fn to_json(&self) -> serde_json::Value {
-        let text = |text: &Arc<str>| config_reader::escape(text).into_owned();
-        let mut json = serde_json::json!({ "title": text(&self.title) });
+    /// The section as a config file would state it. A logo that only `logo_file` can hold is left out.
+    pub(crate) fn to_json(&self) -> Value {
+        let text = |text: &Arc<str>| Value::from(config_reader::escape(text));
+        let mut json = json!({ "title": text(&self.title) });
         if let Some(url) = &self.url {
-            json["url"] = text(url).into();
+            json["url"] = text(url);
         }
-        let groups = self.groups.iter().map(|(name, services)| {
-            serde_json::json!({ "name": text(name), "services": Vec::from_iter(services.iter().map(text)) })
+        if let Some(url) = self.logo.as_ref().and_then(Logo::to_url) {
+            json["logo"] = url.into();
+        }
+        let targets = self.targets.iter().map(|(target, name)| match name {
+            Some(name) => json!({ "target": text(target), "name": text(name) }),
+            None => text(target),
+        });
+        if !self.targets.is_empty() {
+            json["targets"] = targets.collect();
+        }
+        let groups = self.groups.iter().map(|(name, services)| match &services[..] {
+            [] => json!({ "name": text(name) }),
+            _ => json!({ "name": text(name), "services": Vec::from_iter(services.iter().map(text)) }),
         });
         if !self.groups.is_empty() {
             json["groups"] = groups.collect();
@@ -136,6 +124,11 @@ impl StatusPage {
                     page.groups.push((name, services));
                 }
                 4 => page.url = Some(field.rest_text()?.into()),
+                5 => {
+                    let target = field.text()?.into();
+                    let name = (!field.is_empty()).then(|| field.text()).transpose()?;
+                    page.targets.insert(target, name.map(Arc::from));
+                }
                 _ => {}
             }
         }
@@ -143,14 +136,34 @@ impl StatusPage {
     }
 }
 
-pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<StatusPage> {
+/// Reads the section. Only one that `is_in_file` may refer to this node's files.
+pub(crate) fn read(
+    decoder: &mut Decoder<'_>,
+    node: Node<'_>,
+    is_in_file: bool,
+) -> Option<StatusPage> {
     let mut fields = decoder.fields("'status_page'", node)?;
     let mut page = StatusPage::default();
     if let Some(title) = fields.read(decoder, "title", name) {
         page.title = title;
     }
     page.url = fields.read(decoder, "url", crate::sections::external_url);
-    page.logo = fields.read(decoder, "logo_file", logo);
+    if let Some(node) = fields.take("targets") {
+        page.targets = targets(decoder, node);
+    }
+    page.logo = fields.read(decoder, "logo", |r, k, n| r.parsed(k, n, logo::from_url));
+    if let Some(node) = fields.take("logo_file") {
+        page.logo = match (is_in_file, &page.logo) {
+            (true, None) => logo::from_file(decoder, "logo_file", &node),
+            (true, Some(_)) => {
+                decoder.fail(node.at, "'logo_file' conflicts with 'logo'; remove one")
+            }
+            (false, _) => decoder.fail(
+                node.at,
+                "the API cannot read this node's files; use 'logo' instead of 'logo_file'",
+            ),
+        };
+    }
     if let Some(node) = fields.take("groups") {
         page.groups = groups(decoder, node);
     }
@@ -169,26 +182,41 @@ fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str
     Some(text.into())
 }
 
-fn logo(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Logo> {
-    let written = decoder.written(key, node)?;
-    if decoder.skips_file(node.at, written) {
-        return None;
+fn targets(decoder: &mut Decoder<'_>, node: Node<'_>) -> BTreeMap<Arc<str>, Option<Arc<str>>> {
+    let (at, mut targets) = (node.at, BTreeMap::new());
+    let items = decoder.list("targets", node).unwrap_or_default();
+    decoder.at_most(at, "targets", items.len(), "entries", TARGETS_MAX);
+    for item in items {
+        let at = item.at;
+        let Some((target, name)) = entry(decoder, item) else {
+            continue;
+        };
+        if targets.insert(Arc::clone(&target), name).is_some() {
+            let target = quote(&target);
+            decoder.error(at, format!("duplicate target {target}; remove one"));
+        }
     }
-    let path = decoder.expanded(key, node)?;
-    let bytes = read_bounded(&path, LOGO_MAX).map_err(|error| match error {
-        SecretError::TooLong(_) => format!(
-            "the logo {} is too large (limit: {} KiB); use a smaller image",
-            quote(&path),
-            LOGO_MAX >> 10
-        ),
-        other => other.to_string(),
-    });
-    let bytes = decoder.value(node.at, bytes)?;
-    let unknown = || {
-        let path = quote(&path);
-        format!("the logo {path} must be a PNG, JPEG, GIF or WebP image, or SVG with 'xmlns'")
+    targets
+}
+
+/// Reads `NAME` or `{ target: NAME, name: PUBLIC }`.
+fn entry(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Arc<str>, Option<Arc<str>>)> {
+    let target = |decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
+        decoder.parsed(key, node, |text| match model::check_name(text) {
+            Ok(()) => Ok(Arc::<str>::from(text)),
+            Err(error) => Err(error.to_string()),
+        })
     };
-    decoder.value(node.at, Logo::new(&bytes).ok_or_else(unknown))
+    if !matches!(node.kind, Kind::Map(_)) {
+        return Some((target(decoder, "targets", &node)?, None));
+    }
+    let mut fields = decoder.fields("an entry of 'targets'", node)?;
+    let target = fields
+        .require(decoder, "target")
+        .read(decoder, "target", target);
+    let name = fields.read(decoder, "name", name);
+    fields.finish(decoder, &[]);
+    Some((target?, name))
 }
 
 fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<str>>)> {
@@ -244,7 +272,8 @@ mod tests {
 
     #[test]
     fn another_node_needs_neither_the_logo_file_nor_the_variables() {
-        let section = "{ title: A, logo_file: '${LOGO}', groups: [{ name: B, services: [C, D] }] }";
+        let section = "{ title: A, logo_file: '${LOGO}', groups: [{ name: B, services: [C, D] }], \
+            targets: [C, { target: d, name: D }] }";
         let config = parse(section, b"\x89PNG\r\n").unwrap();
         let page = config.status_page.unwrap();
         assert_eq!(page.logo.as_ref().unwrap().media_type, "image/png");
@@ -264,6 +293,16 @@ mod tests {
             (logo, &vec![0; (256 << 10) + 1][..], "limit: 256 KiB"),
             ("{ title: '' }", &[][..], "1 to 200"),
             (twice, &[][..], "duplicate service"),
+            (
+                "{ targets: [a, { target: a }] }",
+                &[][..],
+                "duplicate target",
+            ),
+            (
+                "{ logo: 'data:;base64,R0lGODlh', logo_file: a }",
+                &[][..],
+                "remove one",
+            ),
         ] {
             let error = parse(section, file).unwrap_err();
             assert!(error.contains(expected), "{error}");

@@ -1,30 +1,45 @@
-//! The `maintenance` section: recurring windows during which notifications are suppressed.
+//! The `maintenance` section: recurring and one-time windows during which notifications are suppressed.
 
 use std::sync::Arc;
 
 use base::{Duration, Wall};
 use config_reader::cron::Cron;
-use config_reader::decode::Decoder;
+use config_reader::decode::{Decoder, Fields};
+use config_reader::quote;
 use config_reader::values::zone;
 use config_reader::yaml::Node;
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
+use jiff::civil::DateTime;
+use jiff::tz::{AmbiguousOffset, TimeZone};
 use model::alerting::{Matcher, Quieting, Silence};
 
 use crate::config::{matchers, name};
 
-/// A recurring maintenance window.
+/// A maintenance window.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MaintenanceWindow {
     /// The name, which is also the ID of its silences.
     pub name: Arc<str>,
-    cron: Cron,
-    duration: Duration,
+    starts: Starts,
+    /// How long each occurrence lasts.
+    pub duration: Duration,
     zone: TimeZone,
     /// Selects the targets that it covers.
     pub of: Box<[Matcher]>,
+    /// The announcement on the public status page.
+    pub text: Option<Arc<str>>,
+    /// Who defined the window.
+    pub by: Arc<str>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Starts {
+    Recurring(Cron),
+    Once(Timestamp),
+}
+
+/// The longest `text`, in characters.
+const TEXT_MAX: usize = 1_000;
 /// How many future occurrences a plan holds. The plan is rebuilt long before they have passed.
 const AHEAD: usize = 48;
 
@@ -40,14 +55,16 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
     let before = decoder.errors.count();
     let mut fields = decoder.fields("an entry of 'maintenance'", node)?;
     let name = fields.read(decoder, "name", name);
-    let cron = fields.read(decoder, "cron", |r, k, n| r.parsed(k, n, str::parse));
-    let duration = fields.read(decoder, "for", Decoder::duration);
-    let zone = fields.read(decoder, "zone", zone);
+    let zone = fields.read(decoder, "zone", zone).unwrap_or(TimeZone::UTC);
+    let schedule = schedule(decoder, &mut fields, &zone);
     let of = fields.take("match").map(|node| matchers(decoder, node));
+    let text = fields.read(decoder, "text", |r, k, n| r.parsed(k, n, public_text));
     fields.finish(decoder, &[]);
-    let (Some(name), Some(cron), Some(duration)) = (name, cron, duration) else {
+    let (Some(name), Some((starts, duration))) = (name, schedule) else {
         if decoder.errors.count() == before {
-            decoder.error(at, "a maintenance window needs 'name', 'cron' and 'for'");
+            let message = "a maintenance window needs 'name', and either 'cron' and 'for', or \
+                'start' with 'end' or 'for'";
+            decoder.error(at, message);
         }
         return None;
     };
@@ -57,25 +74,138 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
     }
     Some(MaintenanceWindow {
         name,
-        cron,
+        starts,
         duration,
-        zone: zone.unwrap_or(TimeZone::UTC),
+        zone,
         of: of.unwrap_or_default(),
+        text,
+        by: "the config".into(),
     })
 }
 
+/// Returns `None` without an error if a key is missing.
+fn schedule(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    zone: &TimeZone,
+) -> Option<(Starts, Duration)> {
+    let time = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
+        r.parsed(key, node, |text| parse_time(text, zone))
+    };
+    let cron = fields.read(decoder, "cron", |r, k, n| r.parsed(k, n, str::parse));
+    let start = fields.read_at(decoder, "start", time);
+    let end = fields.read_at(decoder, "end", time);
+    let duration = fields.read_at(decoder, "for", Decoder::duration);
+    match (cron, start, end, duration) {
+        (Some(_), Some((_, at)), ..) | (Some(_), _, Some((_, at)), _) => decoder.fail(
+            at,
+            "a window with 'cron' is recurring; remove 'start' and 'end', or remove 'cron'",
+        ),
+        (_, _, Some(_), Some((_, at))) => {
+            decoder.fail(at, "'for' conflicts with 'end'; remove one")
+        }
+        (Some(cron), .., Some((duration, _))) => Some((Starts::Recurring(cron), duration)),
+        (_, Some((start, _)), Some((end, at)), _) => {
+            match u64::try_from(end.as_millisecond() - start.as_millisecond()) {
+                Ok(millis @ 1..) => Some((Starts::Once(start), Duration::from_millis(millis))),
+                _ => decoder.fail(at, "the end is not after the start; choose a later end"),
+            }
+        }
+        (_, Some((start, _)), _, Some((duration, at))) => match start.checked_add(duration) {
+            Ok(_) => Some((Starts::Once(start), duration)),
+            Err(_) => decoder.fail(at, "the window ends after the year 9999; shorten 'for'"),
+        },
+        _ => None,
+    }
+}
+
+/// Parses an RFC 3339 time, or a local time that occurs exactly once in `zone`.
+fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
+    let invalid = || {
+        let text = quote(text);
+        format!("invalid time {text}; use a form such as 2030-01-31T22:00 or 2030-01-31T22:00:00Z")
+    };
+    // The parsers would accept a date as midnight, and would ignore a zone in brackets.
+    if !text.contains(':') || text.contains('[') {
+        return Err(invalid());
+    }
+    if let Ok(exact) = text.parse() {
+        return Ok(exact);
+    }
+    let local: DateTime = text.parse().map_err(|_| invalid())?;
+    let (time, name) = (zone.to_ambiguous_timestamp(local), zone_name(zone));
+    match time.offset() {
+        AmbiguousOffset::Unambiguous { .. } => time.unambiguous().map_err(|_| invalid()),
+        AmbiguousOffset::Gap { .. } => Err(format!(
+            "{text} does not exist in {name}, because the clocks go forward; choose another time"
+        )),
+        AmbiguousOffset::Fold { .. } => Err(format!(
+            "{text} occurs twice in {name}, because the clocks go back; choose another time, or \
+             state it in UTC"
+        )),
+    }
+}
+
+fn zone_name(zone: &TimeZone) -> &str {
+    zone.iana_name().unwrap_or("UTC")
+}
+
+fn public_text(text: &str) -> Result<Arc<str>, String> {
+    let text = text.trim();
+    match (1..=TEXT_MAX).contains(&text.chars().count()) {
+        true => Ok(text.into()),
+        false => Err(format!("'text' must have 1 to {TEXT_MAX} characters")),
+    }
+}
+
 impl MaintenanceWindow {
+    /// The comment of a window's silences if it has no `text`.
+    pub const NO_TEXT: &str = "maintenance";
+
     /// The start and end of up to `limit` occurrences, beginning with the current one, if any.
     pub fn next(&self, now: Wall, limit: usize) -> Vec<(Timestamp, Timestamp)> {
         let duration = i64::try_from(self.duration.as_millis()).unwrap_or(i64::MAX);
         let from = Timestamp::from_millisecond(now.0.saturating_sub(duration)).unwrap_or_default();
-        let opens = self.cron.after(from, &self.zone, limit + 1).into_iter();
-        let spans = opens.filter_map(|open| {
+        let opens = match self.starts {
+            Starts::Recurring(cron) => cron.after(from, &self.zone, limit + 1),
+            Starts::Once(start) => vec![start],
+        };
+        let spans = opens.into_iter().filter_map(|open| {
             let end = open.as_millisecond().checked_add(duration)?;
             Some((open, Timestamp::from_millisecond(end).ok()?))
         });
         let spans = spans.filter(|(_, end)| end.as_millisecond() > now.0);
         spans.take(limit).collect()
+    }
+
+    /// The start and end of a one-time window, even if it has ended.
+    pub fn once(&self) -> Option<(Wall, Wall)> {
+        let Starts::Once(start) = self.starts else {
+            return None;
+        };
+        let start = start.as_millisecond();
+        Some((Wall(start), Wall(start + self.duration.as_millis() as i64)))
+    }
+
+    /// Why the window will never be in effect again, as the end of a sentence about it.
+    pub fn why_over(&self, now: Wall) -> Option<&'static str> {
+        self.next(now, 1).is_empty().then_some(match self.starts {
+            Starts::Recurring(_) => "never starts",
+            Starts::Once(_) => "has already ended",
+        })
+    }
+
+    /// The name of the window's time zone.
+    pub fn zone(&self) -> &str {
+        zone_name(&self.zone)
+    }
+
+    /// `at` as a local time for `start` or `end`; `None` if that would be ambiguous.
+    pub fn local_time(&self, at: Wall) -> Option<String> {
+        let at = Timestamp::from_millisecond(at.0).ok()?;
+        let text = self.zone.to_datetime(at).to_string();
+        let text = text.strip_suffix(":00").unwrap_or(&text);
+        (parse_time(text, &self.zone) == Ok(at)).then(|| text.to_owned())
     }
 
     /// The occurrences as silences, including those that closed recently enough to affect flapping.
@@ -92,9 +222,9 @@ impl MaintenanceWindow {
             of: self.of.clone(),
             from: Wall(from.as_millisecond()),
             until: Wall(until.as_millisecond()),
-            by: "the config".into(),
-            why: "maintenance".into(),
-            kind: Quieting::Window(self.zone.iana_name().unwrap_or("UTC").into()),
+            by: Arc::clone(&self.by),
+            why: self.text.clone().unwrap_or_else(|| Self::NO_TEXT.into()),
+            kind: Quieting::Window(self.zone().into()),
             updated: Wall(0),
         };
         spans.map(silence).collect()
@@ -103,8 +233,7 @@ impl MaintenanceWindow {
     /// Formats a time in the window's time zone.
     pub fn format_time(&self, at: Timestamp) -> String {
         let local = at.to_zoned(self.zone.clone());
-        let zone = self.zone.iana_name().unwrap_or("UTC");
-        format!("{} {zone}", local.strftime("%a %Y-%m-%d %H:%M"))
+        format!("{} {}", local.strftime("%a %Y-%m-%d %H:%M"), self.zone())
     }
 }
 
@@ -116,10 +245,12 @@ mod tests {
     fn a_window_that_has_just_closed_is_still_listed() {
         let window = MaintenanceWindow {
             name: "nightly".into(),
-            cron: "0 0 * * *".parse().unwrap(),
+            starts: Starts::Recurring("0 0 * * *".parse().unwrap()),
             duration: Duration::from_mins(5),
             zone: TimeZone::UTC,
             of: Box::default(),
+            text: None,
+            by: "".into(),
         };
         let day = 86_400_000;
         let first = |minute: i64| window.silences(Wall(day + minute * 60_000))[0].from.0 / day;

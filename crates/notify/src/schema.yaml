@@ -64,8 +64,13 @@ exec_sink:
   command!: some text | A program with its arguments, or a shell command
 
 window:
+  +one: window_starts
   name!: text | The name of the window
-  cron!: text | When the window starts, such as "0 3 * * sun"
-  for!: duration | How long the window lasts
-  zone: text | The time zone of 'cron'. Defaults to UTC.
+  end: text | When a one-time window ends
+  for: duration | How long the window lasts. Required unless it has 'end'.
+  zone: text | The time zone of 'cron', and of times without an offset. Defaults to UTC.
   match: map of some text | The labels of the targets that the window covers. Defaults to all targets.
+  text: text | An announcement for the public status page
+window_starts:
+  cron: text | When a recurring window starts, such as "0 3 * * sun"
+  start: text | When a one-time window starts, such as 2030-01-31T22:00 or 2030-01-31T22:00:00Z

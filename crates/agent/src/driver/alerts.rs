@@ -32,6 +32,10 @@ impl Driver {
                 old.zip(new)
                     .is_some_and(|(old, new)| old.channel == new.channel)
             });
+            self.handle
+                .applied
+                .windows
+                .store(alerting.windows.clone().into());
             self.dispatcher.configure(alerting);
             self.plan(true);
         }

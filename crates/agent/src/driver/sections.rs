@@ -294,7 +294,10 @@ impl Assignment {
                 }
                 match item.resolved.clone().and_then(Result::ok) {
                     Some(Resolved::Sink(sink)) => self.alerting.sinks.push(*sink),
-                    Some(Resolved::Window(window)) => self.alerting.windows.push(*window),
+                    Some(Resolved::Window(mut window)) => {
+                        window.by = Arc::clone(&item.by);
+                        self.alerting.windows.push(*window);
+                    }
                     Some(Resolved::Page(page)) => self.page = page,
                     None if section == ALERTS => self.elsewhere.push(Arc::clone(name)),
                     Some(Resolved::List(_)) | None => {}

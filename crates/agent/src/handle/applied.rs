@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use arc_swap::ArcSwap;
 use discovery::config::{Discovery, FOUND_BY};
 use health::Definition;
+use notify::MaintenanceWindow;
 
 use super::deliveries::Deliveries;
 use super::running::Running;
@@ -20,6 +21,7 @@ type ItemKey = (Arc<str>, Arc<str>);
 pub(crate) struct Applied {
     pub(crate) items: ArcSwap<BTreeMap<ItemKey, Availability>>,
     pub(crate) lists: ArcSwap<Lists>,
+    pub(crate) windows: ArcSwap<Vec<MaintenanceWindow>>,
     pub(crate) running: ArcSwap<Running>,
     /// The warnings about the config file that was loaded last.
     pub(crate) config_warnings: ArcSwap<Vec<String>>,

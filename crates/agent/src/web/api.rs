@@ -34,6 +34,7 @@ mod target;
 mod targets;
 mod token;
 mod uptime;
+pub(crate) mod windows;
 pub(crate) mod writes;
 pub(crate) mod zones;
 

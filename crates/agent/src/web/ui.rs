@@ -15,12 +15,15 @@ mod found;
 mod groups;
 mod layout;
 mod list;
+mod maintenance;
 mod nodes;
 mod notices;
 mod notifications;
 mod options;
 mod overview;
+mod page_settings;
 mod parts;
+mod picker;
 mod public;
 mod sign_in;
 mod sinks;
@@ -60,6 +63,18 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/targets/{name}/end-silence"   OPERATE actions::end_silence,
         POST   "/targets/{name}/pause"         OPERATE actions::pause,
         POST   "/targets/{name}/resume"        OPERATE actions::resume,
+        GET    "/maintenance"                  READ    maintenance::show,
+        GET    "/maintenance/new"              OPERATE maintenance::editor::new,
+        POST   "/maintenance/new"              OPERATE maintenance::editor::save,
+        GET    "/maintenance/edit"             OPERATE maintenance::editor::edit,
+        POST   "/maintenance/edit"             OPERATE maintenance::editor::save,
+        GET    "/maintenance/delete"           OPERATE maintenance::editor::confirm,
+        POST   "/maintenance/delete"           OPERATE maintenance::editor::delete,
+        POST   "/maintenance/end"              OPERATE maintenance::editor::end,
+        POST   "/maintenance/end-silence"      OPERATE maintenance::quiet::end_silence,
+        POST   "/maintenance/resume"           OPERATE maintenance::quiet::resume,
+        GET    "/page"                         READ    page_settings::show,
+        POST   "/page"                         ADMIN   page_settings::save,
         GET    "/notices"                      OPERATE notices::index,
         POST   "/notices"                      OPERATE notices::create,
         GET    "/notices/{name}"               OPERATE notices::show,

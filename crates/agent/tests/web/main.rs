@@ -10,10 +10,12 @@ mod fake;
 #[path = "../../../cli/tests/support/http.rs"]
 mod http;
 mod layers;
+mod maintenance;
 mod metrics;
 mod notices;
 mod openapi;
 mod page;
+mod page_settings;
 mod probe;
 mod public;
 mod random;

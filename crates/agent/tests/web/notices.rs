@@ -35,9 +35,9 @@ fn configure(handle: &NodeHandle, groups: &[(&str, &[&str])]) {
     };
     handle.status_page.store(Arc::new(StatusPage {
         title: "Acme & Co".into(),
-        url: None,
         logo: Logo::new(SVG.as_bytes()),
         groups: groups.iter().map(group).collect(),
+        ..StatusPage::default()
     }));
 }
 
@@ -281,7 +281,7 @@ fn schedule(handle: &NodeHandle, windows: &[(&str, i64, i64)]) -> impl Fn(i64) -
         from: at(from),
         until: at(until),
         by: "secret".into(),
-        why: "secret".into(),
+        why: notify::MaintenanceWindow::NO_TEXT.into(),
         kind: Quieting::Window("UTC".into()),
         updated: Wall(0),
     });

@@ -26,7 +26,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         }
         (_, "test") if is_under(&["/notifications/"]) => Some(Role::Operate),
         _ if is_under(&["/notifications/"]) => Some(Role::Admin),
-        _ if is_under(&["/notices"]) => Some(Role::Operate),
+        _ if is_under(&["/notices", "/maintenance/"]) => Some(Role::Operate),
         ("GET", _) | (_, "probe" | "sign-out") => Some(Role::Read),
         (_, "ack" | "acknowledge" | "silence" | "end-silence" | "pause" | "resume") => {
             Some(Role::Operate)
@@ -34,6 +34,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         _ if is_under(&["/api/v2/", "/v1/alerts/", "/v1/pauses", "/v1/notices"]) => {
             Some(Role::Operate)
         }
+        _ if is_under(&["/v1/maintenance/"]) => Some(Role::Operate),
         _ => Some(Role::Admin),
     }
 }

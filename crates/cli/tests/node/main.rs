@@ -20,6 +20,7 @@ mod kubernetes;
 mod lifecycle;
 mod lists;
 mod loading;
+mod maintenance;
 mod names;
 mod notices;
 mod outages;

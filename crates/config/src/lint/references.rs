@@ -9,7 +9,7 @@ use notify::config::listed_values;
 
 use super::covers;
 use crate::Config;
-use crate::status_page::{GROUP_LABEL, LABEL, public_name};
+use crate::status_page::{GROUP_LABEL, LABEL, labelled_name};
 
 /// The alerts that are no warnings.
 const OUTAGES: [&str; 3] = ["TargetDown", "NodeDown", "ZoneUnreachable"];
@@ -225,33 +225,46 @@ impl<'a> Known<'a> {
         let listed = groups.flat_map(|(group, all)| all.iter().map(move |it| (&**it, group)));
         let listed = BTreeMap::from_iter(listed);
         let (mut public, mut labelled) = (BTreeSet::new(), BTreeMap::new());
+        let page = self.config.status_page.clone().unwrap_or_default();
+        for target in page.targets.keys().filter(|it| !self.may_be_target(it)) {
+            warn(format!(
+                "'status_page.targets' lists '{target}', which is not a target in this config"
+            ));
+        }
         for target in &self.config.targets {
-            let label = |name: &str| target.labels.iter().find(|(key, _)| **key == *name);
-            match (label(LABEL), label(GROUP_LABEL)) {
-                (Some((_, value)), group) => {
-                    let name = public_name(&target.name, value);
-                    if let (Some(name), Some((_, group))) = (&name, group)
-                        && listed.get(&**name).is_some_and(|it| *it != group)
-                    {
+            let label = |name: &str| {
+                let found = target.labels.iter().find(|(key, _)| **key == *name);
+                found.map(|(_, value)| value)
+            };
+            let (value, group) = (label(LABEL).map(|it| &**it), label(GROUP_LABEL));
+            let is_labelled = value.is_some_and(|it| labelled_name(&target.name, it).is_some());
+            if is_labelled && page.targets.contains_key(&*target.name) {
+                warn(format!(
+                    "the label '{LABEL}' of '{}' overrides its entry in 'status_page.targets'; remove one",
+                    target.name
+                ));
+            }
+            let name = page.public_name(&target.name, value);
+            public.extend(name);
+            match (name, group) {
+                (Some(name), Some(group)) => {
+                    if listed.get(name).is_some_and(|it| *it != group) {
                         warn(format!(
                             "'status_page.groups' overrides the label '{GROUP_LABEL}' of '{}'; remove one",
                             target.name
                         ));
                     }
-                    if let (Some(name), Some((_, group))) = (&name, group)
-                        && *labelled.entry(*name).or_insert(group) != group
-                    {
+                    if *labelled.entry(name).or_insert(group) != group {
                         warn(format!(
                             "the targets of the public service '{name}' differ in '{GROUP_LABEL}'; use one group"
                         ));
                     }
-                    public.extend(name);
                 }
-                (None, Some(_)) => warn(format!(
+                (None, Some(_)) if value.is_none() => warn(format!(
                     "'{}' has the label '{GROUP_LABEL}', but is not public without the label '{LABEL}'",
                     target.name
                 )),
-                (None, None) => {}
+                _ => {}
             }
         }
         let is_misspelled = |key: &&str| {
@@ -273,7 +286,7 @@ impl<'a> Known<'a> {
         {
             if public.is_empty() && listed.is_empty() {
                 warn(format!(
-                    "'status_page' shows no target in this config; give some the label '{LABEL}'"
+                    "'status_page' shows no target in this config; list some in its 'targets', or give them the label '{LABEL}'"
                 ));
             }
             let labelled = self.labels.get(GROUP_LABEL);
@@ -289,7 +302,7 @@ impl<'a> Known<'a> {
             if !public.contains(service) {
                 warn(format!(
                     "'status_page.groups' lists '{service}', but no target in this config has that \
-                     public name; set the label '{LABEL}' of its targets"
+                     public name; publish a target under that name"
                 ));
             }
         }

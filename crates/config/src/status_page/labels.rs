@@ -39,7 +39,7 @@ fn is_among(values: &[&str], text: &str) -> bool {
 
 /// The public name of a target whose [`LABEL`] has this value; `None` if it is not public.
 #[must_use]
-pub fn public_name<'a>(target: &'a str, value: &'a str) -> Option<&'a str> {
+pub fn labelled_name<'a>(target: &'a str, value: &'a str) -> Option<&'a str> {
     let bare = value.trim_matches(|c: char| c.is_whitespace() || "\"',;".contains(c));
     if is_among(&FALSE, bare) || bare.parse() == Ok(0.0_f64) {
         None

@@ -132,6 +132,9 @@ const RULES: &[(&str, &str)] = &[
     ("headers", "alerts: [{ name: s, webhook: { url: 'http://u:p@a', headers: { <X-Key~Authorization>: b } } }]"),
     ("alertmanager", "alerts: [{ name: s, alertmanager: 'http://a/api/v<2~1>/alerts' }]"),
     ("states", "alerts: [{ name: s, pagerduty: abc, states: [down<, up~>] }]"),
+    ("start end", "maintenance: [{ name: w, start: '1969-01-01T00:00', end: '<2099~1969>-01-02T00:00' }]"),
+    ("target", "status_page: { targets: [a, { target: <b~c>, name: B }] }\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
+    ("target", "status_page: { targets: [a] }\ntargets: [{ name: a, tcp: 'a:1', labels: { <status_page_group~status_page>: b } }]"),
     ("for", "maintenance: [{ name: w, cron: '0 3 * * *', for: 30<m~ms> }]"),
     ("match", "maintenance: [{ name: w, cron: '0 3 * * *', for: 1h, match: { team: a<~, node: n1> } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { target: <a~b>, alertname: CertificateEndsSoon } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tls: a }, { name: b, tcp: 'a:1' }]"),
@@ -173,7 +176,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("It is a condition that every result must satisfy. The parser rejects contradictions.",
      "absent at_least at_most equals exists expect_hex fail_on_warning min_rows not_equals present rows"),
     ("It applies to every target, list or node that has it.",
-     "every fall logo_file probe_modules refresh rise"),
+     "every fall logo logo_file probe_modules refresh rise text"),
     ("Its effect depends on the entries of a list, which a config does not show.",
      "separator"),
 ];

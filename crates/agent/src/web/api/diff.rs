@@ -319,6 +319,17 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
     let written = Outline::default().changes(&config.outline).into_iter();
     let mut keys = written.filter(|it| it.0 == STATUS_PAGE).flat_map(|it| it.1);
     let path = keys.find(|it| it.key == LOGO_FILE).map(|it| it.new);
+    let inline = config
+        .status_page
+        .as_ref()
+        .and_then(|page| page.logo.as_ref());
+    if let (None, Some(new)) = (&path, inline) {
+        return (current != Some(new)).then(|| KeyChange {
+            key: "logo".to_owned(),
+            old: current.map(|_| "(the current image)").into(),
+            new: "(a new image)".into(),
+        });
+    }
     let differs = match (current, path.as_ref().and_then(Value::as_str)) {
         (Some(logo), Some(path)) => {
             match read_bounded(&expand_env(path).ok()?, logo.bytes.len() as u64) {
@@ -380,6 +391,8 @@ mod tests {
             ("", &*with_logo, true),
             ("GIF89a", "title: Shop", true),
             ("", "title: Shop", false),
+            ("GIF89a", "logo: 'data:image/gif;base64,R0lGODlh'", false),
+            ("GIF87a", "logo: 'data:image/gif;base64,R0lGODlh'", true),
         ] {
             let files = [("f".to_owned(), format!("status_page: {{ {keys} }}"))];
             let new = PartialConfig::parse(&files, &|_| None, &|_| false).unwrap();

@@ -11,15 +11,15 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use config::items::{node_of, parse, settings_of, without_secrets};
-use config::shared::{ALERTS, STATUS_PAGE};
 use health::redact::HIDDEN;
+use config::shared::{ALERTS, Resolved, STATUS_PAGE};
 use health::section::MAINTENANCE;
 use health::{Answer, ApiItem, ItemId};
 use serde_json::Value;
 
 use super::access::Caller;
 use super::extract::read_json;
-use super::{App, AppState, Authorized, JsonResult, Name, NoQuery, Problem, time};
+use super::{App, AppState, Authorized, JsonResult, Name, NoQuery, Problem, time, windows};
 use crate::handle::{NodeHandle, NodeRequest};
 
 /// A section of the config file whose items the API can create too.
@@ -110,9 +110,12 @@ impl Section {
         if self.key == ALERTS {
             (_, settings) = super::sinks::validate(handle, name, &settings).await?;
         }
-        parse(self.key, name, node_of(&settings)).map_err(|errors| {
+        let resolved = parse(self.key, name, node_of(&settings)).map_err(|errors| {
             Problem::refused(errors.into_iter().map(|error| error.message).collect())
         })?;
+        if let Resolved::Window(window) = &resolved {
+            windows::admit(handle, window, self.limit).await?;
+        }
         settings.as_object_mut().and_then(|it| it.remove("name"));
         let stored = handle.items.load_full();
         let others = stored.section(self.key).filter(|it| **it.0 != *name);

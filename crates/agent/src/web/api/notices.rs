@@ -96,10 +96,11 @@ fn services_error(
         ));
     }
     let (view, mut unknown) = (handle.view.load(), names.clone());
+    let page = handle.status_page.load();
     let listed = notice.into_iter().flat_map(Notice::services);
     for name in listed
         .map(|name| &**name)
-        .chain(view.rows(None).filter_map(public_name))
+        .chain(view.rows(None).filter_map(|row| public_name(&page, row)))
     {
         if unknown.remove(name) && unknown.is_empty() {
             break;

@@ -1,16 +1,19 @@
-//! Reads the labels that put a target on the public page.
+//! Decides which targets are public, for the status page, its notices and the badges.
 
-use config::status_page::{self, GROUP_LABEL, LABEL};
+use config::status_page::{self, GROUP_LABEL, LABEL, StatusPage};
 use health::Row;
 
 /// The public name of a target; `None` if it is not public.
-pub(crate) fn public_name(row: &Row) -> Option<&str> {
-    let (_, value) = row.labels().find(|(key, _)| *key == LABEL)?;
-    status_page::public_name(row.name(), value)
+pub(crate) fn public_name<'a>(page: &'a StatusPage, row: &'a Row) -> Option<&'a str> {
+    page.public_name(row.name(), label(row, LABEL))
 }
 
 /// The group that a target's label specifies for its service.
 pub(crate) fn public_group(row: &Row) -> Option<&str> {
-    let (_, value) = row.labels().find(|(key, _)| *key == GROUP_LABEL)?;
-    status_page::public_group(value)
+    status_page::public_group(label(row, GROUP_LABEL)?)
+}
+
+fn label<'a>(row: &'a Row, name: &str) -> Option<&'a str> {
+    row.labels()
+        .find_map(|(key, value)| (key == name).then_some(value))
 }

@@ -116,7 +116,7 @@ pub(super) fn describe(handle: &NodeHandle, silence: &Silence) -> api::Silence {
 }
 
 /// Whether this is an acknowledgement whose outage has ended.
-fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
+pub(crate) fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
     let Quieting::Acknowledgement(_) = silence.kind else {
         return false;
     };

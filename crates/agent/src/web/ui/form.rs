@@ -122,6 +122,37 @@ impl Form {
         self.line(field, "text", self.raw(field.name))
     }
 
+    /// An input of another type than text, or one with the suggestions of the `datalist` `list`.
+    pub(super) fn typed(&self, field: Field, kind: &str, list: Option<&str>) -> Markup {
+        let name = field.name;
+        let control = html! {
+            input id=(name) name=(name) type=(kind) value=(self.raw(name)) list=[list]
+                step=[(kind == "datetime-local").then_some("any")] autocomplete="off"
+                aria-describedby={ (name) "-notes" } aria-invalid=[self.invalid(name)]
+                autofocus[self.has_first_error(name)];
+        };
+        self.labelled(field, &control)
+    }
+
+    /// Radio buttons in one row. `options` are values with their labels.
+    pub(super) fn segments(&self, field: Field, options: &[(&str, &str)]) -> Markup {
+        let name = field.name;
+        html! {
+            fieldset.field id=(name) aria-describedby={ (name) "-notes" } {
+                legend { (field.label) }
+                div.segments {
+                    @for (value, label) in options {
+                        label {
+                            input type="radio" id={ (name) "-" (value) } name=(name) value=(value) checked[self.get(name) == *value];
+                            (label)
+                        }
+                    }
+                }
+                (self.notes(field))
+            }
+        }
+    }
+
     /// A field whose value is never sent back.
     pub(super) fn password(&self, field: Field) -> Markup {
         self.line(field, "password", "")
@@ -224,7 +255,7 @@ impl Form {
         }
     }
 
-    fn notes(&self, field: Field) -> Markup {
+    pub(super) fn notes(&self, field: Field) -> Markup {
         html! {
             div id={ (field.name) "-notes" } {
                 @for message in self.errors_of(field.name) { p.invalid { (sentence(message)) } }

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use axum::response::Response;
+use config::Role;
 use health::notice::{Notice, Progress};
 use maud::{Markup, html};
 
 use super::form::Field;
 use super::public::notice::{article, label};
-use super::{Form, Viewer};
+use super::{Form, Viewer, parts};
 use crate::web::api::published::public_name;
 use crate::web::api::{Name, Problem, notices};
 
@@ -50,28 +51,44 @@ fn index_page(viewer: &Viewer, form: &Form) -> Response {
     let all = &view.notices;
     let (open, resolved) = all.split_at(all.partition_point(Notice::is_open));
     let list = |heading: &str, notices: &[Notice]| {
-        html! {
-            @if !notices.is_empty() {
-                h2 { (heading) }
-                ul.notices {
-                    @for notice in notices {
-                        li {
-                            a href={ (PATH) "/" (&*notice.id) } { (notice.title()) }
-                            span.quiet { (label(notice.latest().progress)) }
-                        }
-                    }
-                }
-            }
-        }
+        html! { @if !notices.is_empty() { h2 { (heading) } (list(viewer, notices)) } }
     };
     let content = html! {
-        p { "Notices appear on the " a href="/status" { "public status page" } " and in its feed." }
+        p {
+            "Notices appear on the " a href="/status" { "public status page" } " and in its feed. "
+            a href="/page" { "Back to its settings" }
+        }
         (list("Open: select a notice to update or resolve it", open))
         h2 { "New notice" }
         (editor(viewer, None, form))
         (list("Resolved", resolved))
     };
     viewer.page(form.status(), "Notices", &content)
+}
+
+/// Links each notice to its editor, or to the public page for those who cannot edit it.
+pub(super) fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
+    let now = viewer.app.handle.clock.wall();
+    let prefix = if viewer.may(Role::Operate) {
+        "/notices/"
+    } else {
+        "/status#notice-"
+    };
+    html! {
+        @if !notices.is_empty() {
+            ul.rows.notices {
+                @for notice in notices {
+                    li data-key=(&*notice.id) {
+                        div.title {
+                            a href={ (prefix) (&*notice.id) } { (notice.title()) }
+                            span.badge.active[notice.is_open()] { (label(notice.latest().progress)) }
+                        }
+                        span.quiet { (parts::ago(notice.updated(), now)) " ago" }
+                    }
+                }
+            }
+        }
+    }
 }
 
 /// `GET /notices/{id}`.
@@ -113,7 +130,8 @@ fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
 fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
     let view = viewer.app.handle.view.load();
-    let public = view.rows(None).filter_map(public_name);
+    let page = viewer.app.handle.status_page.load();
+    let public = view.rows(None).filter_map(|row| public_name(&page, row));
     let services = Vec::from_iter(BTreeSet::from_iter(public.chain(form.checked(SERVICE))));
     let fields = html! {
         (form.alert())

@@ -1,5 +1,5 @@
-//! `/status`: the public page with its feed and logo. It shows the targets with the label
-//! `status_page` under their public names, and reveals nothing about other targets.
+//! `/status`: the public page with its feed and logo. It shows the published targets
+//! under their public names, and reveals nothing about other targets.
 //!
 //! These routes need no token, so all visitors share one cached rendering.
 
@@ -19,10 +19,11 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Time};
 use config::status_page::StatusPage;
+use health::alerting::Quiet;
 use health::notice::Notice;
 use tokio::sync::Mutex;
 
-use super::{html_response, with_base};
+use super::{format, html_response, with_base};
 use crate::handle::{NodeHandle, Settings};
 use crate::web::api::{App, Problem};
 use month::Months;
@@ -43,6 +44,7 @@ struct Sources {
     notices: Arc<[Notice]>,
     config: Arc<StatusPage>,
     settings: Arc<Settings>,
+    quiet: Arc<Quiet>,
 }
 
 impl Sources {
@@ -51,6 +53,7 @@ impl Sources {
             notices: Arc::clone(&handle.view.load().notices),
             config: handle.status_page.load_full(),
             settings: handle.settings.load_full(),
+            quiet: Arc::clone(&handle.board.load().quiet),
         }
     }
 
@@ -59,6 +62,7 @@ impl Sources {
         Arc::ptr_eq(&self.notices, &current.notices)
             && Arc::ptr_eq(&self.config, &current.config)
             && Arc::ptr_eq(&self.settings, &current.settings)
+            && Arc::ptr_eq(&self.quiet, &current.quiet)
     }
 }
 
@@ -97,14 +101,14 @@ pub(super) async fn show(State(app): App, Extension(page): Extension<PublicPage>
 impl Cache {
     async fn render(&mut self, handle: &NodeHandle) {
         let (view, now) = (handle.view.load_full(), handle.clock.wall());
-        let services = service::services(handle, &view, now);
+        let (sources, began) = (Sources::of(handle), handle.clock.now());
+        let services = service::services(handle, &view, &sources.config, now);
         self.months.refresh(handle, &view, &services, now).await;
-        self.sources = Sources::of(handle);
         let page = Page {
-            config: &self.sources.config,
-            notices: &self.sources.notices,
+            config: &sources.config,
+            notices: &sources.notices,
             services: &services,
-            periods: &maintenance::periods(handle, &services, now),
+            periods: &maintenance::periods(&sources.quiet, &services, now),
             months: &self.months,
             now,
         };
@@ -112,6 +116,13 @@ impl Cache {
         self.html = with_base(".", page.render()).into();
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
         self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
+        // A maintenance window starts and ends on time.
+        if let Some(change) = sources.quiet.next(now) {
+            self.expires = self
+                .expires
+                .min(began + format::between(now, change).min(MAX_AGE_LIMITS.1 * 2));
+        }
+        self.sources = sources;
     }
 }
 
@@ -149,7 +160,7 @@ pub(super) async fn logo(State(app): App, RawQuery(query): RawQuery) -> Response
 }
 
 /// "a, b and 3 more".
-fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>, limit: usize) -> String {
+pub(super) fn list<'a>(names: impl ExactSizeIterator<Item = &'a str>, limit: usize) -> String {
     let more = names.len().saturating_sub(limit);
     let shown = Vec::from_iter(names.take(limit)).join(", ");
     match more {

@@ -33,7 +33,7 @@ pub(in crate::web::ui) const fn label(progress: Progress) -> &'static str {
 }
 
 /// A time with its zone: UTC, or the reader's if scripts run.
-pub(super) fn time(at: Wall) -> Markup {
+pub(in crate::web::ui) fn time(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="zoned" { (&format::moment(at)[..16]) " UTC" } }
 }
 

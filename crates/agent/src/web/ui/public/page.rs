@@ -86,25 +86,37 @@ impl Page<'_> {
         let unknown = self
             .named(&[Condition::Stale, Condition::Unknown, Condition::Waiting])
             .len();
+        let is_maintained = self.periods.keys().any(|(from, ..)| *from <= self.now);
+        let look = match (down.len(), open + unknown, self.services.len()) {
+            (1.., ..) => "down",
+            (_, 1.., _) => "unknown",
+            (.., 0) => "paused",
+            _ => "up",
+        };
         html! {
-            @if !down.is_empty() {
-                p.why.down {
-                    @if down.len() == 1 { "One service is down." } @else { (down.len()) " services are down." }
-                    // The list of services names them too, but an open incident displaces it.
-                    @if open > 0 { " " span.names { (list(down.iter().copied(), NAMES_SHOWN)) } }
+            p class={ "why " (look) } {
+                @match down.len() {
+                    0 if look == "up" => "No known outages. ",
+                    0 if look == "paused" => "No services are listed on this page. ",
+                    0 => {},
+                    1 => "One service is down. ",
+                    many => { (many) " services are down. " },
                 }
-            }
-            @match open {
-                0 => {},
-                1 => p.why.unknown { "One incident is open." },
-                many => p.why.unknown { (many) " incidents are open." },
-            }
-            @match unknown {
-                0 if !down.is_empty() || open > 0 => {},
-                0 if self.services.is_empty() => p.why.paused { "No services are listed on this page." },
-                0 => p.why.up { "No known outages." },
-                1 => p.why.unknown { "There is no recent result for one service." },
-                many => p.why.unknown { "There is no recent result for " (many) " services." },
+                @match open {
+                    0 => {},
+                    1 => "One incident is open. ",
+                    many => { (many) " incidents are open. " },
+                }
+                @match unknown {
+                    0 => {},
+                    1 => "There is no recent result for one service. ",
+                    many => { "There is no recent result for " (many) " services. " },
+                }
+                @if is_maintained { "Maintenance is in progress. " }
+                // The list of services names them too, but an open incident displaces it.
+                @if !down.is_empty() && open > 0 {
+                    span.names { "Down: " (list(down.iter().copied(), NAMES_SHOWN)) }
+                }
             }
         }
     }

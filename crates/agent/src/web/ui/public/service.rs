@@ -37,11 +37,16 @@ pub(super) struct Service<'a> {
 pub(super) type Services<'a> = BTreeMap<&'a str, Service<'a>>;
 
 /// All services in `view`.
-pub(super) fn services<'a>(handle: &NodeHandle, view: &'a View, wall: Wall) -> Services<'a> {
+pub(super) fn services<'a>(
+    handle: &NodeHandle,
+    view: &'a View,
+    page: &'a StatusPage,
+    wall: Wall,
+) -> Services<'a> {
     let now = handle.clock.now();
     let mut services = Services::new();
     for row in view.rows(None) {
-        let Some(name) = public_name(row) else {
+        let Some(name) = public_name(page, row) else {
             continue;
         };
         let condition = match handle.state(row, now) {

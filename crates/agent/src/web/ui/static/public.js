@@ -14,8 +14,7 @@ async function load() {
 }
 
 function withdraw() {
-  const [headline, ...others] = document.querySelectorAll(".why");
-  for (const other of others) other.remove();
+  const headline = document.querySelector(".why");
   headline.className = "why unknown";
   headline.textContent = "This page cannot be updated. The current status is unknown.";
   for (const state of document.querySelectorAll(".state")) {

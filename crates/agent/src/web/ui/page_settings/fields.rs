@@ -1,0 +1,217 @@
+//! Converts between the form of the status page and the keys of `status_page`.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::shared::{Resolved, STATUS_PAGE};
+use config::status_page::StatusPage;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::handle::NodeHandle;
+use crate::web::api::items::PAGE;
+use crate::web::api::published::public_name;
+use crate::web::ui::document::{self, Control, Document, Setting};
+use crate::web::ui::form::Field;
+use crate::web::ui::picker::{self, LISTED_MAX, Options, Picker};
+use crate::web::ui::{Form, yaml};
+
+const TITLE: Setting = Setting {
+    field: Field::new("title", "Title", "Status", ""),
+    keys: &["title"],
+    control: Control::Text,
+};
+const URL: Setting = Setting {
+    field: Field::new(
+        "url",
+        "Public URL",
+        "https://status.example.org",
+        "Only if a proxy publishes the page at another address than this web UI.",
+    ),
+    keys: &["url"],
+    control: Control::Text,
+};
+const LOGO: Setting = Setting {
+    field: Field::new("logo", "Logo", "data:image/png;base64,…", ""),
+    keys: &["logo"],
+    control: Control::Text,
+};
+const TARGETS: Picker = Picker {
+    field: Field::new(
+        "targets",
+        "Targets to show",
+        "shop",
+        "Targets with the same public name share one row.",
+    ),
+    prefix: "target:",
+};
+/// The prefix of the field with each target's public name.
+const NAME: &str = "name:";
+const GROUPS: Field = Field::new(
+    "groups",
+    "Groups",
+    "Shop: Website, Checkout",
+    "One group per line, followed by the public names in it. The page keeps this order.",
+);
+const YAML: Field = Field::new(
+    "settings",
+    "Other settings",
+    "",
+    "The keys that the fields above cannot hold, in YAML.",
+);
+
+/// The settings that were saved through the API, and their meaning.
+fn saved(handle: &NodeHandle) -> (Value, Option<Arc<StatusPage>>) {
+    match handle
+        .items
+        .load()
+        .get(STATUS_PAGE, PAGE)
+        .map(|it| (it.settings.clone(), &it.resolved))
+    {
+        Some((settings, Some(Ok(Resolved::Page(page))))) => (settings, Some(Arc::clone(page))),
+        Some((settings, _)) => (settings, None),
+        None => (json!({ "title": &*StatusPage::default().title }), None),
+    }
+}
+
+pub(super) fn filled(handle: &NodeHandle) -> Form {
+    let (mut form, (mut rest, page)) = (Form::default(), saved(handle));
+    for setting in [TITLE, URL, LOGO] {
+        setting.fill(&mut form, &mut rest);
+    }
+    if let Some(page) = page {
+        document::take(&mut rest, &["targets"], |_| Some(String::new()));
+        for (target, name) in &page.targets {
+            TARGETS.tick(&mut form, target);
+            form.set(
+                &format!("{NAME}{target}"),
+                name.as_deref().unwrap_or_default(),
+            );
+        }
+        let lines = document::take(&mut rest, &["groups"], |_| group_lines(&page));
+        form.set(GROUPS.name, lines.unwrap_or_default());
+    }
+    form.set(YAML.name, yaml::write(&rest));
+    form
+}
+
+/// `None` if a name contains a separator.
+fn group_lines(page: &StatusPage) -> Option<String> {
+    let line = |(name, services): &(Arc<str>, Vec<Arc<str>>)| {
+        let fits = !name.contains(':') && !services.iter().any(|it| it.contains(','));
+        fits.then(|| format!("{name}: {}\n", services.join(", ")))
+    };
+    page.groups.iter().map(line).collect()
+}
+
+pub(super) fn show(handle: &NodeHandle, form: &Form) -> Markup {
+    let (view, by_label) = (handle.view.load(), StatusPage::default());
+    let unlabelled = view
+        .rows(None)
+        .filter(|row| public_name(&by_label, row).is_none());
+    let labelled = view.rows(None).filter_map(|row| {
+        let name = public_name(&by_label, row)?;
+        Some((
+            row.name().to_owned(),
+            format!("Published by its label as {name}"),
+        ))
+    });
+    let mut options = Options::of(unlabelled.map(health::Row::name));
+    options.fixed = labelled.take(LISTED_MAX).collect();
+    let public_name = |target: &str| {
+        let name = format!("{NAME}{target}");
+        html! {
+            @if view.get(target).is_none() { span.badge.failing { "no such target" } }
+            input type="text" name=(name) value=(form.raw(&name)) placeholder="Public name (optional)"
+                aria-label={ "Public name of " (target) } autocomplete="off";
+        }
+    };
+    let logo = Some(form.get(LOGO.field.name)).filter(|url| url.starts_with("data:image/"));
+    let has_more = [GROUPS, URL.field, YAML]
+        .iter()
+        .any(|it| !form.get(it.name).is_empty());
+    html! {
+        (form.alert())
+        (TITLE.show(form))
+        (TARGETS.show(form, &options, public_name))
+        div.logo {
+            (LOGO.show(form))
+            div.buttons {
+                img #logo-preview src=[logo] alt="The current logo" hidden[logo.is_none()];
+                input #logo-file type="file" accept="image/*" hidden;
+                button #logo-choose type="button" { "Choose an image" }
+                button #logo-remove type="button" hidden[form.get(LOGO.field.name).is_empty()] { "Remove" }
+                span #logo-error .invalid role="status" {}
+            }
+        }
+        details.optional open[has_more] {
+            summary { "Groups and public URL" }
+            (form.textarea(GROUPS, form.get(GROUPS.name).lines().count().clamp(2, 12) + 1))
+            (URL.show(form))
+            @if !form.get(YAML.name).is_empty() { (form.textarea(YAML, 6)) }
+        }
+        p.buttons { button.primary #save { "Save" } }
+    }
+}
+
+/// Returns the settings, or records the errors in `form`.
+pub(super) fn read(handle: &NodeHandle, form: &mut Form) -> Option<Value> {
+    let mut document = Document::of(form, YAML)?;
+    for setting in [TITLE, URL, LOGO] {
+        document.add(form, &setting);
+    }
+    let target = |target: &String| match form.get(&format!("{NAME}{target}")) {
+        "" => picker::value(target),
+        name => json!({ "target": picker::value(target), "name": document::text(name) }),
+    };
+    let targets = Vec::from_iter(TARGETS.chosen(form).iter().map(target));
+    let lines = form
+        .get(GROUPS.name)
+        .lines()
+        .filter(|it| !it.trim().is_empty());
+    let groups = Vec::from_iter(lines.map(group));
+    for (field, values) in [(TARGETS.field, targets), (GROUPS, groups)] {
+        if !values.is_empty() {
+            document.set(form, field, &[field.name], &values.into());
+        }
+    }
+    match config::items::parse(STATUS_PAGE, PAGE, document.root.clone()) {
+        Ok(Resolved::Page(page)) => reject_unknown_names(handle, form, &page),
+        other => document.fail_all(form, &other.err().unwrap_or_default()),
+    }
+    form.is_valid().then(|| document.root.into_value())
+}
+
+/// Reads "Shop: Website, Checkout".
+fn group(line: &str) -> Value {
+    let (name, services) = line.split_once(':').unwrap_or((line, ""));
+    let services = services.split(',').filter(|it| !it.trim().is_empty());
+    match Vec::from_iter(services.map(document::text)) {
+        services if services.is_empty() => json!({ "name": document::text(name) }),
+        services => json!({ "name": document::text(name), "services": services }),
+    }
+}
+
+/// Names that were saved earlier are accepted, because a discovered target may be absent for a while.
+fn reject_unknown_names(handle: &NodeHandle, form: &mut Form, page: &StatusPage) {
+    let (view, before) = (handle.view.load(), saved(handle).1.unwrap_or_default());
+    let is_unknown =
+        |name: &&Arc<str>| !before.targets.contains_key(*name) && view.get(name).is_none();
+    if let Some(name) = page.targets.keys().find(is_unknown) {
+        form.fail(
+            TARGETS.field.name,
+            format!("there is no target '{name}'; correct or remove it"),
+        );
+    }
+    let mut unknown = BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
+    let known = before.groups.iter().flat_map(|it| &it.1).map(|it| &**it);
+    for name in known.chain(view.rows(None).filter_map(|row| public_name(page, row))) {
+        unknown.remove(name);
+    }
+    if let Some(name) = unknown.first() {
+        form.fail(
+            GROUPS.name,
+            format!("no target is shown as '{name}'; tick the target, and use its public name"),
+        );
+    }
+}

@@ -1,0 +1,114 @@
+// Assists with the forms for maintenance windows and the status page. Both also work without this script.
+{
+  const byId = (id) => document.getElementById(id);
+
+  // ---- Time zone ----
+
+  // Browsers report some zones under a former name, such as Asia/Calcutta, which the node may not know.
+  const ownZone = () => {
+    const resolve = (timeZone) => {
+      try {
+        return new Intl.DateTimeFormat("en", { timeZone }).resolvedOptions().timeZone;
+      } catch {
+        return null;
+      }
+    };
+    const own = resolve(undefined);
+    const known = [...byId("zones").options].map((option) => option.value);
+    return known.includes(own) ? own : known.find((name) => resolve(name) === own);
+  };
+
+  const zone = document.querySelector("[data-fresh]") && ownZone();
+  // After a step back in history, the browser has restored the user's input.
+  if (zone && performance.getEntriesByType("navigation")[0]?.type !== "back_forward") {
+    byId("zone").value = zone;
+    const hour = 3600000;
+    const now = Date.now() - new Date().getTimezoneOffset() * 60000;
+    for (const [id, ahead] of [["start", 1], ["end", 2]]) {
+      byId(id).value = new Date((Math.floor(now / hour) + ahead) * hour).toISOString().slice(0, 16);
+    }
+  }
+
+  // Moving the start moves the end with it.
+  let start = byId("start")?.valueAsNumber;
+  byId("start")?.addEventListener("change", ({ target }) => {
+    if (Number.isNaN(target.valueAsNumber)) return;
+    const end = byId("end").valueAsNumber + target.valueAsNumber - start;
+    if (!Number.isNaN(end)) byId("end").valueAsNumber = end;
+    start = target.valueAsNumber;
+  });
+
+  // ---- Lists of checkboxes ----
+
+  for (const filter of document.querySelectorAll(".picker [data-filter]")) {
+    const picker = filter.closest(".picker");
+    filter.addEventListener("input", () => {
+      const words = filter.value.toLowerCase().split(/\s+/);
+      for (const row of picker.querySelectorAll("li")) {
+        const text = row.querySelector("label").textContent.toLowerCase();
+        row.hidden = !words.every((word) => text.includes(word));
+      }
+    });
+    filter.addEventListener("keydown", (event) => {
+      if (event.key === "Enter") event.preventDefault();
+    });
+    picker.querySelector("[data-tick]").addEventListener("click", () => {
+      const boxes = [...picker.querySelectorAll("li:not([hidden]) [type=checkbox]:enabled")];
+      const isAnyUnticked = boxes.some((box) => !box.checked);
+      for (const box of boxes) box.checked = isAnyUnticked;
+    });
+  }
+
+  // ---- Status page ----
+
+  const guess = document.querySelector("[data-guess] code");
+  if (guess) guess.textContent = byId("open-page").href;
+
+  const LOGO_MAX = 32 * 1024; // bytes
+  const fits = (url) => ((url.length - url.indexOf(",") - 1) * 3) / 4 <= LOGO_MAX;
+
+  const scaled = async (file) => {
+    const image = new Image();
+    image.src = await new Promise((resolve, reject) => {
+      const reader = new FileReader();
+      reader.onload = () => resolve(reader.result);
+      reader.onerror = reject;
+      reader.readAsDataURL(file);
+    });
+    await image.decode();
+    if (fits(image.src) && /^image\/(png|jpeg|gif|webp|svg\+xml)$/.test(file.type)) return image.src;
+    const canvas = document.createElement("canvas");
+    // The page shows the logo 44 px high, on screens with up to three times that density.
+    for (let scale = Math.min(1, 132 / image.height, 1024 / image.width); ; scale *= 0.8) {
+      canvas.width = Math.ceil(image.width * scale);
+      canvas.height = Math.ceil(image.height * scale);
+      const context = canvas.getContext("2d");
+      context.imageSmoothingQuality = "high";
+      context.drawImage(image, 0, 0, canvas.width, canvas.height);
+      const url = ["image/png", "image/webp"].map((type) => canvas.toDataURL(type, 0.9)).find(fits);
+      if (url) return url;
+    }
+  };
+
+  const setLogo = (url) => {
+    byId("logo").value = url;
+    if (url) byId("logo-preview").src = url;
+    byId("logo-preview").hidden = !url;
+    byId("logo-remove").hidden = !url;
+    byId("logo-error").textContent = "";
+  };
+
+  byId("logo-choose")?.addEventListener("click", () => byId("logo-file").click());
+  byId("logo-remove")?.addEventListener("click", () => {
+    setLogo("");
+    byId("logo-choose").focus();
+  });
+  byId("logo-file")?.addEventListener("change", async ({ target }) => {
+    try {
+      if (target.files.length) setLogo(await scaled(target.files[0]));
+    } catch {
+      byId("logo-error").textContent = "This file is not an image. Choose a PNG, JPEG, GIF, WebP or SVG file.";
+    }
+    target.value = "";
+  });
+}
