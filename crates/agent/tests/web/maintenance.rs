@@ -56,7 +56,7 @@ pub(crate) async fn submit(user: &User, path: &str, changes: &[(&str, &str)]) ->
     let kept = fields.iter().map(|(name, value)| (&**name, &**value));
     let kept = kept.filter(|(name, _)| changes.iter().all(|it| it.0 != *name));
     let changed = changes.iter().copied().filter(|it| !it.1.is_empty());
-    let action = path.split('?').next().unwrap();
+    let action = path.split('?').next().unwrap_or(path);
     user.post(action, &Vec::from_iter(kept.chain(changed)))
         .await
 }
@@ -68,7 +68,7 @@ pub(crate) fn copied(page: &str) -> config::Config {
         "<code>",
         "</code>",
     ));
-    config::parse("copied", &yaml, &|_| None).unwrap()
+    config::parse("copied", &yaml, &|_| None).expect("a valid config")
 }
 
 async fn put(router: &Router, name: &str, body: &Value) -> Reply {

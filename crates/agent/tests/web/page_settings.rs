@@ -17,7 +17,9 @@ use crate::user::{User, configure, node, private};
 /// Does what the driver does after a write.
 fn apply(handle: &NodeHandle) -> Arc<StatusPage> {
     let items = handle.items.load();
-    let Some(Ok(Resolved::Page(page))) = &items.get("status_page", "page").unwrap().resolved else {
+    let Some(Ok(Resolved::Page(page))) =
+        &items.get("status_page", "page").expect("settings").resolved
+    else {
         panic!("the settings are invalid");
     };
     handle.status_page.store(Arc::clone(page));

@@ -24,8 +24,8 @@ fn send(node: &Node, method: &str, path: &str, body: &str) -> u16 {
     let request = request
         .header("authorization", format!("Bearer {TOKEN}"))
         .body(body);
-    let response = config.build().new_agent().run(request.unwrap());
-    response.unwrap().status().as_u16()
+    let response = config.build().new_agent().run(request.expect("a request"));
+    response.expect("a response").status().as_u16()
 }
 
 fn put(node: &Node, path: &str, body: &Value) -> u16 {
@@ -33,7 +33,9 @@ fn put(node: &Node, path: &str, body: &Value) -> u16 {
 }
 
 fn in_seconds(seconds: i64) -> String {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .expect("after 1970");
     rfc3339(Wall(now.as_millis() as i64 + seconds * 1_000))
 }
 
