@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Slot, Time, Wall};
@@ -78,6 +78,8 @@ pub struct NodeHandle {
     pub identity: Identity,
     /// The part of the config that the API needs; changes with a reload.
     pub settings: ArcSwap<Settings>,
+    /// The token from the data directory. It acts as `api.token` while the config has no token.
+    pub generated_token: OnceLock<Secret>,
     /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,
     /// Startup progress and stall detection.
@@ -131,7 +133,7 @@ pub struct Identity {
 /// The part of the config that the API needs.
 #[derive(Debug, Default)]
 pub struct Settings {
-    /// The unnamed admin token. Without any token, all writes are refused.
+    /// The unnamed admin token.
     pub token: Option<Secret>,
     /// The named tokens.
     pub tokens: Vec<Token>,
@@ -154,6 +156,11 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Whether the config has an API token.
+    pub(crate) const fn has_tokens(&self) -> bool {
+        self.token.is_some() || !self.tokens.is_empty()
+    }
+
     pub(crate) fn of(config: &Config) -> Self {
         let api = &config.api;
         Self {
@@ -313,6 +320,7 @@ impl NodeHandle {
             clock,
             identity,
             settings: ArcSwap::from_pointee(settings),
+            generated_token: OnceLock::new(),
             ready: AtomicBool::new(false),
             liveness: LivenessMonitor::default(),
             log: None,

@@ -16,4 +16,6 @@ pub mod storage;
 pub mod telemetry;
 pub mod web;
 
-pub use run::{DATA_DIR, EarlySignals, RunError, RunOptions, check, check_complete, run};
+pub use run::{
+    DATA_DIR, EarlySignals, RunError, RunOptions, TOKEN_FILE, check, check_complete, run,
+};

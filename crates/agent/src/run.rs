@@ -11,6 +11,7 @@ mod join_failures;
 mod limits;
 mod report;
 mod signals;
+mod token;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -41,6 +42,7 @@ use limits::Limits;
 use signals::Signals;
 
 pub use signals::EarlySignals;
+pub use token::TOKEN_FILE;
 
 /// How long shutdown waits for the handover.
 const LEAVE_WITHIN: Duration = Duration::from_secs(7);

@@ -23,6 +23,7 @@ pub mod operations;
 mod pauses;
 mod targets;
 mod text;
+mod tokens;
 mod uptime;
 
 pub use alerts::*;
@@ -35,4 +36,5 @@ pub use notices::*;
 pub use pauses::*;
 pub use targets::*;
 pub use text::*;
+pub use tokens::*;
 pub use uptime::*;

@@ -164,7 +164,7 @@ impl Operation {
             }
             Access::Token => self.unauthorized("The token is missing or wrong.").error(
                 403,
-                "The token lacks the required role, or no token is configured.",
+                "The token lacks the required role, or the node has no token.",
             ),
         }
     }

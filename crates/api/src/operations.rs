@@ -6,6 +6,7 @@
 )]
 
 mod items;
+mod tokens;
 
 use serde_json::{Map, Value, json};
 
@@ -13,6 +14,7 @@ use crate::openapi::Operation;
 use crate::*;
 
 pub use items::*;
+pub use tokens::*;
 
 const TEXT: &str = "text/plain";
 const NO_CLUSTER: &str = "The node is not part of a cluster.";

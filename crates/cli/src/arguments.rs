@@ -46,7 +46,8 @@ pub(crate) struct NodeAddress {
     )]
     pub(crate) api: Vec<String>,
 
-    /// File that contains the API token; overrides $ROUNDSMAN_TOKEN
+    /// File that contains the API token; overrides $ROUNDSMAN_TOKEN [default: the token that a node
+    /// on this machine has generated]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) token_file: Option<PathBuf>,
 }
@@ -66,6 +67,15 @@ pub(crate) enum Command {
     ///
     /// SIGHUP reloads the config file. SIGTERM stops the node.
     Run(crate::run::Run),
+    /// Print a link that signs a browser in to the web UI (requires a token)
+    ///
+    /// The link works once, within an hour. The session has the role of the token, and lasts 30
+    /// days.
+    SignIn {
+        /// Print an invitation for the token with this name instead, valid for 7 days (requires
+        /// the role admin)
+        name: Option<String>,
+    },
     /// Validate a config file and report every error with its line and column
     Validate {
         /// Path of the config file
@@ -221,7 +231,7 @@ pub(crate) enum Command {
     /// The restore is atomic. When the node rejoins its cluster, it receives newer changes from the
     /// other nodes. The exit status is 2 if the file is not a complete backup.
     Restore(crate::backup::Restore),
-    /// Generate a cluster key and print it as one line for the key file
+    /// Print a random value to use as a cluster key or an API token
     Keygen,
     /// Print a shell completion script
     Completions {

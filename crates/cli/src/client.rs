@@ -2,8 +2,10 @@
 //!
 //! Every response has a time limit and a size limit, except for the event stream and backups.
 
+mod local_token;
 pub(crate) mod resolver;
 
+use std::cell::OnceCell;
 use std::fs;
 use std::io::{self, BufReader};
 use std::time::Duration;
@@ -23,6 +25,7 @@ use ureq::{Agent, Body, BodyReader, RequestBuilder};
 use crate::arguments::NodeAddress;
 use crate::failure::Failure;
 use crate::table::{plain, prefixed};
+use local_token::Lookup;
 
 /// Maximum response size in bytes. A page of targets is much smaller.
 const RESPONSE_MAX: u64 = 256 << 20;
@@ -42,7 +45,10 @@ pub(crate) struct Client {
     base: String,
     /// All base URLs, including the selected one.
     bases: Vec<String>,
+    /// The token from the options or the environment.
     token: Option<String>,
+    /// The token of the selected node, which is looked up only if a request needs it.
+    local: OnceCell<Lookup>,
 }
 
 #[derive(Debug, Error)]
@@ -53,10 +59,9 @@ pub(crate) enum RequestError {
     )]
     Unreachable { bases: String, why: String },
     /// The node returned an error.
-    #[error("{title}: {detail}{}", listed(.errors))]
+    #[error("{detail}{}", listed(.errors))]
     Problem {
         status: u16,
-        title: String,
         detail: String,
         /// One line per validation error.
         errors: Vec<String>,
@@ -110,6 +115,7 @@ impl Client {
             base: first.ok_or_else(|| Failure::Input("--api requires a URL".to_owned()))?,
             bases,
             token: token(node)?,
+            local: OnceCell::new(),
         };
         client.choose();
         Ok(client)
@@ -129,6 +135,7 @@ impl Client {
         };
         if let Some(alive) = self.bases.iter().find(is_alive) {
             self.base = alive.clone();
+            self.local.take();
         }
     }
 
@@ -153,7 +160,7 @@ impl Client {
         let result = request().call();
         let is_refused = |result: &Response<Body>| result.status() == StatusCode::UNAUTHORIZED;
         match &result {
-            Ok(refused) if self.token.is_some() && is_refused(refused) => {
+            Ok(refused) if is_refused(refused) && self.token().is_some() => {
                 self.with_token(request()).call()
             }
             _ => result,
@@ -216,9 +223,17 @@ impl Client {
         Ok(response.into_body().into_reader())
     }
 
-    /// Adds the token to the request, if one is configured.
+    fn token(&self) -> Option<&str> {
+        let local = || match self.local.get_or_init(|| local_token::find(&self.base)) {
+            Lookup::Found { token, .. } => Some(token.as_str()),
+            Lookup::Unreadable(_) | Lookup::Missing => None,
+        };
+        self.token.as_deref().or_else(local)
+    }
+
+    /// Adds the token to the request, if there is one.
     fn with_token<Any>(&self, request: RequestBuilder<Any>) -> RequestBuilder<Any> {
-        match &self.token {
+        match self.token() {
             Some(token) => request.header("Authorization", format!("Bearer {token}")),
             None => request,
         }
@@ -251,17 +266,24 @@ impl Client {
 
     /// Replaces the node's 401 message, which refers to HTTP headers, with one about CLI options.
     fn unauthorized(&self) -> RequestError {
-        let detail = match self.token {
-            None => "this command requires the API token; use --token-file or set ROUNDSMAN_TOKEN",
-            Some(_) => {
-                "invalid API token; it must match api.token_file, api.token or one of api.tokens in the \
-                     node's config"
+        const REMEDY: &str = "use --token-file or set ROUNDSMAN_TOKEN";
+        let detail = match (&self.token, self.local.get()) {
+            (Some(_), _) => {
+                "invalid API token; it must be in the node's config or on its Access page"
+                    .to_owned()
             }
+            (None, Some(Lookup::Found { path, .. })) => format!(
+                "the node does not accept the token in {}, probably because its config has a token; {REMEDY}",
+                path.display()
+            ),
+            (None, Some(Lookup::Unreadable(why))) => {
+                format!("{why}; run this command as the node's user, {REMEDY}")
+            }
+            (None, _) => format!("this command requires the API token; {REMEDY}"),
         };
         RequestError::Problem {
             status: StatusCode::UNAUTHORIZED.as_u16(),
-            title: "Unauthorized".to_owned(),
-            detail: detail.to_owned(),
+            detail: plain(&detail),
             errors: Vec::new(),
         }
     }
@@ -332,13 +354,14 @@ pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
 
 /// Reads `application/problem+json`.
 fn read_problem(status: u16, problem: &Problem) -> RequestError {
-    let (errors, detail) = (
-        problem.errors.iter().map(error_line),
-        plain(&problem.detail),
-    );
+    let errors = problem.errors.iter().map(error_line);
+    // The title is only the text of the status, which does not name the problem.
+    let detail = plain(match problem.detail.is_empty() {
+        true => &problem.title,
+        false => &problem.detail,
+    });
     RequestError::Problem {
         status,
-        title: plain(&problem.title),
         errors: errors.filter(|line| *line != detail).collect(),
         detail,
     }
@@ -444,7 +467,7 @@ mod tests {
         });
         assert_eq!(
             read_problem(422, &serde_json::from_value(problem).unwrap()).to_string(),
-            "Unprocessable Content: 2 errors\na.yaml:3:5: no\nx"
+            "2 errors\na.yaml:3:5: no\nx"
         );
     }
 }

@@ -23,6 +23,7 @@ mod owners;
 mod pause;
 mod reload;
 mod run;
+mod sign_in;
 mod silence;
 mod simulate;
 mod status;
@@ -82,6 +83,7 @@ fn execute(
         Command::Health => {
             (arguments.node.api.iter()).try_for_each(|api| liveness::check(&client::base(api)?))
         }
+        Command::SignIn { name } => sign_in::sign_in(&node()?, name.clone()),
         Command::Members { json } => members::members(&node()?, *json),
         Command::Events(events) => events::events(node()?, events),
         Command::Explain { target, json } => explain::explain(&node()?, target, *json),

@@ -30,14 +30,14 @@ pub(crate) struct Silence {
     span: Option<Duration>,
 
     /// Start time, such as 2026-12-24T22:00:00Z [default: now]
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_rfc3339_weak)]
+    #[arg(long, value_name = "TIME", value_parser = moment)]
     from: Option<SystemTime>,
 
     /// Reason for the silence
     #[arg(long, value_name = "TEXT")]
     why: Option<String>,
 
-    /// Author of the silence, shown after the name of a named token [default: $USER]
+    /// Your name. With a named token, the author is recorded as "TOKEN (NAME)" [default: $USER]
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Ack {
     #[arg(long, value_name = "TEXT")]
     why: Option<String>,
 
-    /// Author of the acknowledgement, shown after the name of a named token [default: $USER]
+    /// Your name. With a named token, the author is recorded as "TOKEN (NAME)" [default: $USER]
     #[arg(long, value_name = "NAME")]
     by: Option<String>,
 }
@@ -79,6 +79,11 @@ pub(crate) enum AlertCommand {
         /// Name of the sink in the config file
         sink: String,
     },
+}
+
+fn moment(text: &str) -> Result<SystemTime, &'static str> {
+    humantime::parse_rfc3339_weak(text)
+        .map_err(|_| "expected a date and time in UTC, such as 2026-12-24T22:00:00Z")
 }
 
 /// Creates, lists or ends silences.

@@ -193,15 +193,14 @@ fn act_as_a_new_user(access: Access) {
     browser.open(&format!("{url}/"));
     browser.until_text("main", "No targets yet");
     browser.follow("main a.primary");
-    browser.until_text("main", "roundsman keygen > token");
+    browser.until_text("main", "roundsman sign-in");
     browser.screenshot(&artifacts().join("new-user-token.png"));
 
     site.reload(&format!(
         "{config}  allow_targets: [127.0.0.1/32]\n  \
          tokens: [{{ name: ann, role: admin, token: correct-horse }}]\n",
     ));
-    browser.until(&contains(&format!("{url}/sign-in"), "<form"));
-    browser.follow("main a");
+    browser.until(&contains(&format!("{url}/sign-in"), "--token-file"));
     browser.fill("#token", "correct-horse");
     browser.follow("main button");
     assert_eq!(browser.eval("document.cookie"), "");

@@ -412,7 +412,7 @@ fn explain_prints_every_detail_and_encodes_the_name() {
 }
 
 #[test]
-fn a_problem_is_shown_with_title_and_detail() {
+fn an_error_starts_with_the_problem() {
     let node = Server::start(|_| {
         problem(
             404,
@@ -421,7 +421,7 @@ fn a_problem_is_shown_with_title_and_detail() {
     });
     let exit = cli(&node, &["explain", "x"]);
     assert_eq!(exit.code, 1);
-    assert_eq!(exit.err, "roundsman: Not Found: there is no target 'x'\n");
+    assert_eq!(exit.err, "roundsman: there is no target 'x'\n");
 }
 
 #[test]

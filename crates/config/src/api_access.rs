@@ -16,19 +16,9 @@ pub struct ReadCredentials {
 }
 
 /// Reads `api.read`. An empty mapping is an error, because it would protect nothing.
-pub(crate) fn read(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-    has_tokens: bool,
-) -> Option<ReadCredentials> {
+pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ReadCredentials> {
     let at = node.at;
     if matches!(&node.kind, Kind::Scalar { text, .. } if text == "tokens") {
-        if !has_tokens {
-            decoder.error(
-                at,
-                "'read: tokens' requires 'tokens', 'token' or 'token_file' in 'api'",
-            );
-        }
         return Some(ReadCredentials::default());
     }
     let before = decoder.errors.count();

@@ -109,7 +109,7 @@ pub struct Api {
     pub public_listen: Option<SocketAddr>,
     /// The external URL, for links in notifications. Default: the listen address.
     pub url: Option<Arc<str>>,
-    /// The unnamed admin token. Without any token, every write is rejected.
+    /// The unnamed admin token. Without any token, the node generates one.
     pub token: Option<Secret>,
     /// The named tokens. Their names and values are unique.
     pub tokens: Vec<Token>,

@@ -225,13 +225,6 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
             "'{key}' has no effect without 'cluster.listen' or --cluster-listen"
         ));
     }
-    let api = &config.api;
-    let has_users = api.token.is_some() || !api.tokens.is_empty() || config.probe_modules.is_some();
-    if !api.allow_targets.is_empty() && !has_users && config.discover.is_none() {
-        let message = "'api.allow_targets' does not restrict the targets in this file, and the API \
-             accepts none without a token";
-        warn(message.to_owned());
-    }
     let mut report = |message: &str, applies: &dyn Fn(&Definition) -> bool| {
         let targets = config.targets.iter().filter(|it| applies(it));
         let names = Vec::from_iter(targets.map(|it| &*it.name));

@@ -105,14 +105,11 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         return;
     };
     let listen = fields.read(decoder, "listen", Decoder::socket);
-    let has_tokens = ["token", "token_file", "tokens"]
-        .iter()
-        .any(|key| fields.has(key));
     api.token = crate::tokens::secret(decoder, &mut fields);
     let url = fields.read(decoder, "url", external_url);
     api.public_listen = fields.read(decoder, "public_listen", Decoder::socket);
     if let Some(node) = fields.take("read") {
-        api.readers = crate::api_access::read(decoder, node, has_tokens);
+        api.readers = crate::api_access::read(decoder, node);
     }
     if let Some(node) = fields.take("tokens") {
         crate::tokens::read(decoder, node, api);

@@ -7,7 +7,6 @@ use config_reader::{Decoder, Fields, Node, Secret, choice_name};
 
 use crate::Api;
 
-const TOKENS_MAX: usize = 256;
 const NAME_MAX: usize = 64;
 
 /// The permissions of a token. Each role includes the ones before it.
@@ -33,6 +32,12 @@ impl Role {
     pub fn name(self) -> &'static str {
         choice_name(&Self::NAMES, self)
     }
+
+    /// The role with this name.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::NAMES.iter().find(|it| it.0 == name).map(|it| it.1)
+    }
 }
 
 /// An item of `api.tokens`.
@@ -49,6 +54,22 @@ pub struct Token {
 impl Token {
     /// The name under which `api.token` appears.
     pub const DEFAULT_NAME: &'static str = "admin";
+    /// The most named tokens in a config file, and the most from the API.
+    pub const COUNT_MAX: usize = 256;
+
+    /// Validates the name of a token.
+    ///
+    /// # Errors
+    /// With the rule for names.
+    pub fn check_name(name: &str) -> Result<(), String> {
+        let is_allowed = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
+        if (1..=NAME_MAX).contains(&name.chars().count()) && name.chars().all(is_allowed) {
+            return Ok(());
+        }
+        Err(format!(
+            "a token's name must have 1 to {NAME_MAX} characters: letters, digits, '-', '_', '.' or '@'"
+        ))
+    }
 }
 
 /// Resolves `token` or `token_file` immediately, because tokens are never replicated.
@@ -65,7 +86,7 @@ pub(crate) fn secret(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Opti
 pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, api: &mut Api) -> Option<()> {
     let at = node.at;
     let items = decoder.list("tokens", node)?;
-    decoder.at_most(at, "tokens", items.len(), "items", TOKENS_MAX)?;
+    decoder.at_most(at, "tokens", items.len(), "items", Token::COUNT_MAX)?;
     for node in items {
         let at = node.at;
         let Some(token) = item(decoder, node) else {
@@ -100,14 +121,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Token> {
 
 fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str>> {
     let name = decoder.expanded(key, node)?;
-    let is_allowed = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
-    if (1..=NAME_MAX).contains(&name.chars().count()) && name.chars().all(is_allowed) {
-        return Some(name.into());
-    }
-    let message = format!(
-        "a token's name must have 1 to {NAME_MAX} characters: letters, digits, '-', '_', '.' or '@'"
-    );
-    decoder.fail(node.at, message)
+    decoder.value(node.at, Token::check_name(&name).map(|()| name.into()))
 }
 
 /// A repeated name or value would make the author or the role of a request ambiguous.

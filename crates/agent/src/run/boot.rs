@@ -15,7 +15,7 @@ use transport::{Arrival, OwnAddress, Transport};
 
 use super::limits::Limits;
 use super::{
-    ConfigFiles, RunError, RunOptions, address, cannot_start, join, join_failures, loader,
+    ConfigFiles, RunError, RunOptions, address, cannot_start, join, join_failures, loader, token,
 };
 use crate::driver::{
     AutoReload, Capacity, Dispatcher, Driver, ExitReason, LocalFile, Message, Parts, Urgent,
@@ -54,6 +54,12 @@ impl Boot {
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
         let opened = disk::open(&data_dir)?;
+        if !self.handle.settings.load().has_tokens() {
+            let generated = &self.handle.generated_token;
+            generated.get_or_init(|| token::load_or_create(&data_dir));
+            self.runtime
+                .spawn(token::announce(Arc::clone(&self.handle)));
+        }
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport

@@ -12,12 +12,15 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 
-use super::api::access::{Caller, bearer_token, is_cross_site, tokens};
+use super::api::access::tokens::Tokens;
+use super::api::access::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
 use super::api::published::public_name;
+use super::api::session::session_cookies;
 use super::api::{AppState, Problem};
-use super::ui::{self, Form, Viewer};
+use super::ui::{self, Form, Viewer, kept};
 use super::{accepts_html, loading};
-use crate::handle::{NodeHandle, Settings};
+use crate::handle::NodeHandle;
+use crate::telemetry::liveness::Liveness;
 
 /// The route that a request has matched, with the role that it requires.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +36,9 @@ pub(super) async fn admit(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let settings = app.handle.settings.load_full();
+    // The order matters: a node that has loaded has all its tokens.
+    let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
+    let tokens = Tokens::of(&app.handle);
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let accepts_session = match route {
         Route::Page(_) => true,
@@ -42,28 +47,49 @@ pub(super) async fn admit(
         Route::Api(_, role) => is_read && role <= Some(Role::Read),
         Route::Unknown => is_read,
     };
-    let mut caller = Caller::of(&settings, request.headers());
+    let mut caller = Caller::of(&tokens, request.headers());
     if accepts_session && caller.token.is_none() {
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
     }
     let viewer = Viewer { app, caller };
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
+    let is_form = matches!(route, Route::Page(_)) && !is_read;
+    let is_foreign = is_form && is_cross_site(&tokens.settings, request.headers());
+    let mut refused = None;
     if let Some(role) = role.filter(|role| !viewer.may(*role)) {
-        let problem = refusal(&settings, &viewer.caller, role, request.headers());
-        return match is_page {
-            true => ui::refused(&viewer, &problem, is_read.then(|| request.uri())),
-            false => problem.into_response(),
-        };
+        if is_loading && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
+            return loading::retry();
+        }
+        let problem = refusal(&tokens, &viewer.caller, role, request.headers());
+        if !is_page {
+            return problem.into_response();
+        }
+        if !is_form || is_foreign {
+            return ui::refused(&viewer, &problem, is_read.then(|| request.uri()));
+        }
+        refused = Some(problem);
     }
-    if matches!(route, Route::Page(_)) && !is_read {
-        request = match check_form(&viewer, role, request).await {
+    if is_foreign {
+        let detail = "the form was submitted from another site; if the node is behind a proxy, set \
+                      api.url to the address in your browser";
+        return viewer.error(&Problem::new(StatusCode::FORBIDDEN, detail));
+    }
+    if is_form && role.is_some() {
+        request = match check_form(&viewer, refused, request).await {
             Ok(request) => request,
-            Err(problem) => return viewer.error(&problem),
+            Err(page) => return *page,
         };
     }
     request.extensions_mut().insert(viewer.caller.clone());
     loading::gate(&viewer, request, next).await
+}
+
+/// Whether the request may have a token that the node has yet to read from its data directory.
+fn may_be_known_later(tokens: &Tokens, request: &Request) -> bool {
+    let headers = request.headers();
+    let has_session = session_cookies(headers).next().is_some();
+    has_session || bearer_token(headers).is_some() || tokens.all().next().is_none()
 }
 
 fn required(handle: &NodeHandle, route: Route, request: &Request) -> Option<Role> {
@@ -92,44 +118,38 @@ fn badge_of(path: &str) -> Option<String> {
     name.ok().map(std::borrow::Cow::into_owned)
 }
 
-/// Rejects a form that another site has submitted. This is done here so that no handler can omit it.
+/// Checks the form token here, so that no handler can omit it. A form that fails the check, or that is
+/// already `refused`, gets a page that keeps its input.
 async fn check_form(
     viewer: &Viewer,
-    role: Option<Role>,
+    refused: Option<Problem>,
     request: Request,
-) -> Result<Request, Problem> {
-    let forbidden = |detail| Err(Problem::new(StatusCode::FORBIDDEN, detail));
-    if is_cross_site(&viewer.app.handle.settings.load(), request.headers()) {
-        return forbidden(
-            "the form was submitted from another site; if the node is behind a proxy, set api.url \
-             to the address in your browser",
-        );
-    }
-    let Some(session) = viewer.caller.session.as_ref().filter(|_| role.is_some()) else {
-        return Ok(request);
-    };
+) -> Result<Request, Box<Response>> {
+    let error = |problem| Box::new(viewer.error(&problem));
     let (parts, body) = request.into_parts();
-    let text = Form::read_body(body).await?;
-    if !session.is_form_token(Form::parse(&text).get(Form::TOKEN)) {
-        return forbidden("the form does not belong to this session; reload the page and retry");
+    let text = Form::read_body(body).await.map_err(error)?;
+    let form = Form::parse(&text);
+    let restored = kept::restore(&parts, &form).map_err(error)?;
+    let session = viewer.caller.session.as_ref();
+    let is_own = session.is_none_or(|it| it.is_form_token(form.get(Form::TOKEN)));
+    let outdated = (!is_own && restored.is_none()).then(|| {
+        let detail = "nothing was changed, because the form belongs to an earlier session";
+        Problem::new(StatusCode::FORBIDDEN, detail)
+    });
+    let text = restored.unwrap_or(text);
+    match refused.or(outdated) {
+        Some(problem) => Err(Box::new(kept::page(viewer, &problem, &parts, &text))),
+        None => Ok(Request::from_parts(parts, Body::from(text))),
     }
-    Ok(Request::from_parts(parts, Body::from(text)))
 }
 
-fn refusal(settings: &Settings, caller: &Caller, role: Role, headers: &HeaderMap) -> Problem {
-    const BEARER: &str = "Bearer realm=\"roundsman\"";
-    let forbidden = |detail: &str| Problem::new(StatusCode::FORBIDDEN, detail);
+fn refusal(tokens: &Tokens, caller: &Caller, role: Role, headers: &HeaderMap) -> Problem {
     let unauthorized = |detail: &str, challenge| {
         Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", challenge)
     };
-    let has_basic = (settings.readers.as_ref()).is_some_and(|readers| readers.basic.is_some());
+    let has_basic = (tokens.settings.readers.as_ref()).is_some_and(|it| it.basic.is_some());
     match &caller.token {
-        Some(token) => forbidden(&format!(
-            "this request requires the role '{}', but the token '{}' has the role '{}'",
-            role.name(),
-            token.name,
-            token.role.name()
-        )),
+        Some(token) => lacks_role(token, role),
         None if role == Role::Read && has_basic => unauthorized(
             "reads require basic authentication or a token",
             "Basic realm=\"roundsman\", charset=\"UTF-8\"",
@@ -138,8 +158,10 @@ fn refusal(settings: &Settings, caller: &Caller, role: Role, headers: &HeaderMap
             "reads require the header 'Authorization: Bearer TOKEN'",
             BEARER,
         ),
-        None if tokens(settings).next().is_none() => forbidden(
-            "writes are disabled because no token is configured; set api.token_file in the config",
+        None if tokens.all().next().is_none() => Problem::new(
+            StatusCode::FORBIDDEN,
+            "writes are disabled because the node has no token; set api.token_file in the config, or \
+             restart the node to generate one",
         ),
         None if bearer_token(headers).is_some() => unauthorized("invalid token", BEARER),
         None => unauthorized(

@@ -20,14 +20,20 @@ pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Respo
     if !matches!(liveness, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
         return next.run(request).await;
     }
-    let mut response = match super::accepts_html(&request) {
+    match super::accepts_html(&request) {
         // Public pages must not reveal the number of targets.
-        _ if path.starts_with("/status") || !viewer.may(config::Role::Read) => {
-            unavailable("loading".to_owned()).into_response()
-        }
-        true => ui::loading(viewer, &loading(liveness)),
-        false => unavailable(loading(liveness)).into_response(),
-    };
+        _ if path.starts_with("/status") || !viewer.may(config::Role::Read) => retry(),
+        true => refreshing(ui::loading(viewer, &loading(liveness))),
+        false => refreshing(unavailable(loading(liveness)).into_response()),
+    }
+}
+
+/// The response that reveals nothing about the node.
+pub(super) fn retry() -> Response {
+    refreshing(unavailable("loading".to_owned()).into_response())
+}
+
+fn refreshing(mut response: Response) -> Response {
     let soon = HeaderValue::from_static("1");
     response.headers_mut().insert(header::REFRESH, soon);
     response

@@ -4,6 +4,7 @@
 //! by fetching the same URL with `fragment=1` and patching the differences. Nothing is inline,
 //! which allows a strict content security policy.
 
+mod access;
 mod actions;
 mod assets;
 mod detail;
@@ -47,7 +48,7 @@ use crate::web::route::{Route, routes};
 pub(crate) use assets::is_asset;
 pub(crate) use form::Form;
 pub(crate) use public::{FEED, LOGO};
-pub(crate) use sign_in::refused;
+pub(crate) use sign_in::{kept, refused};
 pub(crate) use viewer::Viewer;
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
@@ -96,6 +97,13 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/notifications/{name}/test"    OPERATE notifications::test,
         GET    "/sign-in"                      OPEN    sign_in::show,
         POST   "/sign-in"                      OPEN    sign_in::submit,
+        GET    "/invitation"                   OPEN    sign_in::invitation,
+        POST   "/invitation"                   OPEN    sign_in::accept,
+        GET    "/access"                       ADMIN   access::show,
+        POST   "/access"                       ADMIN   access::create,
+        POST   "/access/invite"                ADMIN   access::invite,
+        GET    "/access/revoke"                ADMIN   access::confirm,
+        POST   "/access/revoke"                ADMIN   access::revoke,
         POST   "/sign-out"                     READ    sign_in::sign_out,
         GET    "/status"                       OPEN    public::show.layer(Extension(public::PublicPage::default())),
         GET    FEED                            OPEN    public::atom.layer(Extension(public::PublicFeed::default())),

@@ -24,6 +24,7 @@ mod routes;
 mod schema;
 mod sessions;
 mod sockets;
+mod tokens;
 mod uptime;
 mod user;
 mod zones;

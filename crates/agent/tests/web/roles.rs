@@ -17,7 +17,9 @@ fn expected(method: &str, path: &str) -> Option<Role> {
     let is_under = |prefixes: &[&str]| prefixes.iter().any(|it| path.starts_with(it));
     let action = path.rsplit('/').next().unwrap_or_default();
     match (method, action) {
-        (_, "healthz" | "readyz" | "healthy" | "sign-in") => None,
+        (_, "healthz" | "readyz" | "healthy" | "sign-in" | "invitation") => None,
+        (_, "sign-in-links") => Some(Role::Read),
+        _ if is_under(&["/access", "/v1/tokens"]) => Some(Role::Admin),
         _ if is_under(&["/status", "/v1/push/"]) => None,
         (_, "backup" | "new-target" | "edit" | "delete")
             if is_under(&["/v1/backup", "/new-target", "/targets/"]) =>
@@ -68,7 +70,8 @@ async fn every_route_admits_exactly_its_roles() {
                 let request = || request_as(credentials, method, &target, "");
                 // The body of an event stream never ends.
                 let status = router.clone().oneshot(request()).await.unwrap().status();
-                if role >= needed {
+                let lacks_token = path == "/v1/sign-in-links" && credentials.starts_with("Basic");
+                if role >= needed && !lacks_token {
                     assert!(![401, 403].contains(&status.as_u16()), "{case}: {status}");
                 } else if credentials.ends_with("-token") {
                     assert_eq!(status, StatusCode::FORBIDDEN, "{case}");

@@ -122,7 +122,7 @@ async fn no_form_accepts_a_request_from_another_site() {
             let reply = user.send("POST", &path, &[header], FIELDS).await;
             assert_eq!(reply.status, 403, "{path} {header:?}");
         }
-        if path != "/sign-in" {
+        if !["/sign-in", "/invitation"].contains(&&*path) {
             assert_eq!(stale.post(&path, FIELDS).await.status, 403, "{path}");
         }
     }
@@ -193,7 +193,7 @@ async fn a_private_node_shows_only_the_sign_in_form() {
 async fn a_node_without_a_token_explains_how_to_create_one() {
     let user = User::anonymous(&node(|it| *it = Settings::default()).1);
     let page = user.get("/sign-in").await.text;
-    assert!(page.contains("roundsman keygen &gt; token") && page.contains("token_file: token"));
+    assert!(page.contains("Restart the node, and open the sign-in link"));
     assert!(!page.contains("type=\"password\""));
     assert_eq!(user.post("/sign-in", &[("token", "")]).await.status, 422);
 }

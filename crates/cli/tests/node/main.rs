@@ -4,6 +4,7 @@
 //! nodes with their own data directory, config and ports. No test measures speed: a wait ends as
 //! soon as its condition holds, and has a generous timeout.
 
+mod access;
 mod addresses;
 mod alerts;
 mod auto_reload;

@@ -41,7 +41,12 @@ fn ambiguous_or_incomplete_tokens_are_errors() {
         assert!(errors[0].starts_with("4:"), "{errors:?}");
         assert!(errors[0].contains(expected), "{errors:?}");
     }
-    assert!(errors("api: { read: tokens }")[0].contains("requires 'tokens'"));
+}
+
+#[test]
+fn reads_can_be_restricted_to_the_generated_token() {
+    let readers = valid("api: { read: tokens }").api.readers;
+    assert_eq!(readers, Some(ReadCredentials::default()));
 }
 
 #[test]

@@ -1,12 +1,21 @@
 //! Identifies the caller of a request by a bearer token, Basic credentials or a session.
 
-use axum::http::{HeaderMap, header};
+pub(crate) mod links;
+pub(crate) mod named;
+pub(crate) mod tokens;
+
+use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use config::{ReadCredentials, Role, Token};
 
+use super::Problem;
 use super::session::Session;
-use crate::handle::Settings;
+use crate::handle::{NodeHandle, Settings};
+use tokens::Tokens;
+
+/// The challenge of a 401 response.
+pub(crate) const BEARER: &str = "Bearer realm=\"roundsman\"";
 
 /// The sender of a request. The middleware stores it in the request's extensions.
 #[derive(Clone, Debug, Default)]
@@ -20,15 +29,10 @@ pub(crate) struct Caller {
 
 impl Caller {
     /// Reads the `Authorization` header.
-    pub(crate) fn of(settings: &Settings, headers: &HeaderMap) -> Self {
-        let is_given = |given: &str, token: &Token| {
-            constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes())
-        };
-        let token = bearer_token(headers)
-            .and_then(|given| tokens(settings).find(|token| is_given(given, token)));
-        let readers = settings.readers.as_ref();
+    pub(crate) fn of(tokens: &Tokens, headers: &HeaderMap) -> Self {
+        let readers = tokens.settings.readers.as_ref();
         Self {
-            token,
+            token: bearer_token(headers).and_then(|given| tokens.find(given)),
             session: None,
             is_reader: readers.is_none_or(|readers| is_reader(readers, headers)),
         }
@@ -48,27 +52,33 @@ impl Caller {
             None => role == Role::Read && self.is_reader,
         }
     }
+
+    /// Whether the token has been removed or changed since the request began.
+    pub(crate) fn is_revoked(&self, handle: &NodeHandle) -> bool {
+        let is_valid = |token: &Token| Tokens::of(handle).signers().any(|it| it == *token);
+        self.token.as_ref().is_some_and(|token| !is_valid(token))
+    }
 }
 
-/// `api.token` and `api.tokens`.
-pub(crate) fn tokens(settings: &Settings) -> impl Iterator<Item = Token> {
-    let unnamed = settings.token.clone().map(|secret| Token {
-        name: Token::DEFAULT_NAME.into(),
-        role: Role::Admin,
-        secret,
-    });
-    unnamed.into_iter().chain(settings.tokens.iter().cloned())
+pub(crate) fn lacks_role(token: &Token, role: Role) -> Problem {
+    let detail = format!(
+        "this request requires the role '{}', but the token '{}' has the role '{}'",
+        role.name(),
+        token.name,
+        token.role.name()
+    );
+    Problem::new(StatusCode::FORBIDDEN, detail)
 }
 
 /// The author to record for a write: the token's name, followed by the name that the client gave.
 ///
 /// `api.token` is shared and has no name of its own, so its clients choose any author that does not
 /// begin with the name of another token.
-pub(super) fn author(settings: &Settings, token: &Token, given: &str) -> String {
+pub(super) fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
     let (name, given) = (&*token.name, given.trim());
     let begins_with = |name: &str| given.split_whitespace().next() == Some(name);
-    let is_unnamed = settings.token.as_ref() == Some(&token.secret);
-    let is_free = is_unnamed && !settings.tokens.iter().any(|other| begins_with(&other.name));
+    let is_unnamed = tokens.unnamed().as_ref() == Some(token);
+    let is_free = is_unnamed && !tokens.all().any(|other| begins_with(&other.name));
     match given {
         "" => name.to_owned(),
         // A client that updates a silence sends the recorded author back.
@@ -142,6 +152,10 @@ mod tests {
 
     #[test]
     fn readers_authenticate_with_a_token_or_a_password() {
+        let tokens = |settings: Settings| Tokens {
+            settings: settings.into(),
+            ..Tokens::default()
+        };
         let settings = |basic| Settings {
             token: Some(Secret::new("writer")),
             readers: Some(ReadCredentials {
@@ -151,13 +165,13 @@ mod tests {
             ..Settings::default()
         };
         let (both, token_alone) = (
-            settings(Some(("ops".to_owned(), Secret::new("pä:ss")))),
-            settings(None),
+            tokens(settings(Some(("ops".to_owned(), Secret::new("pä:ss"))))),
+            tokens(settings(None)),
         );
-        let may_read = |settings: &Settings, credentials: &str| {
+        let may_read = |tokens: &Tokens, credentials: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::AUTHORIZATION, credentials.parse().unwrap());
-            Caller::of(settings, &headers).may(Role::Read)
+            Caller::of(tokens, &headers).may(Role::Read)
         };
         let reads = |credentials: &str| may_read(&both, credentials);
         let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));

@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use api::{EventGap, EventTransition};
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
+use super::access::Caller;
 use super::failure::with_sole_voter;
 use super::{App, Change, Problem, Query, labels};
 use crate::handle::NodeHandle;
@@ -30,6 +32,7 @@ const AHEAD: usize = 16;
 /// `GET /v1/events`.
 pub(super) async fn stream(
     State(app): App,
+    Extension(caller): Extension<Caller>,
     query: Query,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -57,7 +60,7 @@ pub(super) async fn stream(
     let position = after.or_else(|| is_new.then(|| handle.events.newest()));
     tokio::spawn(async move {
         // An error only means that the client has disconnected.
-        let _gone = send(&handle, (position, is_new), follows, &sender).await;
+        let _gone = send(&handle, &caller, (position, is_new), follows, &sender).await;
         drop(permit);
     });
     let chunks = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
@@ -82,6 +85,7 @@ type Sent = Result<(), mpsc::error::SendError<Bytes>>;
 
 async fn send(
     handle: &NodeHandle,
+    caller: &Caller,
     (mut position, is_new): (Option<Version>, bool),
     follows: bool,
     reader: &mpsc::Sender<Bytes>,
@@ -93,6 +97,9 @@ async fn send(
     let head = format!("retry: 2000\n{}\n", id.unwrap_or_default());
     reader.send(head.into()).await?;
     loop {
+        if caller.is_revoked(handle) {
+            return Ok(());
+        }
         changed.mark_unchanged();
         position = catch_up(handle, position, reader).await?;
         if !follows || *stopping.borrow_and_update() {

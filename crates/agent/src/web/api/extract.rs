@@ -10,6 +10,7 @@ use base::Duration;
 use config::Token;
 use serde::de::DeserializeOwned;
 
+use super::access::tokens::Tokens;
 use super::access::{Caller, author};
 use super::{AppState, Problem, Query};
 use crate::handle::NodeHandle;
@@ -25,7 +26,7 @@ pub(super) struct Authorized(Token);
 impl Authorized {
     /// The author to record for a write. `given` is the name in the request, and may be empty.
     pub(super) fn author(&self, handle: &NodeHandle, given: &str) -> String {
-        author(&handle.settings.load(), &self.0, given)
+        author(&Tokens::of(handle), &self.0, given)
     }
 }
 

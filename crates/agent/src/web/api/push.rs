@@ -20,6 +20,7 @@ use health::{Answer, SecretSource, Source};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
+use super::access::tokens::Tokens;
 use super::access::{Caller, bearer_token, constant_time_eq, is_cross_site};
 use super::{App, JsonResult, Name, Problem, Query};
 use crate::handle::{NodeHandle, RequestError};
@@ -117,7 +118,7 @@ fn expected(
     let is_reader = || {
         // A browser adds cached Basic credentials to the requests of other sites too.
         let is_forged = settings.readers.is_some() && is_cross_site(&settings, headers);
-        !is_forged && Caller::of(&settings, headers).may(Role::Read)
+        !is_forged && Caller::of(&Tokens::of(handle), headers).may(Role::Read)
     };
     let view = handle.view.load();
     let row = view.get(name);
@@ -153,7 +154,7 @@ fn authorize(
     given: Option<&str>,
     headers: &HeaderMap,
 ) -> Result<(), Problem> {
-    if Caller::of(&handle.settings.load(), headers).may(Role::Admin) {
+    if Caller::of(&Tokens::of(handle), headers).may(Role::Admin) {
         return Ok(());
     }
     let expected = match (source, token) {

@@ -7,6 +7,7 @@ use axum::Extension;
 use axum::handler::Handler as _;
 use config::Role;
 
+use super::access::{links, named};
 use super::{
     alerts, backup, badge, detail, diff, events, incidents, items, liveness, metrics, node,
     notices, pauses, probe, push, silences, targets, uptime, writes,
@@ -56,6 +57,11 @@ pub(in crate::web) fn routes() -> Vec<Route> {
         GET    "/v1/status-page"               READ    items::page => get_status_page,
         PUT    "/v1/status-page"               ADMIN   items::put_page => put_status_page,
         DELETE "/v1/status-page"               ADMIN   items::delete_page => delete_status_page,
+        GET    "/v1/tokens"                    ADMIN   named::get => list_tokens,
+        POST   "/v1/tokens"                    ADMIN   named::post => post_token,
+        DELETE "/v1/tokens/{name}"             ADMIN   named::delete => delete_token,
+        // The handler requires a token even if reads are open.
+        POST   "/v1/sign-in-links"             READ    links::post => post_sign_in_link,
         GET    "/v1/incidents"                 READ    incidents::list => list_incidents,
         GET    "/v1/notices"                   READ    notices::list => list_notices,
         POST   "/v1/notices"                   OPERATE notices::create => post_notice,

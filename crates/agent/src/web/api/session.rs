@@ -12,17 +12,36 @@ use axum::http::{HeaderMap, header};
 use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use config::{Role, Token};
+use config::Token;
 use ring::hmac;
 
-use super::access::{constant_time_eq, tokens};
+use super::access::constant_time_eq;
+use super::access::tokens::Tokens;
 use super::silences::fresh_id;
-use crate::handle::{NodeHandle, Settings};
+use crate::handle::NodeHandle;
 
-const LIFETIME_MS: i64 = 24 * 3_600_000;
+const LEFT_MAX_MS: i64 = Lifetime::Month.millis() + Lifetime::Day.millis();
 const COOKIE_PREFIX: &str = "roundsman-";
 /// The number of sign-outs that a node remembers. Beyond it, the oldest is forgotten.
 const ENDED_MAX: usize = 4_096;
+
+/// How long a session lasts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Lifetime {
+    /// For a user who has the token, and can sign in again with it.
+    Day,
+    /// For a user who would need a new link.
+    Month,
+}
+
+impl Lifetime {
+    const fn millis(self) -> i64 {
+        match self {
+            Self::Day => 24 * 3_600_000,
+            Self::Month => 30 * 24 * 3_600_000,
+        }
+    }
+}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
@@ -46,30 +65,45 @@ fn cookie_name(token: &Token) -> String {
     format!("{COOKIE_PREFIX}{}", &sign(token, "cookie", "")[..8])
 }
 
-/// The tokens that can sign in, including that of `api.read`.
-fn signers(settings: &Settings) -> impl Iterator<Item = Token> {
-    let secret = settings.readers.as_ref().and_then(|it| it.token.clone());
-    tokens(settings).chain(secret.map(|secret| Token {
-        name: "reader".into(),
-        role: Role::Read,
-        secret,
-    }))
+/// The value of the cookie of a new session.
+fn cookie_value(token: &Token, lifetime: Lifetime, now: Wall) -> String {
+    let claim = format!("{}.{}", now.0 + lifetime.millis(), fresh_id());
+    format!("{claim}.{}", sign(token, "session", &claim))
+}
+
+/// The names and values of a request's cookies.
+pub(crate) fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    // Other applications on the host may have cookies that are not ASCII.
+    let lines = headers.get_all(header::COOKIE).iter();
+    lines
+        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
+        .filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='))
+}
+
+/// The request's session cookies, which may be invalid.
+pub(crate) fn session_cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    cookies(headers).filter(|(name, _)| name.starts_with(COOKIE_PREFIX))
 }
 
 impl Session {
-    /// Returns `None` if `given` is not one of the node's tokens.
-    pub(crate) fn start(settings: &Settings, given: &str, now: Wall) -> Option<Self> {
-        let token = signers(settings)
-            .find(|token| constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes()))?;
-        let claim = format!("{}.{}", now.0 + LIFETIME_MS, fresh_id());
-        Some(Self { token, claim })
+    /// The `Set-Cookie` value that starts a session in the browser that sent `headers`.
+    pub(crate) fn start(
+        token: &Token,
+        lifetime: Lifetime,
+        handle: &NodeHandle,
+        headers: &HeaderMap,
+    ) -> String {
+        let (name, seconds) = (cookie_name(token), lifetime.millis() / 1_000);
+        let value = cookie_value(token, lifetime, handle.clock.wall());
+        let attributes = attributes(handle, headers);
+        format!("{name}={value}; Max-Age={seconds}; {attributes}")
     }
 
     fn verify(token: &Token, value: &str, now: Wall) -> Option<Self> {
         let (claim, tag) = value.rsplit_once('.')?;
         let expiry: i64 = claim.split_once('.')?.0.parse().ok()?;
         // The upper bound limits the sessions from a node whose clock was far ahead.
-        let is_current = (1..=2 * LIFETIME_MS).contains(&expiry.saturating_sub(now.0));
+        let is_current = (1..=LEFT_MAX_MS).contains(&expiry.saturating_sub(now.0));
         let is_signed = constant_time_eq(tag.as_bytes(), sign(token, "session", claim).as_bytes());
         (is_current && is_signed).then(|| Self {
             token: token.clone(),
@@ -85,17 +119,10 @@ impl Session {
     pub(crate) fn is_form_token(&self, given: &str) -> bool {
         constant_time_eq(given.as_bytes(), self.form_token().as_bytes())
     }
-
-    /// The `Set-Cookie` value that stores the session in the browser that sent `headers`.
-    pub(crate) fn cookie(&self, handle: &NodeHandle, headers: &HeaderMap) -> String {
-        let (name, claim) = (cookie_name(&self.token), &self.claim);
-        let (tag, seconds) = (sign(&self.token, "session", claim), LIFETIME_MS / 1_000);
-        let attributes = attributes(handle, headers);
-        format!("{name}={claim}.{tag}; Max-Age={seconds}; {attributes}")
-    }
 }
 
-fn attributes(handle: &NodeHandle, headers: &HeaderMap) -> String {
+/// The attributes of the web UI's cookies.
+pub(crate) fn attributes(handle: &NodeHandle, headers: &HeaderMap) -> String {
     // A proxy may terminate TLS, so the browser's own view of the scheme comes first.
     let is_https = match headers.get(header::ORIGIN) {
         Some(origin) => origin.as_bytes().starts_with(b"https://"),
@@ -129,17 +156,11 @@ impl Sessions {
     }
 
     fn all(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<Session> {
-        // Other applications on the host may have cookies that are not ASCII.
-        let lines = headers.get_all(header::COOKIE).iter();
-        let cookies: Vec<(&str, &str)> = lines
-            .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
-            .filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='))
-            .filter(|(name, _)| name.starts_with(COOKIE_PREFIX))
-            .collect();
+        let cookies = Vec::from_iter(session_cookies(headers));
         if cookies.is_empty() {
             return Vec::new();
         }
-        let (settings, now) = (handle.settings.load(), handle.clock.wall());
+        let (tokens, now) = (Tokens::of(handle), handle.clock.wall());
         let session = |token: Token| {
             let name = cookie_name(&token);
             let values = cookies.iter().filter(|cookie| cookie.0 == name);
@@ -147,7 +168,7 @@ impl Sessions {
                 .filter_map(|cookie| Session::verify(&token, cookie.1, now))
                 .find(|session| !self.ended().contains(&session.claim))
         };
-        signers(&settings).filter_map(session).collect()
+        tokens.signers().filter_map(session).collect()
     }
 
     fn ended(&self) -> MutexGuard<'_, VecDeque<String>> {
@@ -162,18 +183,20 @@ mod tests {
 
     #[test]
     fn a_session_expires_and_cannot_be_extended() {
-        let settings = Settings {
-            token: Some(Secret::new("t0ken")),
-            ..Settings::default()
+        const LIFETIME_MS: i64 = Lifetime::Day.millis();
+        let token = &Token {
+            name: "ann".into(),
+            role: config::Role::Admin,
+            secret: Secret::new("t0ken"),
         };
         let start = 1_800_000_000_000;
-        let session = Session::start(&settings, "t0ken", Wall(start)).unwrap();
-        let Session { token, claim } = &session;
-        let value = format!("{claim}.{}", sign(token, "session", claim));
+        let value = cookie_value(token, Lifetime::Day, Wall(start));
+        let session = Session::verify(token, &value, Wall(start)).unwrap();
+        let claim = &session.claim;
         let is_valid = |value: &str, now| Session::verify(token, value, Wall(now)).is_some();
         assert!(is_valid(&value, start + LIFETIME_MS - 1));
         assert!(!is_valid(&value, start + LIFETIME_MS));
-        assert!(!is_valid(&value, start - 2 * LIFETIME_MS));
+        assert!(!is_valid(&value, start - LEFT_MAX_MS));
         assert!(!is_valid(
             &value.replacen("18000", "18001", 1),
             start + LIFETIME_MS

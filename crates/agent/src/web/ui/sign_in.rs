@@ -1,34 +1,113 @@
-//! `/sign-in` and `/sign-out`.
+//! `/sign-in`, `/invitation` and `/sign-out`.
 
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+pub(crate) mod kept;
+
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
+use config::Token;
 use config_reader::text::encode_segment;
-use maud::{Markup, html};
+use maud::html;
 
 use super::form::Field;
-use super::{Form, Viewer};
-use crate::web::api::access::tokens;
-use crate::web::api::session::Session;
+use super::{Form, Viewer, access, parts};
+use crate::web::api::access::links::{Kind, Link};
+use crate::web::api::access::tokens::Tokens;
+use crate::web::api::session::{Lifetime, Session};
 use crate::web::api::{Problem, Query};
 
-const TOKEN: Field = Field {
-    name: "token",
-    label: "API token",
-    hint: "The content of the file that api.token_file names in the node's config, or one of \
-           api.tokens. The Debian package keeps it in /etc/roundsman/token.",
-    example: "",
-};
+const TOKEN: Field = Field::new(
+    "token",
+    "Token",
+    "",
+    "From an administrator, or from the file that api.token_file names in the node's config.",
+);
 
 /// A link to the sign-in page, which then returns to the path `next`.
 pub(super) fn link(next: &str) -> String {
     format!("/sign-in?next={}", encode_segment(next))
 }
 
-/// `GET /sign-in`.
-pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
+/// `GET /sign-in`, which is a sign-in link if it has a code.
+pub(super) async fn show(
+    viewer: Viewer,
+    method: Method,
+    headers: HeaderMap,
+    query: Query,
+) -> Response {
+    // A link checker must not use the link up.
+    if let Some(code) = query.get("code").filter(|_| method == Method::GET) {
+        return redeem(&viewer, &headers, Kind::SignIn, code).await;
+    }
     let mut form = Form::default();
     form.set("next", query.get("next").unwrap_or_default());
     page(&viewer, StatusCode::OK, &form)
+}
+
+/// `GET /invitation`.
+pub(super) async fn invitation(viewer: Viewer, query: Query) -> Response {
+    let code = query.get("code").unwrap_or_default();
+    let token = match Link::verify(&viewer.app.handle, Kind::Invitation, code) {
+        Ok(link) => link.token,
+        Err(problem) => return unusable(&viewer, Kind::Invitation, &problem),
+    };
+    let fields = html! {
+        input type="hidden" name="code" value=(code);
+        p.buttons { button.primary #accept { "Sign in as " (token.name) } }
+    };
+    let content = html! {
+        p {
+            "This invitation signs one browser in for 30 days, with the role " b { (token.role.name()) } ": "
+            (access::permissions(token.role)) "."
+        }
+        @if let Some(session) = &viewer.caller.session {
+            p.why.unknown {
+                "You are signed in as " b { (session.token.name) } ". Accepting ends that session, and nobody else can use the invitation."
+            }
+        }
+        (viewer.form("/invitation", &fields))
+    };
+    viewer.page(StatusCode::OK, "You are invited to roundsman", &content)
+}
+
+/// `POST /invitation`.
+pub(super) async fn accept(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
+    redeem(&viewer, &headers, Kind::Invitation, form.get("code")).await
+}
+
+async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) -> Response {
+    let token = async {
+        let link = Link::verify(&viewer.app.handle, kind, code)?;
+        link.redeem(&viewer.app).await
+    };
+    match token.await {
+        Ok(token) => start(viewer, headers, &token, Lifetime::Month, "/"),
+        Err(problem) => unusable(viewer, kind, &problem),
+    }
+}
+
+fn unusable(viewer: &Viewer, kind: Kind, problem: &Problem) -> Response {
+    // People open a link again to return to the site.
+    if problem.status() == StatusCode::GONE && viewer.caller.session.is_some() {
+        return viewer.redirect("/");
+    }
+    let why = problem.detail();
+    tracing::info!(
+        event = "sign_in_failed",
+        why,
+        "sign-in with an unusable link"
+    );
+    let remedy = match (problem.status(), kind) {
+        (StatusCode::GONE | StatusCode::BAD_REQUEST, Kind::SignIn) => {
+            "; get a new one as shown below"
+        }
+        (StatusCode::GONE | StatusCode::BAD_REQUEST, Kind::Invitation) => {
+            "; ask an administrator for a new invitation"
+        }
+        _ => "",
+    };
+    let mut form = Form::default();
+    form.fail("", format!("{why}{remedy}"));
+    page(viewer, problem.status(), &form)
 }
 
 /// The page for a request that lacks a role. After signing in, the user returns to `next`.
@@ -36,33 +115,51 @@ pub(crate) fn refused(viewer: &Viewer, problem: &Problem, next: Option<&Uri>) ->
     let mut form = Form::default();
     let path = next.and_then(Uri::path_and_query);
     form.set("next", path.map_or("", |path| path.as_str()));
-    if viewer.caller.token.is_some() {
-        form.fail("", problem.detail());
-    } else if next.is_none() {
-        form.fail("", "nothing was changed, because you are not signed in");
+    if viewer.caller.token.is_some() || next.is_none() {
+        form.fail("", reason(viewer, problem));
     }
     let page = page(viewer, problem.status(), &form);
     (AppendHeaders(problem.header()), page).into_response()
 }
 
+/// Why a request was refused. The API's text for a missing token is about headers.
+fn reason<'a>(viewer: &Viewer, problem: &'a Problem) -> &'a str {
+    match viewer.caller.token {
+        Some(_) => problem.detail(),
+        None => "nothing was changed, because you are not signed in",
+    }
+}
+
 /// `POST /sign-in`.
 pub(super) async fn submit(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
-    let handle = &*viewer.app.handle;
-    let now = handle.clock.wall();
-    let Some(session) = Session::start(&handle.settings.load(), form.get("token"), now) else {
+    let Some(token) = Tokens::of(&viewer.app.handle).find_signer(form.get("token")) else {
         tracing::info!(event = "sign_in_failed", "sign-in with an invalid token");
         form.fail("token", "this node has no such token");
         return page(&viewer, form.status(), &form);
     };
-    tracing::info!(
-        event = "signed_in",
-        name = &*session.token.name,
-        "signed in to the web UI"
-    );
-    let mut cookies = viewer.app.sessions.end(handle, &headers);
-    cookies.push(session.cookie(handle, &headers));
     let next = Some(form.get("next")).filter(|next| is_local(next));
-    with_cookies(cookies, viewer.redirect(next.unwrap_or("/")))
+    start(
+        &viewer,
+        &headers,
+        &token,
+        Lifetime::Day,
+        next.unwrap_or("/"),
+    )
+}
+
+/// Replaces the browser's sessions with a new one, and goes on to the path `next`.
+fn start(
+    viewer: &Viewer,
+    headers: &HeaderMap,
+    token: &Token,
+    lifetime: Lifetime,
+    next: &str,
+) -> Response {
+    let (handle, name) = (&*viewer.app.handle, &*token.name);
+    tracing::info!(event = "signed_in", name, "signed in to the web UI");
+    let mut cookies = viewer.app.sessions.end(handle, headers);
+    cookies.push(Session::start(token, lifetime, handle, headers));
+    with_cookies(cookies, viewer.redirect(next))
 }
 
 /// `POST /sign-out`.
@@ -83,41 +180,33 @@ fn is_local(path: &str) -> bool {
 }
 
 fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
-    let settings = viewer.app.handle.settings.load();
-    let has_tokens = tokens(&settings).next().is_some();
-    let has_reader = (settings.readers.as_ref()).is_some_and(|it| it.token.is_some());
+    let tokens = Tokens::of(&viewer.app.handle);
     let fields = html! {
-        (form.alert())
         input type="hidden" name="next" value=(form.get("next"));
         (form.password(TOKEN))
         p.buttons { button.primary { "Sign in" } }
     };
+    let with_token = viewer.form("/sign-in", &fields);
+    let command = match tokens.settings.has_tokens() {
+        true => "roundsman sign-in --token-file FILE",
+        false => "roundsman sign-in",
+    };
     let content = html! {
-        @if has_tokens || has_reader { (viewer.form("/sign-in", &fields)) }
-        @if !has_tokens { (first_token()) }
+        (form.alert())
+        @if tokens.signers().next().is_none() {
+            p { "The config no longer has a token. Restart the node, and open the sign-in link that it prints." }
+        } @else {
+            (with_token)
+            section.with-link {
+                h2 { "Or sign in with a link" }
+                p { "Run this on the node's machine, and open the link that it prints:" }
+                (parts::copyable("Copy", command))
+                p.quiet {
+                    "For a container, replace " code { "roundsman" } " with " code { "docker exec CONTAINER /roundsman" }
+                    ". Without access to the machine, ask an administrator for an invitation."
+                }
+            }
+        }
     };
     viewer.page(status, "Sign in", &content)
-}
-
-fn first_token() -> Markup {
-    html! {
-        p { "This node has no API token, so nothing can be changed from the browser yet. To create one:" }
-        ol.steps {
-            li {
-                "Generate a token in the directory from which you start the node:"
-                pre { code { "roundsman keygen > token" } }
-            }
-            li {
-                "Add it to the " code { "api" } " section of the node's config file. If there is no file, create "
-                code { "roundsman.yaml" } " with these lines:"
-                pre { code { "api:\n  token_file: token" } }
-            }
-            li {
-                "Stop the node and start it with that file:"
-                pre { code { "roundsman run roundsman.yaml" } }
-                "If the node already uses the file, sending it SIGHUP is enough."
-            }
-            li { a href="/sign-in" { "Reload this page" } " and paste the output of " code { "cat token" } "." }
-        }
-    }
 }

@@ -77,13 +77,22 @@ impl Viewer {
         (status, respond(&self.app.handle, markup)).into_response()
     }
 
+    /// A page whose heading is the problem, and whose text is the remedy.
     pub(crate) fn error(&self, problem: &Problem) -> Response {
-        let title = problem.status().canonical_reason().unwrap_or("Error");
-        self.message(problem.status(), title, &format::sentence(problem.detail()))
+        let detail = problem.detail();
+        let (what, remedy) = detail.split_once("; ").unwrap_or((detail, ""));
+        let remedy = (!remedy.is_empty()).then(|| format::sentence(remedy));
+        let title = format::sentence(what);
+        self.message(
+            problem.status(),
+            title.trim_end_matches('.'),
+            &remedy.unwrap_or_default(),
+        )
     }
 
     pub(super) fn message(&self, status: StatusCode, title: &str, text: &str) -> Response {
-        let content = html! { p { (text) } p { a href="/" { "All targets" } } };
+        let content =
+            html! { @if !text.is_empty() { p { (text) } } p { a href="/" { "All targets" } } };
         self.page(status, title, &content)
     }
 

@@ -1,0 +1,359 @@
+//! A node without a configured token: its sign-in link, the CLI's lookup, and replicated tokens.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::hmac;
+use serde_json::{Value, json};
+use testkit::free_address;
+use ureq::http::Request;
+
+use crate::cluster::member;
+use crate::support::client::TOKEN;
+use crate::support::http::{Server, response};
+use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::process::{Exit, roundsman, run};
+
+/// Writes a config with private reads and no token.
+fn without_token(node: &Node) {
+    let address = node.address;
+    node.replace_config(&format!(
+        "api: {{ listen: \"{address}\", read: tokens }}\ntargets: []"
+    ));
+}
+
+fn start(flags: &[&str]) -> Node {
+    let mut node = Node::prepare(IN_OWN_DIRECTORY, flags, "");
+    without_token(&node);
+    node.boot();
+    node
+}
+
+/// Two nodes, each with its own generated token.
+fn pair() -> [Node; 2] {
+    let addresses = [free_address(), free_address()];
+    let nodes = [("a", 0), ("b", 1)].map(|(name, at)| {
+        let mut node = member(&[], &[], name, addresses[at], &addresses, "");
+        without_token(&node);
+        node.boot();
+        node
+    });
+    for node in &nodes {
+        node.wait("the nodes have met", || {
+            let members = cli(node, &["members", "--json"]).json();
+            let members = members["items"].as_array().expect("members").iter();
+            members.filter(|it| it["state"] == "alive").count() == 2
+        });
+    }
+    nodes
+}
+
+fn generated(node: &Node) -> String {
+    let text = fs::read_to_string(node.data().join("token"));
+    text.expect("a token file").trim().to_owned()
+}
+
+/// Runs a subcommand without a token, outside the node's directory.
+fn cli(node: &Node, arguments: &[&str]) -> Exit {
+    roundsman(&[arguments, &["--api", &node.url("")]].concat())
+}
+
+/// The path and query of the link in `text`.
+fn link_in(text: &str) -> String {
+    let start = text
+        .find("/sign-in?code=")
+        .or_else(|| text.find("/invitation?code="));
+    let rest = &text[start.unwrap_or_else(|| panic!("no link in {text}"))..];
+    rest.split(['\n', '\\', '"'])
+        .next()
+        .expect("a link")
+        .to_owned()
+}
+
+fn logged_link(node: &Node) -> String {
+    node.wait_log("/sign-in?code=");
+    link_in(&node.log())
+}
+
+struct Reply {
+    status: u16,
+    cookie: String,
+    text: String,
+}
+
+/// Sends a request with one header, and follows no redirect.
+fn send(node: &Node, line: (&str, &str), header: (&str, &str), body: &str) -> Reply {
+    let config = ureq::Agent::config_builder().http_status_as_error(false);
+    let agent: ureq::Agent = config.max_redirects(0).proxy(None).build().into();
+    let request = Request::builder().method(line.0).uri(node.url(line.1));
+    let request = request.header(header.0, header.1).body(body);
+    let mut response = agent.run(request.expect("a request")).expect("a response");
+    let cookie = response
+        .headers()
+        .get("set-cookie")
+        .and_then(|it| it.to_str().ok());
+    Reply {
+        status: response.status().as_u16(),
+        cookie: cookie
+            .and_then(|it| it.split(';').next())
+            .unwrap_or_default()
+            .to_owned(),
+        text: response.body_mut().read_to_string().expect("a body"),
+    }
+}
+
+fn visit(node: &Node, path: &str, cookie: &str) -> Reply {
+    send(node, ("GET", path), ("cookie", cookie), "")
+}
+
+fn call(node: &Node, token: &str, line: (&str, &str), body: &str) -> Reply {
+    send(
+        node,
+        line,
+        ("authorization", &format!("Bearer {token}")),
+        body,
+    )
+}
+
+fn may_read(node: &Node, token: &str) -> bool {
+    call(node, token, ("GET", "/v1/summary"), "").status == 200
+}
+
+fn create(node: &Node, name: &str) -> String {
+    let (admin, mut value) = (generated(node), Value::Null);
+    let body = json!({ "name": name, "role": "read" }).to_string();
+    // A node refuses until it knows the release of its peer.
+    node.wait("the token is created", || {
+        let reply = call(node, &admin, ("POST", "/v1/tokens"), &body);
+        value = serde_json::from_str(&reply.text).expect("JSON");
+        reply.status != 409
+    });
+    value["token"].as_str().expect("a value").to_owned()
+}
+
+#[test]
+fn the_first_run_prints_a_link_that_works_once_even_after_a_restart() {
+    let mut node = start(&[]);
+    let (token, link) = (generated(&node), logged_link(&node));
+    let mode = fs::metadata(node.data().join("token"))
+        .unwrap()
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o777, 0o600);
+    assert!(
+        node.log()
+            .lines()
+            .any(|line| line.trim() == node.url(&link))
+    );
+    assert_eq!(visit(&node, "/", "").status, 401);
+    let cookie = visit(&node, &link, "").cookie;
+    assert!(
+        visit(&node, "/access", &cookie)
+            .text
+            .contains("Revoke owner")
+    );
+    assert!(!node.log().contains(&token));
+
+    node.kill();
+    node.spawn();
+    // Neither the session nor the use of the link is forgotten while the node loads.
+    node.wait("it listens", || node.status("/healthz").is_some());
+    assert!([200, 503].contains(&visit(&node, "/access", &cookie).status));
+    assert_eq!(visit(&node, &link, "").cookie, "");
+    node.wait_ready();
+    assert_eq!(generated(&node), token);
+    assert_eq!(visit(&node, &link, "").status, 410);
+    assert_eq!(visit(&node, &logged_link(&node), "").status, 303);
+    assert_eq!(visit(&node, "/access", &cookie).status, 200);
+}
+
+#[test]
+fn a_link_expires_after_an_hour_and_an_invitation_after_a_week() {
+    let node = start(&[]);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, generated(&node).as_bytes());
+    let now = || {
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs()
+    };
+    for (kind, arguments, lifetime, valid) in [
+        ("sign-in", &["sign-in"][..], 3_600, 303),
+        ("invitation", &["sign-in", "admin"], 7 * 86_400, 200),
+    ] {
+        let before = now();
+        let printed = link_in(&cli(&node, arguments).success());
+        let expiry: u64 = printed.split('.').nth(1).unwrap().parse().unwrap();
+        assert!(
+            (before - 1..=now() + 1).contains(&(expiry - lifetime)),
+            "{printed}"
+        );
+        // The links that the node would have printed earlier.
+        let open = |expiry: u64| {
+            let claim = format!("{expiry}.{kind}{expiry}");
+            let tag = hmac::sign(&key, format!("roundsman {kind}\0admin\0{claim}").as_bytes());
+            let tag = URL_SAFE_NO_PAD.encode(tag);
+            visit(&node, &format!("/{kind}?code=admin.{claim}.{tag}"), "")
+        };
+        assert_eq!(open(now() + 600).status, valid);
+        let expired = open(now() - 2);
+        assert!(expired.status == 410 && expired.text.contains("This link has expired; "));
+    }
+}
+
+#[test]
+fn a_link_is_used_up_on_all_nodes_and_its_session_outlives_its_node() {
+    let [mut a, b] = pair();
+    let cookie = visit(&a, &logged_link(&a), "").cookie;
+    let link = link_in(&cli(&a, &["sign-in"]).success());
+    assert_eq!(visit(&a, &link, "").status, 303);
+    // Writes arrive in order.
+    let token = create(&a, "ben");
+    b.wait("the token arrives", || may_read(&b, &token));
+    a.kill();
+    assert_eq!(visit(&b, &link, "").status, 410);
+    assert_eq!(visit(&b, "/access", &cookie).status, 200);
+    assert!(may_read(&b, &token) && !may_read(&b, &generated(&a)));
+}
+
+#[test]
+fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
+    let [a, b] = pair();
+    let token = create(&a, "ben");
+    b.wait("the token arrives", || may_read(&b, &token));
+    let [used, unused] = [(); 2].map(|()| link_in(&cli(&a, &["sign-in", "ben"]).success()));
+    let (path, form) = used.split_once('?').unwrap();
+    let cookie = send(&b, ("POST", path), ("cookie", ""), form).cookie;
+    assert_eq!(
+        (
+            visit(&b, "/", &cookie).status,
+            visit(&b, &unused, "").status
+        ),
+        (200, 200)
+    );
+
+    assert_eq!(
+        call(&a, &generated(&a), ("DELETE", "/v1/tokens/ben"), "").status,
+        204
+    );
+    assert_eq!(visit(&a, "/", &cookie).status, 401);
+    b.wait("the revocation arrives", || !may_read(&b, &token));
+    assert_eq!(
+        (
+            visit(&b, "/", &cookie).status,
+            visit(&b, &unused, "").status
+        ),
+        (401, 400)
+    );
+}
+
+#[test]
+fn a_backup_restores_tokens_and_sessions_without_containing_a_token() {
+    let mut node = start(&[]);
+    let (old, token) = (generated(&node), create(&node, "ben"));
+    let cookie = visit(&node, &logged_link(&node), "").cookie;
+    let file = node.path("backup");
+    cli(&node, &["backup", &file]).success();
+    let content = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
+    assert!(content.contains("sha256") && !content.contains(&token) && !content.contains(&old));
+    node.kill();
+    fs::remove_dir_all(node.data()).unwrap();
+    roundsman(&["restore", &file, "--data-dir", &node.path("data")]).success();
+    node.boot();
+    assert!(may_read(&node, &token) && !may_read(&node, &old));
+    assert_eq!(visit(&node, "/access", &cookie).status, 200);
+}
+
+#[test]
+fn the_cli_finds_the_generated_token_until_the_config_has_one() {
+    let node = start(&[]);
+    cli(&node, &["reload"]).success();
+    cli(&node, &["status"]).success();
+    assert_eq!(
+        visit(&node, &link_in(&cli(&node, &["sign-in"]).success()), "").status,
+        303
+    );
+
+    let (file, moved) = (node.data().join("token"), node.path("moved"));
+    fs::rename(&file, &moved).unwrap();
+    std::os::unix::fs::symlink(&moved, &file).unwrap();
+    let error = format!(
+        "roundsman: cannot read the node's token file {}",
+        file.display()
+    );
+    cli(&node, &["reload"]).assert_error(1, &error);
+    fs::rename(&moved, &file).unwrap();
+
+    node.write_config("targets: []");
+    cli(&node, &["reload"]).success();
+    cli(&node, &["reload"]).assert_error(1, "its config has a token; use --token-file");
+    node.cli(&["reload"]).success();
+}
+
+#[test]
+fn the_cli_sends_the_token_to_no_other_server() {
+    let node = start(&[]);
+    let refusal = json!({ "title": "Unauthorized", "detail": node.path("data/token") });
+    let other = Server::start(move |_| response(401, "application/problem+json", &refusal));
+    let mut command = Command::new(testkit::roundsman!());
+    command
+        .args(["reload", "--api", &other.url])
+        .env_clear()
+        .current_dir(node.data());
+    run(&mut command).assert_error(1, "roundsman: this command requires the API token");
+    assert_eq!(other.requests()[0].header("authorization"), None);
+}
+
+#[test]
+fn a_node_with_a_configured_token_generates_none() {
+    let node = Node::start("");
+    let link = link_in(&node.cli(&["sign-in"]).success());
+    assert!(link.starts_with("/sign-in?code=admin.") && !link.contains(TOKEN));
+    assert_eq!(visit(&node, &link, "").status, 303);
+    assert!(!node.data().join("token").exists() && !node.log().contains("sign-in?"));
+}
+
+#[test]
+fn a_token_file_that_cannot_be_written_is_a_warning() {
+    let mut node = Node::prepare(&[], &[], "");
+    without_token(&node);
+    fs::create_dir_all(node.data().join("token.new")).unwrap();
+    node.boot();
+    node.wait_log("token_file_unusable");
+    assert_eq!(visit(&node, &logged_link(&node), "").status, 303);
+}
+
+#[test]
+fn on_all_interfaces_the_link_is_for_localhost_also_in_a_json_log() {
+    if !testkit::enter_network() {
+        return;
+    }
+    let mut node = Node::prepare(&[], &["--log-format", "json"], "");
+    node.client = crate::support::client::Client::new(
+        "container",
+        ([127, 0, 0, 1], 7717).into(),
+        std::time::Duration::from_secs(20),
+    );
+    node.replace_config("api: { listen: \"0.0.0.0:7717\" }");
+    node.boot();
+    let link = logged_link(&node);
+    let log = node.log();
+    let line = log.lines().find(|line| line.contains(&link)).unwrap();
+    let line: Value = serde_json::from_str(line).unwrap();
+    assert_eq!(line["fields"]["event"], "sign_in_link");
+    let message = line["fields"]["message"].as_str().unwrap();
+    assert!(message.contains(&format!(" http://localhost:7717{link}\n")));
+    for api in [&[][..], &["--api", "localhost:7717"]] {
+        roundsman(&[&["sign-in"], api].concat()).success();
+    }
+}
+
+#[test]
+fn an_invalid_start_time_gets_an_example() {
+    let exit = roundsman(&["silence", "shop", "--for", "1h", "--from", "tonight"]);
+    exit.assert_error(2, "such as 2026-12-24T22:00:00Z");
+}
