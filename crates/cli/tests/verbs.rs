@@ -517,7 +517,7 @@ fn following_events_resumes_after_the_last_one_seen() {
     let exit = cli(&node, &["events", "--follow"]);
     assert_eq!(
         (exit.code, exit.err.as_str()),
-        (1, "roundsman: Done: enough\n")
+        (1, "roundsman: enough\n")
     );
     let requests = node.requests();
     assert_eq!(requests[0].line, "GET /v1/events");
