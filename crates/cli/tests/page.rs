@@ -202,7 +202,7 @@ fn act_as_a_new_user(access: Access) {
     ));
     browser.until(&contains(&format!("{url}/sign-in"), "--token-file"));
     browser.fill("#token", "correct-horse");
-    browser.follow("main button");
+    browser.follow("main button.primary");
     assert_eq!(browser.eval("document.cookie"), "");
 
     browser.follow("main a.primary");

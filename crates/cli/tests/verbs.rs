@@ -515,10 +515,7 @@ fn following_events_resumes_after_the_last_one_seen() {
         Some(_) => problem(400, json!({ "title": "Done", "detail": "enough" })),
     });
     let exit = cli(&node, &["events", "--follow"]);
-    assert_eq!(
-        (exit.code, exit.err.as_str()),
-        (1, "roundsman: enough\n")
-    );
+    assert_eq!((exit.code, exit.err.as_str()), (1, "roundsman: enough\n"));
     let requests = node.requests();
     assert_eq!(requests[0].line, "GET /v1/events");
     assert_eq!(requests[1].header("last-event-id"), Some("o-1"));

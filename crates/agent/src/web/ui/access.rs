@@ -43,15 +43,6 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
                 h2 { "Invite a person or program" }
                 (invite_form(&viewer, &Form::default()))
             }
-            section.card {
-                h2 { "Tokens" }
-                ul.rows data-live="tokens" {
-                    @for token in named::list(handle) {
-                        @let is_named = settings.tokens.iter().any(|it| *it.name == *token.name);
-                        (row(&viewer, &token, &in_file(&token, is_named)))
-                    }
-                }
-            }
             @if settings.readers.is_none() {
                 section.card #open-reads {
                     h2 { "Reading needs no sign-in" }
@@ -60,6 +51,15 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
                         "file of every node and reload. The status page stays public."
                     }
                     (parts::copyable("Copy", "api:\n  read: tokens\n"))
+                }
+            }
+            section.card {
+                h2 { "Tokens" }
+                ul.rows data-live="tokens" {
+                    @for token in named::list(handle) {
+                        @let is_named = settings.tokens.iter().any(|it| *it.name == *token.name);
+                        (row(&viewer, &token, &in_file(&token, is_named)))
+                    }
                 }
             }
         }
@@ -110,10 +110,10 @@ fn origin(token: &api::Token) -> Markup {
     let at = token.created_at.as_deref().and_then(parse_rfc3339);
     html! {
         @match token.source.as_str() {
-            "file" => "Read-only: defined in the config file",
-            "generated" => "Read-only: generated in this node's data directory, for the CLI",
+            "file" => "Defined in the config file, and can be changed only there",
+            "generated" => "Generated in this node's data directory, where the CLI finds it",
             _ => {
-                @if token.name == named::OWNER { "Created for this node's sign-in links" }
+                @if token.name == named::OWNER { "Created for sign-in links" }
                 @else { "Created by " (token.created_by.as_deref().unwrap_or_default()) }
                 @if let Some(at) = at { ", " (parts::moment(at)) }
                 @if token.shadowed { ". On this node, the config file overrides it." }
@@ -169,6 +169,9 @@ async fn invitation(
         Ok(link) => link,
         Err(problem) => return viewer.error(&problem),
     };
+    let is_loopback = ["//localhost:", "//127.", "//[::1]"]
+        .iter()
+        .any(|it| url.contains(it));
     let content = html! {
         p { "Copy what you need now, because this page is shown only once." }
         section.secret #link {
@@ -177,6 +180,7 @@ async fn invitation(
             p.quiet {
                 "It signs one browser in for 30 days."
                 @if let Some(at) = parse_rfc3339(&expires_at) { " Use it before " (parts::moment(at)) "." }
+                @if is_loopback { " This address works only on the node's machine. For others, set " code { "api.listen" } " and " code { "api.url" } "." }
             }
         }
         @if let Some(value) = value {

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use config::Token;
 use config_reader::text::encode_segment;
-use maud::html;
+use maud::{Markup, html};
 
 use super::form::Field;
 use super::{Form, Viewer, access, parts};
@@ -19,7 +19,7 @@ const TOKEN: Field = Field::new(
     "token",
     "Token",
     "",
-    "From an administrator, or from the file that api.token_file names in the node's config.",
+    "From an administrator, or from the node's token file.",
 );
 
 /// A link to the sign-in page, which then returns to the path `next`.
@@ -187,26 +187,28 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
         p.buttons { button.primary { "Sign in" } }
     };
     let with_token = viewer.form("/sign-in", &fields);
-    let command = match tokens.settings.has_tokens() {
-        true => "roundsman sign-in --token-file FILE",
-        false => "roundsman sign-in",
-    };
     let content = html! {
         (form.alert())
         @if tokens.signers().next().is_none() {
             p { "The config no longer has a token. Restart the node, and open the sign-in link that it prints." }
+        } @else if tokens.settings.has_tokens() {
+            section.way { (with_token) }
+            section.way { h2 { "Or use a link" } (with_link("roundsman sign-in --token-file FILE")) }
         } @else {
-            (with_token)
-            section.with-link {
-                h2 { "Or sign in with a link" }
-                p { "Run this on the node's machine, and open the link that it prints:" }
-                (parts::copyable("Copy", command))
-                p.quiet {
-                    "For a container, replace " code { "roundsman" } " with " code { "docker exec CONTAINER /roundsman" }
-                    ". Without access to the machine, ask an administrator for an invitation."
-                }
-            }
+            section.way { (with_link("roundsman sign-in")) }
+            section.way { h2 { "Or use a token" } (with_token) }
         }
     };
     viewer.page(status, "Sign in", &content)
+}
+
+fn with_link(command: &str) -> Markup {
+    html! {
+        p { "Run this on the node's machine, and open the link that it prints:" }
+        (parts::copyable("Copy", command))
+        p.quiet {
+            "For a container, begin with " code { "docker exec CONTAINER /roundsman" }
+            ". Without access to the machine, ask an administrator for an invitation."
+        }
+    }
 }
