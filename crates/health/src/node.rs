@@ -154,6 +154,11 @@ impl Node {
                 self.config_sync(|it, cx| it.put(cx, request, &definition))
             }
             Input::Delete(request, name) => {
+                // The target's owner does this too, unless it has just died.
+                if let Some(entry) = cx.known(&name).filter(|it| !it.in_file) {
+                    let row = cx.masked(entry.slot).unwrap_or_else(|| cx.row(entry.slot));
+                    self.journal.target_deleted(cx, &name, &row.status());
+                }
                 self.config_sync(|it, cx| it.delete(cx, request, &name))
             }
             Input::Item(request, id, item) => {

@@ -34,7 +34,7 @@ pub(super) struct Delivery {
     pub(super) awaited: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     /// When the sink last accepted a message from this process.
-    pub(super) delivered_at: Option<base::Wall>,
+    pub(super) delivered_at: Option<Wall>,
     pub(super) retries: Retries,
     /// The sink has requested a pause until this time.
     pub(super) postponed: Option<(Time, Failure)>,

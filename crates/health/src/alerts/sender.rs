@@ -90,8 +90,8 @@ impl Failures {
     /// When the sink began to fail. Records from before this node's last delivery describe an earlier failure.
     pub(super) fn since(&self, delivered_at: Option<Wall>) -> Option<Wall> {
         let records = self.0.iter().filter(|(node, _)| ***node != *REJECTED);
-        let starts = records.map(|(_, (failure, _))| failure.since);
-        starts.filter(|since| Some(*since) >= delivered_at).min()
+        let (_, (newest, _)) = records.max_by_key(|(_, (failure, _))| failure.at)?;
+        Some(newest.since).filter(|since| Some(*since) >= delivered_at)
     }
 
     pub(super) fn get(&self, node: &str) -> Option<&Failure> {

@@ -1,4 +1,4 @@
-//! Marks the periods in which a target had no valid result.
+//! Marks the time in which a target had no valid result. A *period* is one time bucket of the history.
 //!
 //! A *gap* begins when a target's last result expires. Only the period in which the gap ends is marked. That
 //! is enough, because every query covers the time up to now. An owner that was stopped, asleep or

@@ -58,9 +58,10 @@ impl RecordId {
 pub struct Entry {
     /// The name of the target, or of one of its per-zone checks.
     pub name: Arc<str>,
-    /// Identifies the outage: its start, or for a notification or an acknowledgement, any time within it.
-    /// The time comes from the target's status, so the clock of the entry's writer does not matter.
+    /// When the outage began. This comes from the target's status, so the writer's clock does not matter.
     pub outage: Wall,
+    /// The number of the status's transition; 0 for a notification or an acknowledgement.
+    pub number: u32,
     /// When the fact occurred.
     pub at: Wall,
     /// What happened.
@@ -113,7 +114,7 @@ pub struct Acknowledgement {
     pub comment: Arc<str>,
 }
 
-fn is_outage(transition: &Transition) -> bool {
+pub(super) fn is_outage(transition: &Transition) -> bool {
     transition.to == State::Down || transition.reason == Reason::Unconfirmed
 }
 
@@ -123,7 +124,8 @@ impl Entry {
         let mut began = None;
         let entry = |transition: &Transition| {
             let (outage, fact) = if is_outage(transition) {
-                let is_last = transition.number == status.transition;
+                // The status of a target without a live node has a reason of its own.
+                let is_last = transition.number == status.transition && status.is_outage();
                 let observation = Observation {
                     reason: if is_last {
                         status.reason
@@ -145,6 +147,7 @@ impl Entry {
             Some(Self {
                 name: Arc::clone(name),
                 outage,
+                number: transition.number,
                 at: transition.at,
                 fact,
             })
@@ -168,6 +171,7 @@ impl Entry {
             text(w, &self.name);
             w.signed(self.outage.0);
             w.signed(self.at.0.wrapping_sub(self.outage.0));
+            w.number(self.number.into());
             match &self.fact {
                 Fact::Failing(seen) => {
                     w.number(seen.reason.to_stored().into());
@@ -234,6 +238,7 @@ impl<'a> RawEntry<'a> {
     pub(super) fn decode(self) -> Result<Entry, DecodeError> {
         let mut r = self.fact;
         let optional = |text: &str| (!text.is_empty()).then(|| text.into());
+        let number = r.small("transition")?;
         let fact = match self.tag {
             1 => Fact::Failing(Observation {
                 reason: Reason::from_stored(r.small("reason")?),
@@ -266,6 +271,7 @@ impl<'a> RawEntry<'a> {
         Ok(Entry {
             name: self.name.into(),
             outage: self.outage,
+            number,
             at: self.at,
             fact,
         })

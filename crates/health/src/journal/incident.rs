@@ -5,13 +5,11 @@ use std::sync::Arc;
 
 use base::Wall;
 
+use super::entry::is_outage;
 use super::{Acknowledgement, Entry, Fact, Notification, Observation};
 use crate::definition::split_zone;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
-
-/// The sender of a recovery dates the deletion of a target itself, so its time may be this much later.
-const DELETION_SLACK_MS: i64 = 10_000;
 
 /// One outage of a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,10 +68,12 @@ impl Ending {
 }
 
 impl Incident {
-    /// The observation that began the incident.
+    /// The first observation that names a cause. One that only lacks confirmation does not.
     #[must_use]
     pub fn cause(&self) -> &Observation {
-        &self.observations[0].1
+        let mut all = self.observations.iter().map(|(_, seen)| seen);
+        let confirmed = all.find(|seen| seen.reason != Reason::Unconfirmed);
+        confirmed.unwrap_or(&self.observations[0].1)
     }
 
     /// The first excerpt of a failing response, from any zone.
@@ -95,9 +95,10 @@ impl Incident {
     }
 
     fn observe(&mut self, at: Wall, new: Observation) {
+        let index = self.observations.partition_point(|it| it.0 < at);
         // An amendment or a status repeats the time of its transition. Keep the most complete values.
-        let Some((_, old)) = self.observations.last_mut().filter(|it| it.0 == at) else {
-            return self.observations.push((at, new));
+        let Some((_, old)) = self.observations.get_mut(index).filter(|it| it.0 == at) else {
+            return self.observations.insert(index, (at, new));
         };
         let cast = |seen: &Observation| seen.votes.iter().filter(|it| it.passed.is_some()).count();
         if cast(&new) > cast(old) {
@@ -125,8 +126,9 @@ pub(super) fn assemble(entries: Vec<Entry>, statuses: &[(Arc<str>, Status)]) -> 
     // The target's own name sorts before those of its per-zone checks.
     for (name, entries) in by_name {
         let status = statuses.iter().find(|it| it.0 == name).map(|it| &it.1);
-        let current = status.filter(|it| it.is_outage()).map(|it| it.since);
-        for incident in of_one_check(&name, entries, current) {
+        let last = status.and_then(|it| it.recent.last());
+        let current = last.filter(|it| is_outage(it)).map(|it| it.number);
+        for incident in of_one_check(entries, current) {
             let is_around = |whole: &&mut Incident| {
                 let overlaps = whole.began <= incident.until() && incident.began <= whole.until();
                 incident.zone.is_some() && whole.zone.is_none() && overlaps
@@ -143,51 +145,95 @@ pub(super) fn assemble(entries: Vec<Entry>, statuses: &[(Arc<str>, Status)]) -> 
     all
 }
 
-/// `current` is a time within the ongoing outage, if there is one.
-fn of_one_check(name: &str, mut entries: Vec<Entry>, current: Option<Wall>) -> Vec<Incident> {
-    let (target, zone) = split_zone(name);
-    entries.sort_by_key(|it| (it.outage, it.at, matches!(it.fact, Fact::Ended(..))));
+/// An incident, with the numbers of its first and last transition.
+struct Run {
+    incident: Incident,
+    numbers: (u32, u32),
+}
+
+impl Run {
+    fn new(entry: &Entry) -> Self {
+        let (target, zone) = split_zone(&entry.name);
+        let incident = Incident {
+            target: target.into(),
+            zone: zone.map(Arc::from),
+            began: entry.outage,
+            ended: None,
+            observations: Vec::new(),
+            zones: Vec::new(),
+            notifications: Vec::new(),
+            acknowledgements: Vec::new(),
+        };
+        let numbers = (entry.number, entry.number);
+        Self { incident, numbers }
+    }
+
+    /// Writers may disagree about an outage's start: across a partition, or once a status has dropped it.
+    /// Numbers alone do not suffice either, because a target that is created again restarts them.
+    fn includes(&self, entry: &Entry) -> bool {
+        let (first, last) = self.numbers;
+        entry.outage == self.incident.began
+            || match self.incident.ended {
+                None => (first..=last.saturating_add(1)).contains(&entry.number),
+                Some((end, _)) => (first..=last).contains(&entry.number) && entry.outage <= end,
+            }
+    }
+
+    fn add(&mut self, entry: Entry) {
+        let (incident, is_last) = (&mut self.incident, entry.number >= self.numbers.1);
+        self.numbers.1 = self.numbers.1.max(entry.number);
+        match entry.fact {
+            Fact::Failing(seen) => {
+                incident.ended.take_if(|_| is_last);
+                incident.observe(entry.at, seen);
+            }
+            Fact::Ended(state, reason) if is_last => {
+                if incident.observations.is_empty() {
+                    let detail = Some("the cause was not recorded".into());
+                    incident.observe(
+                        incident.began,
+                        Observation {
+                            detail,
+                            ..Observation::default()
+                        },
+                    );
+                }
+                // A new owner's clock may be behind, so the end may seem to precede the last observation.
+                incident.ended = Some((entry.at.max(incident.last()), Ending::of(state, reason)));
+            }
+            Fact::Ended(..) | Fact::Notified(_) | Fact::Acknowledged(_) => {}
+        }
+    }
+}
+
+/// `current` is the number of the status's last transition, if the target is in an outage.
+fn of_one_check(mut entries: Vec<Entry>, current: Option<u32>) -> Vec<Incident> {
+    entries.sort_by_key(|it| {
+        (
+            it.outage,
+            matches!(it.fact, Fact::Ended(..)),
+            it.number,
+            it.at,
+        )
+    });
     let (changes, mut others): (Vec<_>, Vec<_>) = entries
         .into_iter()
         .partition(|it| matches!(it.fact, Fact::Failing(_) | Fact::Ended(..)));
-    let mut all: Vec<Incident> = Vec::new();
-    for Entry {
-        outage, at, fact, ..
-    } in changes
-    {
-        // Writers may disagree about the start: across a partition, or once a status has dropped it.
-        let open = all.last_mut().filter(|it| {
-            outage == it.began || outage < it.last() || outage == it.last() && it.ended.is_none()
-        });
-        match (fact, open) {
-            (Fact::Failing(seen), Some(open)) => {
-                open.ended.take_if(|(end, _)| *end < at);
-                let later = open.observations.partition_point(|it| it.0 <= at);
-                let later = open.observations.split_off(later);
-                open.observe(at, seen);
-                open.observations.extend(later);
-            }
-            (Fact::Failing(seen), None) => all.push(Incident {
-                target: target.into(),
-                zone: zone.map(Arc::from),
-                began: outage,
-                ended: None,
-                observations: vec![(at, seen)],
-                zones: Vec::new(),
-                notifications: Vec::new(),
-                acknowledgements: Vec::new(),
-            }),
-            // A new owner's clock may be behind, so the end may seem to precede the last observation.
-            (Fact::Ended(state, reason), Some(open)) => {
-                open.ended = Some((at.max(open.last()), Ending::of(state, reason)));
-            }
-            _ => {}
-        }
+    let mut runs: Vec<Run> = Vec::new();
+    for entry in changes {
+        let mut run = runs
+            .pop_if(|it| it.includes(&entry))
+            .unwrap_or_else(|| Run::new(&entry));
+        run.add(entry);
+        runs.push(run);
     }
-    let ongoing = current.and_then(|since| all.iter().rposition(|it| it.began <= since));
+    let is_ongoing = |it: &Run| it.incident.ended.is_none() && Some(it.numbers.1) >= current;
+    let ongoing = current.and_then(|_| runs.iter().rposition(is_ongoing));
+    let mut all = Vec::from_iter(runs.into_iter().map(|run| run.incident));
     for (index, incident) in all.iter_mut().enumerate() {
-        let unrecorded = (incident.last(), Ending::Unknown);
-        incident.ended = (Some(index) != ongoing).then(|| incident.ended.unwrap_or(unrecorded));
+        if Some(index) != ongoing && incident.ended.is_none() {
+            incident.ended = Some((incident.last(), Ending::Unknown));
+        }
     }
     others.sort_by_key(|entry| entry.at);
     others.into_iter().for_each(|entry| attach(&mut all, entry));
@@ -196,16 +242,16 @@ fn of_one_check(name: &str, mut entries: Vec<Entry>, current: Option<Wall>) -> V
 
 /// Adds a notification or an acknowledgement to its incident. One about a gap in the checks has none.
 fn attach(all: &mut [Incident], entry: Entry) {
-    let before = all.partition_point(|it| it.began <= entry.outage);
-    let Some(incident) = all[..before].last_mut() else {
+    // An alert continues the gap that preceded its outage, so it may have begun before its incident.
+    let overlaps =
+        |it: &Incident| entry.outage <= it.until() && it.began <= entry.at.max(entry.outage);
+    let exact = all.iter().position(|it| it.began == entry.outage);
+    let Some(index) = exact.or_else(|| all.iter().position(overlaps)) else {
         return;
     };
-    if entry.outage.0 > incident.until().0.saturating_add(DELETION_SLACK_MS) {
-        return;
-    }
     match entry.fact {
-        Fact::Notified(it) => incident.notifications.push((entry.at, it)),
-        Fact::Acknowledged(it) => incident.acknowledgements.push((entry.at, it)),
+        Fact::Notified(it) => all[index].notifications.push((entry.at, it)),
+        Fact::Acknowledged(it) => all[index].acknowledgements.push((entry.at, it)),
         Fact::Failing(_) | Fact::Ended(..) => {}
     }
 }

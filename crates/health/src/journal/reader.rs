@@ -9,6 +9,7 @@ use super::entry::RawEntry;
 use super::incident::assemble;
 use super::{Entry, Fact, Incident, RecordId};
 use crate::definition::split_zone;
+use crate::status::State;
 use crate::view::View;
 
 /// The start, target and zone of an incident. Incidents are listed in descending order of these.
@@ -66,7 +67,7 @@ impl Journal {
         if let Some(target) = &selection.target {
             return self.of_targets(view, selection, [&**target].into());
         }
-        let starts = self.starts(selection);
+        let starts = self.starts(view, selection);
         // Several starts can belong to one incident, such as those of its zones, so more may be needed.
         let mut count = selection.limit.max(1);
         loop {
@@ -103,7 +104,7 @@ impl Journal {
     }
 
     /// The start and the target of each outage that may be selected, newest first.
-    fn starts(&self, selection: &Selection) -> Vec<(Wall, &str)> {
+    fn starts<'a>(&'a self, view: &'a View, selection: &Selection) -> Vec<(Wall, &'a str)> {
         let mut ends: BTreeMap<(Wall, &str), Wall> = BTreeMap::new();
         for entry in self.entries(|_| true) {
             if entry.is_end() {
@@ -112,6 +113,12 @@ impl Journal {
                 let end = ends.entry((entry.outage, entry.name));
                 end.or_insert(Wall(i64::MAX));
             }
+        }
+        // An older release may have declared an outage, and written no entry.
+        let outages = view.rows(None).take_while(|_| view.counts().down > 0);
+        for row in outages.filter(|row| row.state() == State::Down) {
+            ends.entry((row.since(), row.name()))
+                .or_insert(Wall(i64::MAX));
         }
         let all = ends.into_iter().rev();
         let all = all.map(|((began, name), end)| ((began, split_zone(name).0), end));

@@ -17,9 +17,11 @@ use crate::outcome::{CheckResult, Reason};
 use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
 
-/// Beyond this many entries in [`BURST_WINDOW`], entries are collected and have no excerpt.
-const BURST: u32 = 500;
-const BURST_WINDOW: Duration = Duration::from_mins(1);
+/// In each `BURST_WINDOW`, only the first `SINGLE_MAX` entries get a record of their own, and only the first
+/// `WITH_EXCERPT_MAX` keep their excerpt.
+const BURST_WINDOW: Duration = Duration::from_secs(10);
+const SINGLE_MAX: u32 = 20;
+const WITH_EXCERPT_MAX: u32 = 200;
 /// Collected entries are written at this size, or within a second. One more entry always fits the store.
 const COLLECTED_MAX: usize = 32 << 10;
 /// The most excerpts that wait for their target's verdict.
@@ -98,7 +100,8 @@ impl JournalWriter {
         };
         let entry = |item: &Item| Entry {
             name: Arc::clone(&item.subject.name),
-            outage: item.ended.map_or(item.subject.since, |(at, _)| at),
+            outage: item.began,
+            number: 0,
             at: item.began,
             fact: Fact::Notified(Notification {
                 sink: Arc::clone(&message.sink),
@@ -129,6 +132,7 @@ impl JournalWriter {
             let entry = Entry {
                 name: Arc::from(&*target.value),
                 outage: *outage,
+                number: 0,
                 at: silence.from,
                 fact: Fact::Acknowledged(Acknowledgement {
                     by: Arc::clone(&silence.by),
@@ -145,10 +149,12 @@ impl JournalWriter {
             self.window = (cx.now + BURST_WINDOW, 0);
         }
         self.window.1 = self.window.1.saturating_add(1);
-        if self.window.1 <= BURST {
+        if self.window.1 <= SINGLE_MAX {
             return self.write(cx, RecordId::hash_of(&entry.name), entry.encode());
         }
-        if let Fact::Failing(seen) = &mut entry.fact {
+        if let Fact::Failing(seen) = &mut entry.fact
+            && self.window.1 > WITH_EXCERPT_MAX
+        {
             seen.excerpt = None;
         }
         self.collected.extend(entry.encode());

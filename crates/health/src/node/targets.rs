@@ -316,6 +316,8 @@ impl Node {
         self.put(row.with_status(&status, &None));
         self.recount(slot);
         if self.owns(slot) {
+            self.journal
+                .target_deleted(&mut self.shared.context(), name, &row.status());
             self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
             self.pause_or_resume(slot);
         }

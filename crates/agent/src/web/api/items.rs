@@ -221,7 +221,7 @@ pub(crate) fn reject_older_members(handle: &NodeHandle, noun: &str) -> Result<()
         .into_iter()
         .flat_map(|it| it.members.iter());
     let is_older = |it: &&health::MemberView| {
-        it.release.is_empty() && it.state == "alive" && it.name != handle.identity.name
+        it.release.is_empty() && it.state != "left" && it.name != handle.identity.name
     };
     members.find(is_older).map_or(Ok(()), |member| {
         Err(Problem::conflict(format!(

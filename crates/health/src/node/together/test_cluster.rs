@@ -63,6 +63,8 @@ pub(super) struct Agent {
     pub(super) names: BTreeMap<Slot, Arc<str>>,
     pub(super) events: Vec<String>,
     pub(super) items: BTreeMap<crate::ItemId, Arc<crate::ApiItem>>,
+    /// The body of the responses that this node receives.
+    pub(super) excerpt: Option<Arc<str>>,
     pub(super) journal: crate::journal::Journal,
     pub(super) replies: Vec<(Request, Answer)>,
     pub(super) restored: Vec<(Origin, Vec<crate::input::Event>)>,
@@ -182,6 +184,8 @@ impl TestCluster {
         self.hosts[at].has_left = false;
         self.hosts[at].names.clear();
         self.hosts[at].sections.clear();
+        self.hosts[at].items.clear();
+        self.hosts[at].journal = crate::journal::Journal::default();
         let seed = at as u64 * 1_000 + self.world.boot_count(host(at)) + 1;
         let others = (0..self.hosts.len()).filter(|other| *other != at && !self.hosts[at].is_seed);
         let seeks = self.hosts[at].joins_by_name;
@@ -401,6 +405,7 @@ impl TestCluster {
                 let is_local = self.hosts[at].local.as_ref() == Some(&name);
                 let result = self.seen.get(&(at, name)).copied();
                 let probed = Probed {
+                    excerpt: self.hosts[at].excerpt.clone(),
                     timeout: Duration::from_millis(500),
                     local: is_local || !self.hosts[at].is_remote,
                     address: Some(crate::testing::host(slot, [10, 1])),

@@ -319,7 +319,7 @@ fn a_reconnected_zones_targets_are_fresh_even_if_a_former_owner_wrote_their_stat
 }
 
 #[test]
-fn a_target_with_from_each_all_has_one_check_per_named_zone_until_it_is_removed() {
+fn a_target_that_is_checked_from_all_zones_has_no_check_on_a_node_without_a_zone() {
     let file = vec![located("shop", Locations::Each(None, DownIf::Majority))];
     let mut cluster = sites(&["", "eu", "us"], file);
     for at in 0..3 {
@@ -338,4 +338,23 @@ fn a_target_with_from_each_all_has_one_check_per_named_zone_until_it_is_removed(
         0
     );
     assert_eq!(sent(&mut cluster), [""; 0]);
+}
+
+#[test]
+fn an_incident_stays_open_while_the_zone_of_its_target_has_no_live_node() {
+    let mut cluster = sites(&SITES, vec![only("printer", "eu")]);
+    cluster.all_see("printer", REFUSED);
+    cluster.run(15);
+    cluster.kill(1);
+    cluster.run(20);
+    assert!(cluster.view(0).get("printer").unwrap().has_no_live_node());
+    let selection = crate::journal::Selection {
+        limit: 9,
+        ..Default::default()
+    };
+    let found = cluster.hosts[0]
+        .journal
+        .incidents(cluster.view(0), &selection);
+    let found = found.iter().map(|it| (it.cause().reason, it.ended));
+    assert_eq!(Vec::from_iter(found), [(Reason::Refused, None)]);
 }

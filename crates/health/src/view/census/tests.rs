@@ -388,7 +388,7 @@ fn unchanged_targets_with_several_zones_are_not_decoded_in_later_updates() {
 }
 
 #[test]
-fn a_large_number_of_stale_targets_is_reevaluated_only_after_a_pause() {
+fn a_large_number_of_stale_targets_is_reevaluated_only_after_a_delay() {
     let (mut node, mut census) = (TestNode::new(), Census::default());
     node.set_rows((0..TARGETS).map(|n| numbered(n, State::Up)));
     spread_over_three_nodes(&mut node);
