@@ -19,6 +19,7 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     steps.run("floors", floors::run);
     steps.run("reasons", reasons::run);
     steps.run("names", names::run);
+    steps.run("scripts", || scripts(strict));
     if !quick {
         steps.run("protoc", || {
             let has_protoc = tools::install_protoc();
@@ -37,6 +38,25 @@ fn clippy() -> Command {
     let mut clippy = on_workspace(&CLIPPY);
     clippy.args(["--", "-D", "warnings"]);
     clippy
+}
+
+/// Lints the web UI's own JavaScript, without the vendored libraries.
+fn scripts(strict: bool) -> Result<()> {
+    let Some(biome) = tools::from_conda("biome") else {
+        ensure!(
+            !strict,
+            "biome is missing; install it from conda-forge or npm"
+        );
+        eprintln!("skipped: biome is missing");
+        return Ok(());
+    };
+    let files = std::fs::read_dir(root().join("crates/agent/src/web/ui/static"))?;
+    let files = files.flatten().map(|entry| entry.path());
+    let scripts = files.filter(|file| file.extension().is_some_and(|it| it == "js"));
+    run(Command::new(biome)
+        .args(["lint", "--error-on-warnings"])
+        .args(scripts)
+        .current_dir(root()))
 }
 
 /// Builds the API docs with warnings as errors.

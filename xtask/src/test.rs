@@ -41,7 +41,10 @@ pub(crate) fn run_all(strict: bool) -> Result<()> {
     let mut build = on_workspace(&["build", "--lib", "--bins", "--tests", "--examples"]);
     let is_built = steps.run("build and tools", || {
         thread::scope(|scope| {
-            scope.spawn(|| tools::install(&TOOLS));
+            scope.spawn(|| {
+                tools::install(&TOOLS);
+                tools::install_axe();
+            });
             run(&mut build)
         })
     });

@@ -126,6 +126,13 @@ pub(crate) const CAMPAIGN_TOOLS: [Tool; 1] = [Tool {
     variable: "ROUNDSMAN_TEST_RABBITMQ",
 }];
 
+const NPM: Tool = Tool {
+    name: "npm",
+    programs: &["npm"],
+    package: "npm",
+    variable: "ROUNDSMAN_TEST_NPM",
+};
+
 impl Tool {
     /// The path of the program, if it is installed.
     pub(crate) fn path(&self) -> Option<PathBuf> {
@@ -173,6 +180,9 @@ pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
             None => command.env_remove(tool.variable),
         };
     }
+    if axe().is_file() {
+        command.env("ROUNDSMAN_TEST_AXE", axe());
+    }
     command
 }
 
@@ -205,6 +215,29 @@ pub(crate) fn install<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
     if let Err(error) = installed {
         eprintln!("cannot install {packages}: {error:#}");
     }
+}
+
+/// Installs axe-core, which Debian and conda-forge lack, from npm under `target/tools`.
+pub(crate) fn install_axe() {
+    if axe().is_file() {
+        return;
+    }
+    install(&[NPM]);
+    let mut npm = Command::new("npm");
+    npm.args([
+        "install",
+        "--silent",
+        "--no-audit",
+        "--ignore-scripts",
+        "axe-core@4.14.1",
+    ]);
+    if let Err(error) = run(npm.arg("--prefix").arg(root().join("target/tools/axe"))) {
+        eprintln!("cannot install axe-core: {error:#}");
+    }
+}
+
+fn axe() -> PathBuf {
+    root().join("target/tools/axe/node_modules/axe-core/axe.min.js")
 }
 
 /// Finds a program that Debian lacks in `PATH`, or installs it from conda-forge under `target/tools`.
