@@ -13,6 +13,7 @@ mod layers;
 mod maintenance;
 mod metrics;
 mod notices;
+mod notifications;
 mod openapi;
 mod page;
 mod page_settings;

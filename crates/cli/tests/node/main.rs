@@ -7,6 +7,7 @@
 mod access;
 mod addresses;
 mod alerts;
+mod api_sinks;
 mod auto_reload;
 mod backup;
 mod cluster;

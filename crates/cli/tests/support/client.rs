@@ -170,6 +170,17 @@ impl Client {
         Response::read(authorized(self.agent.post(self.url(path))).send_json(body))
     }
 
+    /// Sends any request with the token.
+    #[track_caller]
+    pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> Response {
+        let request = ureq::http::Request::builder()
+            .method(method)
+            .uri(self.url(path));
+        let request = request.header("Authorization", format!("Bearer {TOKEN}"));
+        let request = request.body(body).expect("a request");
+        Response::read(self.agent.run(request)).expect("the API responds")
+    }
+
     pub(crate) fn delete(&self, name: &str) -> Option<u16> {
         let request = self.agent.delete(self.url(&format!("/v1/targets/{name}")));
         Some(authorized(request).call().ok()?.status().as_u16())
