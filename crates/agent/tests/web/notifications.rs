@@ -233,6 +233,16 @@ async fn a_stored_secret_is_not_sent_elsewhere_and_a_placeholder_is_never_stored
             hook(&format!("{}/b", own.url), "***"),
             "destination was changed",
         ),
+        (
+            "s",
+            json!({ "webhook": { "url": "***", "headers": { "Host": "example.org" } } }),
+            "destination was changed",
+        ),
+        (
+            "s",
+            json!({ "webhook": "***", "tls": { "server_name": "example.org" } }),
+            "destination was changed",
+        ),
         ("s", proxied, "destination was changed"),
         (
             "s",

@@ -4,8 +4,6 @@ pub(super) mod editor;
 mod export;
 mod services;
 
-use std::sync::Arc;
-
 use axum::response::Response;
 use base::Wall;
 use config::Role;
@@ -182,7 +180,7 @@ fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
 /// The targets and alerts that a sink receives.
 fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
     if sink.kind == SWITCH {
-        return html! { "Called regularly while alerting works" };
+        return html! { "Called regularly, unless another notification is failing" };
     }
     let (filter, wants) = (&sink.filter, sink.filter.subscriptions);
     let states = [
@@ -212,7 +210,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
 }
 
 /// Whether the sink works and when it last did, and its error.
-fn state(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> (Markup, Option<Arc<str>>) {
+fn state(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> (Markup, Option<String>) {
     let (name, board) = (&sink.filter.name, handle.board.load());
     let own = handle.applied.deliveries.of(name);
     let delivered = own.delivered.max(survey.notified.get(name).copied());
@@ -220,7 +218,10 @@ fn state(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> (Markup, Option
     let pending = standing.and_then(|it| it.failure.as_ref().or(it.rejected.as_ref()));
     // The cluster forgets a failure once nothing is pending, although the sink may still be broken.
     let last = own.failure.filter(|it| Some(it.0) > delivered);
-    let failing = pending.map(|it| (it.since, Arc::clone(&it.why))).or(last);
+    let failing = match pending {
+        Some(it) => Some((it.since, format!("delivery failed: {}", it.why))),
+        None => last.map(|(since, why)| (since, format!("this node's last attempt failed: {why}"))),
+    };
     let now = handle.clock.wall();
     let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };
     let sign = |look: &str, text: Markup| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };
@@ -234,8 +235,7 @@ fn state(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> (Markup, Option
             None => p.quiet { "No delivery yet" },
         }
     };
-    let unusable = sink.error.as_deref().map(Arc::from);
-    (state, unusable.or(failing.map(|it| it.1)))
+    (state, sink.error.clone().or(failing.map(|it| it.1)))
 }
 
 /// An error. A config line at its end can be copied.

@@ -74,10 +74,21 @@ pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Op
     }
 }
 
-/// The values that decide who receives the secrets. A path counts, because hosts can be shared.
-fn destination(settings: &Value) -> [&Value; 3] {
+/// The values that decide who receives the secrets. Servers can be shared, so the path, the TLS server
+/// name and the `Host` header count too.
+fn destination(settings: &Value) -> Vec<&Value> {
     let own = &settings[kind_of(settings)];
-    [&own["url"], &own["server"], &settings["proxy"]]
+    let headers = own["headers"].as_object().into_iter().flatten();
+    let hosts = headers.filter(|(name, _)| name.eq_ignore_ascii_case("host"));
+    let mut all = vec![
+        &own["url"],
+        &own["server"],
+        &own["tls"],
+        &settings["proxy"],
+        &settings["tls"],
+    ];
+    all.extend(hosts.map(|(_, value)| value));
+    all
 }
 
 struct Restorer<'a, 'e> {

@@ -56,7 +56,7 @@ pub(super) static SERVICES: [Service; 12] = [
         optional: &[],
     },
     Service {
-        kind: "telegram", label: "Telegram", summary: "A chat, through a bot",
+        kind: "telegram", label: "Telegram", summary: "A chat",
         required: &[
             setting!(telegram.token, Control::Text, "Bot token", "123456:ABC…", "@BotFather creates the bot and its token."),
             setting!(telegram.chat, Control::Text, "Chat ID", "-1001234567890", "The bot must be a member of the chat."),
@@ -64,7 +64,7 @@ pub(super) static SERVICES: [Service; 12] = [
         optional: &[],
     },
     Service {
-        kind: "mail", label: "Email", summary: "Through your SMTP server",
+        kind: "mail", label: "Email", summary: "Through SMTP",
         required: &[
             setting!(mail.to, Control::List, "To", "ops@example.org", "Separate several addresses with commas."),
             setting!(mail.from, Control::Text, "From", "roundsman@example.org", ""),
@@ -99,13 +99,13 @@ pub(super) static SERVICES: [Service; 12] = [
         optional: &[],
     },
     Service {
-        kind: "pagerduty", label: "PagerDuty", summary: "Page whoever is on call",
+        kind: "pagerduty", label: "PagerDuty", summary: "Page the on-call",
         required: &[setting!(pagerduty.key, Control::Text, "Integration key", "",
             "The routing key of an Events API v2 integration.")],
         optional: &[],
     },
     Service {
-        kind: "alertmanager", label: "Alertmanager", summary: "Your Prometheus routing",
+        kind: "alertmanager", label: "Alertmanager", summary: "Prometheus routing",
         required: &[setting!(alertmanager.url, Control::List, "URL", "http://alertmanager.example.org:9093",
             "Separate the instances of a cluster with commas.")],
         optional: &[],
@@ -120,7 +120,7 @@ pub(super) static SERVICES: [Service; 12] = [
         ],
     },
     Service {
-        kind: SWITCH, label: "Dead man's switch", summary: "Proves that alerting works",
+        kind: SWITCH, label: "Dead man's switch", summary: "Monitors the alerting",
         required: &[setting!(alive.url, Control::Text, "Ping URL", "https://example.org/ping/…",
             "An outside monitor, which raises an alarm when the calls stop.")],
         optional: &[
