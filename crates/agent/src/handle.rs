@@ -143,6 +143,8 @@ pub struct Settings {
     pub secured: Option<ServerTls>,
     /// Ranges that are denied by default but allowed for targets created through the API.
     pub allow_targets: Vec<IpNet>,
+    /// The `defaults` section, which prefills the form for new targets.
+    pub defaults: Option<probes::target::defaults::Defaults>,
     /// Which per-target series `/metrics` exports.
     pub metrics: Metrics,
     /// The modules for `/probe`.
@@ -169,6 +171,7 @@ impl Settings {
             readers: api.readers.clone(),
             secured: api.tls.clone(),
             allow_targets: api.allow_targets.clone(),
+            defaults: config.defaults.clone(),
             metrics: config.metrics.clone(),
             modules: config.probe_modules.clone(),
             url: api.url.clone(),

@@ -206,9 +206,18 @@ fn act_as_a_new_user(access: Access) {
     assert_eq!(browser.eval("document.cookie"), "");
 
     browser.follow("main a.primary");
+    browser.until("document.activeElement.id === 'address'");
+    // The keyword is not submitted while the address is that of another kind.
+    browser.fill("#keyword", "absent");
+    browser.fill("#address", "db.example:5432");
+    browser.until_text("#kind", "Automatic: TCP port");
+    browser.until("document.querySelector('#name').placeholder === 'db.example:5432'");
+    browser.until("document.querySelector('#send').checkVisibility() && document.querySelector('#keyword').disabled");
+    browser.open(&format!("{url}/new-target"));
     browser.fill("#name", "shop");
     browser.fill("#address", &shop);
     browser.fill("#interval", "often");
+    browser.click("details:has(#fall) summary");
     browser.fill("#fall", "1");
     browser.fill("#public", "Web shop");
     browser.follow("#save");

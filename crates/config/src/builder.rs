@@ -57,6 +57,7 @@ pub(crate) fn parse_with<'a>(
     builder.check_defaults();
     let has_targets = builder.seen.iter().any(|(name, ..)| *name == "targets");
     builder.config.targets_written = has_targets.then_some(builder.written);
+    builder.config.defaults = builder.defaults;
     builder.config.without_effect = builder.decoder.warnings;
     match builder.errors.is_empty() {
         true => Ok(builder.config),

@@ -75,6 +75,8 @@ pub struct Config {
     pub shared: SharedSections,
     /// The other sections as written, for comparison with another version.
     pub outline: Outline,
+    /// The `defaults` section, if the file has one.
+    pub defaults: Option<probes::target::defaults::Defaults>,
     /// The targets in file order. Their names are unique.
     pub targets: Vec<Arc<Definition>>,
     /// An order-independent hash of the unexpanded `defaults`, `discover` and `targets`, or `None`
@@ -209,6 +211,7 @@ impl Default for Config {
             status_page: None,
             shared: SharedSections::default(),
             outline: Outline::default(),
+            defaults: None,
             targets: Vec::new(),
             targets_written: None,
             without_effect: config_reader::Warnings::default(),

@@ -85,6 +85,8 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/new-target"                   ADMIN   editor::create,
         GET    "/targets/{name}/edit"          ADMIN   editor::edit,
         POST   "/targets/{name}/edit"          ADMIN   editor::update,
+        GET    "/targets/{name}/rename"        ADMIN   editor::rename::show,
+        POST   "/targets/{name}/rename"        ADMIN   editor::rename::submit,
         GET    "/targets/{name}/delete"        ADMIN   editor::confirm,
         POST   "/targets/{name}/delete"        ADMIN   editor::delete,
         GET    "/notifications"                READ    notifications::show,

@@ -1,4 +1,9 @@
 //! Adding, testing, editing and deleting targets with the forms, without JavaScript.
+//!
+//! Saving looks up new host names, so the saved targets have IP addresses or names under `localhost`. The fake node
+//! never checks them.
+
+mod starting;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,18 +32,29 @@ fn fields(page: &str) -> Fields {
         html.replace("&gt;", ">").replace("&amp;", "&")
     };
     let main = between(page, "<main>", "</main>");
-    let inputs = main.split("<input ").skip(1);
-    let inputs = inputs.map(|it| (between(it, "name=\"", "\""), between(it, "value=\"", "\"")));
-    let mut all = Fields::from_iter(inputs.map(|(name, value)| (name.to_owned(), text(value))));
-    if let Some((before, _)) = main.split_once("\" selected>") {
-        all.insert(
-            "kind".into(),
-            before.rsplit('"').next().expect("a value").into(),
-        );
+    let mut all = Fields::new();
+    let mut add = |tag: &str, value| all.insert(between(tag, "name=\"", "\"").to_owned(), value);
+    for input in main.split("<input ").skip(1) {
+        match between(input, "", ">") {
+            tag if !tag.contains("type=\"checkbox\"") => {
+                add(tag, text(between(tag, "value=\"", "\"")))
+            }
+            tag => add(
+                tag,
+                if tag.contains(" checked") { "on" } else { "" }.to_owned(),
+            ),
+        };
     }
-    if let Some((_, area)) = main.split_once("<textarea ") {
-        let yaml = text(between(area, ">\n", "</textarea>"));
-        all.insert("settings".into(), yaml.replace('\n', "\r\n"));
+    for select in main.split("<select ").skip(1) {
+        let selected = between(select, "", "</select>").split_once("\" selected>");
+        let value = selected.and_then(|it| it.0.rsplit('"').next());
+        add(select, value.unwrap_or_default().to_owned());
+    }
+    for area in main.split("<textarea ").skip(1) {
+        add(
+            area,
+            text(between(area, ">\n", "</textarea>")).replace('\n', "\r\n"),
+        );
     }
     all
 }
@@ -73,7 +89,7 @@ async fn add(user: &User, changes: &[(&str, &str)]) -> Reply {
     let defaults = [
         ("name", "t"),
         ("kind", "http"),
-        ("address", "https://shop.example/"),
+        ("address", "https://192.0.2.1/"),
     ];
     user.post("/new-target", &[&defaults, changes].concat())
         .await
@@ -113,7 +129,7 @@ async fn fields_and_yaml_make_the_same_target_as_the_api() {
     let expect =
         json!({ "status": [200, "301-302"], "body": { "matches": "ok|fine" }, "latency": "1s" });
     let expected = parsed(&json!({
-        "http": { "url": "https://shop.example/", "expect": expect },
+        "http": { "url": "https://192.0.2.1/", "expect": expect },
         "interval": "1m", "fall": "2 of 4", "group": "web",
         "labels": { "team": "pay", "env": "prod", "status_page": "Shop", "v": "1.10" },
     }));
@@ -146,11 +162,20 @@ async fn each_error_is_shown_at_its_field_and_the_input_is_kept() {
         }
     };
     for (field, value, message) in [
-        ("name", "", "name"),
+        ("name", "a\tb", "control"),
         ("name", "..", "URL"),
         ("address", "", "Enter the address"),
-        ("address", "\"><b>shop", "http"),
-        ("address", "https://${HOME}/", "HOME"),
+        ("address", "\"><b>shop", "Invalid URL"),
+        ("settings", "group: ${HOME}", "only in config files"),
+        ("headers", "Accept", "name: value"),
+        ("password", "secret", "both a user name and a password"),
+        ("json_value", "ok", "JSON path is missing"),
+        (
+            "depends_on",
+            "gatewey",
+            "No other target is named 'gatewey'",
+        ),
+        ("dns_server", "192.0.2.53", "does not apply"),
         ("status", "200, ok", "status"),
         ("body", "(", "regex"),
         ("interval", "often", "Invalid duration"),
@@ -178,15 +203,39 @@ async fn each_error_is_shown_at_its_field_and_the_input_is_kept() {
     .await;
     check(
         &[("kind", "udp"), ("address", "db:1")],
-        "settings",
-        "dialogue",
+        "send",
+        "text to send",
     )
     .await;
     check(&[("settings", "tcp: db:1")], "kind", "'tcp'").await;
     check(
+        &[("kind", ""), ("address", "redis://db:6379")],
+        "address",
+        "host:port",
+    )
+    .await;
+    check(
+        &[("kind", "push"), ("address", "")],
+        "every",
+        "period or a cron",
+    )
+    .await;
+    check(
+        &[("kind", "push"), ("every", "1d")],
+        "address",
+        "no address",
+    )
+    .await;
+    check(
+        &[("json_path", "$.status")],
+        "json_value",
+        "Enter the value",
+    )
+    .await;
+    check(
         &[("kind", "tcp"), ("address", "db:1"), ("status", "200")],
         "status",
-        "only to http",
+        "does not apply",
     )
     .await;
     check(
@@ -235,6 +284,12 @@ fn examples() -> Vec<Value> {
         json!({ "push": { "every": "1h", "token": "hunter2" } }),
         json!({ "push": { "cron": "0 3 * * *", "zone": "Europe/Berlin" } }),
         json!({ "tls": "a.example:443" }),
+        json!({ "tcp": { "address": "a.example:1", "tls": true, "dialogue": [{ "send": "a\\n\n" }, { "expect": "$${a}" }] } }),
+        json!({ "icmp": "a.example", "from": ["any"] }),
+        json!({ "icmp": "a.example", "from": { "each": "all", "down_if": "any" }, "timeout": "1s" }),
+        json!({ "http": { "url": "https://a.example/a$$b", "body": "\nab", "follow_redirects": false, "expect": { "body": {
+            "matches": ["a\\.b", "c+"], "not_matches": "\\d", "json": { "path": "$.a", "equals": "true" },
+        } } } }),
         json!({ "dns": { "name": "a.example", "type": "MX" } }),
         json!({ "icmp": { "address": "a.example", "packets": 3 } }),
         json!({ "grpc": { "address": "a.example:443", "service": "shop" } }),
@@ -327,7 +382,7 @@ async fn a_stored_secret_does_not_follow_a_new_destination() {
         (basic, "address", "a.example", "b.example", false),
         (basic, "address", "a.example", "a.example:8443", false),
         (basic, "address", "https", "http", false),
-        (basic, "settings", "http:\r\n", resolver, false),
+        (basic, "settings", "", resolver, false),
         (oauth2, "address", "a.example", "b.example", false),
         (
             oauth2,
@@ -350,7 +405,7 @@ async fn a_stored_secret_does_not_follow_a_new_destination() {
             &pattern,
             "address",
             "a.example/?key=***",
-            "b.example/",
+            "192.0.2.1/",
             true,
         ),
     ] {
@@ -403,7 +458,7 @@ async fn targets_from_the_file_or_discovery_can_only_be_paused() {
         let page = user.get(&format!("/targets/{name}")).await.text;
         assert!(page.contains(&format!("Read-only: this target is {source}")));
         assert!(page.contains("/pause\"") && !page.contains("/edit\""));
-        for path in ["edit", "delete"].map(|it| format!("/targets/{name}/{it}")) {
+        for path in ["edit", "rename", "delete"].map(|it| format!("/targets/{name}/{it}")) {
             assert_eq!(user.get(&path).await.status, 409, "{path}");
             assert_eq!(user.post(&path, &[]).await.status, 409, "{path}");
         }
@@ -466,7 +521,11 @@ async fn a_test_has_the_restrictions_of_api_targets_and_saves_nothing() {
             "http: { auth: { bearer: { token_file: Cargo.toml } } }",
             "cannot read files",
         ),
-        (&*url, "http: { headers: { X-A: '${PATH}' } }", "PATH"),
+        (
+            &*url,
+            "http: { headers: { X-A: '${PATH}' } }",
+            "only in config files",
+        ),
         (&*url, &*proxy, "cannot use 'proxy'"),
     ] {
         let page = test(&user, address, settings).await.text;
@@ -477,6 +536,92 @@ async fn a_test_has_the_restrictions_of_api_targets_and_saves_nothing() {
         );
     }
     assert_eq!(stored(&handle), None);
+}
+
+#[tokio::test]
+async fn a_restricted_address_is_rejected_with_the_line_that_allows_it() {
+    let (handle, user) = admin().await;
+    let (server, url) = listen("127.0.0.1").await;
+    let address = server.local_addr().unwrap().to_string();
+    let by_name = url.replace("127.0.0.1", "localhost");
+    let steps = format!("http_steps: [{{ name: a, url: '{url}' }}]");
+    let mut line = String::new();
+    for (form, field) in [
+        (vec![("address", &*url)], "address"),
+        (vec![("address", &by_name)], "address"),
+        (vec![("kind", ""), ("address", &address)], "address"),
+        (
+            vec![
+                ("kind", "dns"),
+                ("address", "a.example"),
+                ("dns_server", &address),
+            ],
+            "dns_server",
+        ),
+        (
+            vec![("kind", ""), ("address", ""), ("settings", &steps)],
+            "settings",
+        ),
+    ] {
+        let page = add(&user, &form).await;
+        let found = errors(&page.text);
+        assert!(
+            page.status == 422 && found[0].0 == field,
+            "{form:?}: {found:?}"
+        );
+        line = format!(
+            "api: {{{}}}",
+            between(found[0].1, "api: {", "}").replace("&quot;", "\"")
+        );
+        assert_eq!(stored(&handle), None);
+    }
+    // The API accepts it, as it always has.
+    put(&user, &json!({ "http": url })).await;
+    let form = open(&user, "/targets/t/edit").await;
+    assert_eq!(save(&user, &form, &[]).await.status, 422);
+
+    let config = config::parse("line", &line, &|_| None).expect("a valid config");
+    configure(&handle, |it| it.allow_targets = config.api.allow_targets);
+    assert_eq!(save(&user, &form, &[]).await.status, 303);
+    // One of its two addresses is allowed now.
+    let page = add(&user, &[("name", "u"), ("address", &by_name)]).await;
+    assert_eq!(page.status, 303);
+}
+
+#[tokio::test]
+async fn renaming_keeps_the_secrets_and_names_the_consequences() {
+    let (handle, user) = admin().await;
+    let job = json!({ "push": { "every": "1h", "token": "hunter2" } });
+    put(&user, &job).await;
+    add(&user, &[("name", "child"), ("depends_on", "t")]).await;
+    let page = user.get("/targets/t/rename").await.text;
+    for text in [
+        "history and incidents stay",
+        "old URL stops working",
+        ">child</a>",
+    ] {
+        assert!(page.contains(text) && !page.contains("hunter2"), "{text}");
+    }
+    let rename = async |name| {
+        submit(
+            &user,
+            "/targets/t/rename",
+            &fields(&page),
+            &[("name", name)],
+        )
+        .await
+    };
+    // The fake node refuses the name `denied`.
+    for (name, status) in [("child", 409), ("", 422), ("denied", 422), ("t", 303)] {
+        assert_eq!(rename(name).await.status, status, "{name}");
+        assert_eq!(stored(&handle), parsed(&job));
+    }
+    assert_eq!(rename("a/b").await.header("location"), "/targets/a%2Fb");
+    let renamed = handle.view.load().get("a/b").unwrap().definition();
+    assert_eq!(
+        (stored(&handle), &renamed.probe),
+        (None, &parsed(&job).unwrap().probe)
+    );
 }
 
 #[tokio::test]
@@ -495,5 +640,6 @@ async fn at_most_four_tests_run_at_once() {
     assert_eq!(test(&user, &url, "").await.status, 429);
     drop((server, connections));
     assert_eq!(running.join_all().await, [200; 4]);
-    assert_eq!(test(&user, "http://127.0.0.2:1/", "").await.status, 200);
+    let (_denied, url) = listen("127.0.0.2").await;
+    assert_eq!(test(&user, &url, "").await.status, 200);
 }

@@ -40,13 +40,15 @@ pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
 });
 pub(super) static PUBLIC: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("static/public.js")));
+pub(super) static EDITOR: LazyLock<Asset> =
+    LazyLock::new(|| script(include_str!("static/editor.js")));
 /// The script of the forms for maintenance windows and the status page.
 pub(super) static MAINTENANCE: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("static/maintenance.js")));
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("static/icon.svg")));
 
-static ALL: [&LazyLock<Asset>; 6] = [&MAINTENANCE, &STYLE, &SCRIPT, &CLOCK, &PUBLIC, &ICON];
+static ALL: [&LazyLock<Asset>; 7] = [&EDITOR, &MAINTENANCE, &STYLE, &SCRIPT, &CLOCK, &PUBLIC, &ICON];
 
 fn script(text: &'static str) -> Asset {
     Asset::new("js", "text/javascript; charset=utf-8", text)

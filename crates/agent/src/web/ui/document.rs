@@ -82,8 +82,9 @@ impl Setting {
 /// The value as text, if a one-line field returns it unchanged.
 pub(super) fn line(value: &Value) -> Option<String> {
     let text = match value {
-        Value::String(text) if text.contains("${") && !text.contains("$${") => return None,
-        Value::String(text) => expand(text, &|_| None).ok()?,
+        Value::String(text) => expand(text, &|_| None)
+            .ok()
+            .filter(|it| escape(it) == *text)?,
         Value::Number(number) => number.to_string(),
         _ => return None,
     };
@@ -194,10 +195,7 @@ impl Document {
 
     /// Sets the value at `keys`. Errors in it are shown at `field`.
     pub(super) fn set(&mut self, form: &mut Form, field: Field, keys: &[&str], value: &Value) {
-        let line = FIELD_LINES + self.fields.len() as u32;
-        self.fields.push(field.name);
-        let mut value = config::items::node_of(value);
-        move_to(&mut value, line);
+        let value = self.node_at(field, value);
         if insert(&mut self.root, keys, value).is_none() {
             let key = keys.join(".");
             form.fail(
@@ -205,6 +203,30 @@ impl Document {
                 format!("'{key}' conflicts with another value in this form; remove one"),
             );
         }
+    }
+
+    /// Appends an item to the list at `keys`, which may not exist yet.
+    pub(super) fn push(&mut self, form: &mut Form, field: Field, keys: &[&str], item: Value) {
+        let node = self.node_at(field, &item);
+        let found = keys
+            .iter()
+            .try_fold(&mut self.root.kind, |parent, key| match parent {
+                Kind::Map(pairs) => {
+                    Some(&mut pairs.iter_mut().find(|it| it.0.text == *key)?.1.kind)
+                }
+                _ => None,
+            });
+        match found {
+            Some(Kind::List(items)) => items.push(node),
+            _ => self.set(form, field, keys, &vec![item].into()),
+        }
+    }
+
+    fn node_at(&mut self, field: Field, value: &Value) -> Node<'static> {
+        let mut node = config::items::node_of(value);
+        move_to(&mut node, FIELD_LINES + self.fields.len() as u32);
+        self.fields.push(field.name);
+        node
     }
 
     /// Records the errors of a parser at their fields.
@@ -216,6 +238,14 @@ impl Document {
 
     /// Records an error at the field that `line` belongs to.
     pub(super) fn fail(&self, form: &mut Form, line: u32, message: &str) {
+        // The parsers' remedies are for files, which can use variables.
+        let message = match message.contains("environment variable") && message.contains("not set")
+        {
+            true => {
+                "variables work only in config files; enter the value, or write $${ for the text ${"
+            }
+            false => message.trim_end_matches(" or ${NAME}"),
+        };
         match line.checked_sub(FIELD_LINES) {
             Some(index) => {
                 let name = self.fields[index as usize];

@@ -1,26 +1,59 @@
-//! The pages that add, test, edit and delete targets. They write through the API's own functions.
+//! The pages that add, test, edit, rename and delete targets. They write through the API's own functions.
 
+mod address;
 mod draft;
+mod input;
+mod inputs;
+mod page;
+mod prefill;
+pub(super) mod rename;
+mod restricted;
 mod secrets;
 mod trial;
 
 use std::sync::Arc;
 
+use axum::Json;
 use axum::http::StatusCode;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use health::{Definition, Source};
 use maud::{Markup, html};
+use net::Guard;
 use probes::target::target_with_secrets;
+use serde_json::json;
 
 use super::actions::path;
 use super::{Form, Viewer};
 use crate::handle::found_by;
 use crate::web::api::session::sign;
-use crate::web::api::{Name, Problem, writes};
+use crate::web::api::{Name, Problem, Query, writes};
+use draft::Origin;
+use inputs::{ADDRESS, KIND, KINDS, NAME, SETTINGS};
 
 /// `GET /new-target`.
-pub(super) async fn new(viewer: Viewer) -> Response {
-    page(&viewer, None, &Form::default(), &html! {})
+pub(super) async fn new(viewer: Viewer, query: Query) -> Response {
+    match start(&viewer, &query) {
+        Ok(form) => page::show(&viewer, None, &form, &html! {}),
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+fn start(viewer: &Viewer, query: &Query) -> Result<Form, Problem> {
+    query.allow(&["kind", "clone"], &[])?;
+    let known = |text: &str| KINDS.iter().map(|it| it.0).find(|it| *it == text);
+    let kind = query.parse("kind", "a kind such as 'http' or 'push'", known)?;
+    let mut form = match query.get("clone") {
+        Some(name) => prefill::clone(&viewer.app.handle, name)?,
+        None => prefill::defaults(&viewer.app.handle),
+    };
+    if let Some(kind) = kind {
+        form.set(KIND.name, kind);
+    }
+    form.focus(match form.get(KIND.name) {
+        "push" | "http_steps" => NAME.name,
+        _ => ADDRESS.name,
+    });
+    Ok(form)
 }
 
 /// `POST /new-target`.
@@ -34,7 +67,7 @@ pub(super) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
     match filled {
         Ok((mut form, definition)) => {
             form.set("revision", revision(&viewer, &definition));
-            page(&viewer, Some(&name), &form, &html! {})
+            page::show(&viewer, Some(&name), &form, &html! {})
         }
         Err(problem) => viewer.error(&problem),
     }
@@ -45,54 +78,127 @@ pub(super) async fn update(viewer: Viewer, Name(name): Name, form: Form) -> Resp
     submit(&viewer, Some(&name), form).await
 }
 
-/// Tests or saves a form. `edited` is the name of the target that it replaces.
+/// `edited` is the name of the target that the form replaces.
 async fn submit(viewer: &Viewer, edited: Option<&str>, mut form: Form) -> Response {
-    let handle = &*viewer.app.handle;
-    // Held from the comparison with the current definition until the view shows the new one.
-    let lock = viewer.app.editing.lock().await;
-    let Some(definition) = read(viewer, edited, &mut form) else {
-        return page(viewer, edited, &form, &html! {});
-    };
-    let problem = if form.get("action") == "test" {
-        drop(lock);
-        match trial::run(&viewer.app, definition).await {
-            Ok(result) => return page(viewer, edited, &form, &result),
-            Err(problem) => problem,
-        }
-    } else {
-        let next = path(&definition.name);
-        match writes::define(handle, definition, viewer.author()).await {
-            Ok(_) => return viewer.redirect(&next),
-            Err(problem) => problem,
-        }
-    };
-    // The node's own objections have no position. They concern keys without a field of their own.
-    let is_in_settings = problem.status() == StatusCode::UNPROCESSABLE_ENTITY
-        && !form.get(draft::SETTINGS.name).is_empty();
-    let field = if is_in_settings {
-        draft::SETTINGS.name
-    } else {
-        ""
-    };
-    form.reject(field, &problem);
-    page(viewer, edited, &form, &html! {})
+    // The script asks while the user types, so that it needs no copy of the rules.
+    if form.get("action") == "infer" {
+        let (kind, name) = (
+            address::kind(form.get(ADDRESS.name)),
+            inferred_name(viewer, &form),
+        );
+        return Json(json!({ "kind": kind, "name": name })).into_response();
+    }
+    let mut result = html! {};
+    let current = edited
+        .map(|name| unchanged(viewer, name, &form))
+        .transpose();
+    match current {
+        Err(problem) => form.reject("", &problem),
+        Ok(current) => match act(viewer, current.as_deref(), &mut form, &mut result).await {
+            Ok(Some(name)) => return viewer.redirect(&path(&name)),
+            Ok(None) => {}
+            Err(problem) => {
+                // The node's own objections have no position. They concern keys without a field of their own.
+                let is_in_yaml = problem.status() == StatusCode::UNPROCESSABLE_ENTITY
+                    && !form.get(SETTINGS.name).is_empty();
+                form.reject(if is_in_yaml { SETTINGS.name } else { "" }, &problem);
+            }
+        },
+    }
+    page::show(viewer, edited, &form, &result)
 }
 
-fn read(viewer: &Viewer, edited: Option<&str>, form: &mut Form) -> Option<Definition> {
-    let Some(name) = edited else {
-        let name = form.get(draft::NAME.name).to_owned();
-        if viewer.app.handle.view.load().get(&name).is_some() {
-            let taken = format!("a target named '{name}' already exists; choose another name");
-            form.reject(draft::NAME.name, &Problem::conflict(taken));
-        }
-        if matches!(&*name, "." | "..") {
-            form.fail(draft::NAME.name, "this name cannot be part of a URL");
-        }
-        return draft::read(form, &name, None);
+/// Tests or saves a form. Returns the target's name if it was saved.
+async fn act(
+    viewer: &Viewer,
+    current: Option<&Definition>,
+    form: &mut Form,
+    result: &mut Markup,
+) -> Result<Option<Arc<str>>, Problem> {
+    let handle = &*viewer.app.handle;
+    let Some(mut definition) = read(viewer, current, form) else {
+        return Ok(None);
     };
-    let current = unchanged(viewer, name, form);
-    let current = current.map_err(|problem| form.reject("", &problem)).ok()?;
-    draft::read(form, name, Some(&current))
+    if form.get("action") == "test" {
+        *result = trial::run(&viewer.app, definition).await?;
+        return Ok(None);
+    }
+    check_dependencies(viewer, &definition, current, form);
+    let guard = Guard::opening(handle.settings.load().allow_targets.clone());
+    restricted::check(form, &guard, &definition, current).await;
+    if !current.is_some_and(|it| it.probe.is_push()) {
+        definition = draft::with_token(definition);
+    }
+    // Another form may have been saved during the lookups. The lock is held until the view shows this one.
+    let (_lock, name) = (
+        viewer.app.editing.lock().await,
+        Arc::clone(&definition.name),
+    );
+    match current {
+        Some(_) => drop(unchanged(viewer, &name, form)?),
+        None => check_new_name(viewer, &name, form),
+    }
+    if !form.is_valid() {
+        return Ok(None);
+    }
+    writes::define(handle, definition, viewer.author()).await?;
+    Ok(Some(name))
+}
+
+fn read(viewer: &Viewer, current: Option<&Definition>, form: &mut Form) -> Option<Definition> {
+    if let Some(current) = current {
+        return draft::read(form, &current.name, Origin::Target(current));
+    }
+    let name = match form.get(NAME.name) {
+        "" => inferred_name(viewer, form),
+        name => name.to_owned(),
+    };
+    check_new_name(viewer, &name, form);
+    draft::read(
+        form,
+        &name,
+        Origin::Defaults(&prefill::defaults(&viewer.app.handle)),
+    )
+}
+
+fn inferred_name(viewer: &Viewer, form: &Form) -> String {
+    address::name(
+        &viewer.app.handle.view.load(),
+        form.get(KIND.name),
+        form.get(ADDRESS.name),
+    )
+}
+
+fn check_new_name(viewer: &Viewer, name: &str, form: &mut Form) {
+    if viewer.app.handle.view.load().get(name).is_some() {
+        let taken = format!("a target named '{name}' already exists; choose another name");
+        form.reject(NAME.name, &Problem::conflict(taken));
+    }
+    if matches!(name, "." | "..") {
+        form.fail(NAME.name, "this name cannot be part of a URL");
+    }
+}
+
+/// Rejects an added dependency on a target that does not exist, which would have no effect.
+fn check_dependencies(
+    viewer: &Viewer,
+    new: &Definition,
+    current: Option<&Definition>,
+    form: &mut Form,
+) {
+    let parents = |it: &Definition| it.alerting.as_ref().map(|it| it.depends_on.clone());
+    let (view, known) = (
+        viewer.app.handle.view.load(),
+        current.and_then(parents).unwrap_or_default(),
+    );
+    for parent in parents(new).unwrap_or_default() {
+        if !known.contains(&parent) && (parent == new.name || view.get(&parent).is_none()) {
+            form.fail(
+                "depends_on",
+                format!("no other target is named '{parent}'; add it first, or correct the name"),
+            );
+        }
+    }
 }
 
 /// The definition of a target that was created through the API or the UI.
@@ -127,30 +233,6 @@ fn unchanged(viewer: &Viewer, name: &str, form: &Form) -> Result<Arc<Definition>
         )));
     }
     Ok(current)
-}
-
-fn page(viewer: &Viewer, edited: Option<&str>, form: &Form, result: &Markup) -> Response {
-    let (title, action, back) = match edited {
-        Some(name) => (format!("Edit {name}"), path(name) + "/edit", path(name)),
-        None => (
-            "Add a target".to_owned(),
-            "/new-target".to_owned(),
-            "/".to_owned(),
-        ),
-    };
-    let fields = html! {
-        (form.alert())
-        (result)
-        @if edited.is_some() { input type="hidden" name="revision" value=(form.get("revision")); }
-        @else { (form.input(draft::NAME)) }
-        (draft::fields(form))
-        p.buttons {
-            button.primary #save name="action" value="save" { "Save" }
-            button #test name="action" value="test" title="Run the check once without saving" { "Test" }
-            a.button href=(back) { "Cancel" }
-        }
-    };
-    viewer.page(form.status(), &title, &viewer.form(&action, &fields))
 }
 
 /// `GET /targets/{name}/delete`.

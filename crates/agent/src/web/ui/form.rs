@@ -24,6 +24,8 @@ pub(crate) struct Form {
     /// Field names and messages. An empty name stands for the form as a whole.
     errors: Vec<(&'static str, String)>,
     status: Option<StatusCode>,
+    /// The field that has the focus unless there are errors.
+    focused: &'static str,
 }
 
 /// The description of a field. `hint` and `example` may be empty.
@@ -88,6 +90,10 @@ impl Form {
 
     pub(super) fn set(&mut self, name: &str, value: impl Into<String>) {
         self.values.insert(name.to_owned(), value.into());
+    }
+
+    pub(super) fn focus(&mut self, name: &'static str) {
+        self.focused = name;
     }
 
     /// Records an error at the field `name`, or above the form if `name` is empty.
@@ -199,14 +205,34 @@ impl Form {
 
     /// `options` are values with their labels.
     pub(super) fn select(&self, field: Field, options: &[(&str, &str)]) -> Markup {
+        let options = html! {
+            @for (value, label) in options {
+                option value=(value) selected[self.get(field.name) == *value] { (label) }
+            }
+        };
+        self.select_of(field, &options)
+    }
+
+    pub(super) fn select_of(&self, field: Field, options: &Markup) -> Markup {
         let name = field.name;
         let control = html! {
             select id=(name) name=(name) aria-describedby={ (name) "-notes" }
                 aria-invalid=[self.invalid(name)] autofocus[self.has_first_error(name)] {
-                @for (value, label) in options {
-                    option value=(value) selected[self.get(name) == *value] { (label) }
-                }
+                (options)
             }
+        };
+        self.labelled(field, &control)
+    }
+
+    /// A text field that suggests `values`.
+    pub(super) fn suggesting(&self, field: Field, values: &[String]) -> Markup {
+        let name = field.name;
+        let control = html! {
+            input id=(name) name=(name) type="text" value=(self.raw(name)) placeholder=(field.example)
+                list={ (name) "-list" } autocomplete="off" autocapitalize="none" spellcheck="false"
+                aria-describedby={ (name) "-notes" } aria-invalid=[self.invalid(name)]
+                autofocus[self.has_first_error(name)];
+            datalist id={ (name) "-list" } { @for value in values { option value=(value) {} } }
         };
         self.labelled(field, &control)
     }
@@ -269,11 +295,11 @@ impl Form {
         errors.map(|error| error.1.as_str())
     }
 
-    fn invalid(&self, name: &str) -> Option<&'static str> {
+    pub(super) fn invalid(&self, name: &str) -> Option<&'static str> {
         self.errors_of(name).next().map(|_| "true")
     }
 
     fn has_first_error(&self, name: &str) -> bool {
-        self.errors.first().is_some_and(|error| error.0 == name)
+        self.errors.first().map_or(self.focused, |error| error.0) == name
     }
 }

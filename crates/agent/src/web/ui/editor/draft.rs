@@ -1,369 +1,204 @@
-//! Converts between a definition and the fields of its form.
-//!
-//! Each setting appears in exactly one place: in a plain field if it fits one, and otherwise in the
-//! YAML field. Both are merged into one document for the API's parser. A value from a plain field
-//! gets an artificial line number, which leads an error back to that field.
+//! Converts between a definition and its form.
 
-use config_reader::error::Errors;
-use config_reader::yaml::Reader;
-use config_reader::{Key, Kind, Node, Position, is_empty};
-use health::{Definition, check_name};
-use maud::{Markup, html};
+use health::{Definition, SecretSource, check_name};
 use probes::Probe;
 use probes::target::{parse_target_node, target_to_json};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::secrets;
+use super::inputs::{self, ADDRESS, KIND, KINDS, NAME, SETTINGS};
+use super::{address, secrets};
 use crate::web::api::Problem;
+use crate::web::ui::document::{Document, line, take, text};
 use crate::web::ui::form::{Field, Form};
 use crate::web::ui::yaml;
 
-const fn field(
-    name: &'static str,
-    label: &'static str,
-    example: &'static str,
-    hint: &'static str,
-) -> Field {
-    Field {
-        name,
-        label,
-        hint,
-        example,
-    }
-}
-
-pub(super) const NAME: Field = field("name", "Name", "shop", "");
-const KIND: Field = field("kind", "Probe", "", "");
-const ADDRESS: Field = field(
-    "address",
-    "Address",
-    "https://shop.example/healthz",
-    "A URL or host:port. For icmp a host, for dns the name to look up, and for push the time between heartbeats.",
-);
-const STATUS: Field = field("status", "Expected status", "200-299", "");
-const BODY: Field = field("body", "Body regex", "Any body", "");
-const INTERVAL: Field = field("interval", "Interval", "10s", "");
-const TIMEOUT: Field = field("timeout", "Timeout", "2s", "");
-const FALL: Field = field("fall", "Failures until down", "3", "");
-const RISE: Field = field("rise", "Successes until up", "2", "");
-const GROUP: Field = field("group", "Group", "None", "");
-const PUBLIC: Field = field("public", "Name on the public page", "Not shown", "");
-const LABELS: Field = field("labels", "Labels", "team=pay, env=prod", "");
-pub(super) const SETTINGS: Field = field(
-    "settings",
-    "More settings (YAML)",
-    "http:\n  headers: { Accept: application/json }\ndepends_on: [gateway]",
-    "Any other keys of a target, as in the config file. *** stands for a stored secret, which is kept unless you replace it or change the host.",
-);
-
-/// The fields that hold one setting each, and the keys that lead to that setting.
-const PLAIN: [(Field, &[&str]); 8] = [
-    (STATUS, &["http", "expect", "status"]),
-    (BODY, &["http", "expect", "body", "matches"]),
-    (INTERVAL, &["interval"]),
-    (TIMEOUT, &["timeout"]),
-    (FALL, &["fall"]),
-    (RISE, &["rise"]),
-    (GROUP, &["group"]),
-    (PUBLIC, &["labels", "status_page"]),
+/// Errors of the parser that name keys: a part of the message, and the field and text that replace it.
+#[rustfmt::skip]
+const REWORDED: [(&str, &str, &str); 6] = [
+    ("'basic' requires 'username'", "password", "enter both a user name and a password"),
+    ("'auth' requires exactly one", "bearer", "only one kind of authentication is allowed; remove the others"),
+    ("'push' requires exactly one", "every", "enter either a period or a cron schedule"),
+    ("'zone' requires 'cron'", "zone", "a time zone needs a cron schedule; enter one, or clear this field"),
+    ("required key 'dialogue'", "send", "enter the text to send"),
+    ("'udp.dialogue' must start", "send", "enter the text to send"),
 ];
 
-/// The first artificial line number. No form has this many lines.
-const FIELD_LINES: u32 = 1 << 24;
-
-pub(super) fn fields(form: &Form) -> Markup {
-    let kinds = Vec::from_iter(kinds().map(|kind| (kind, kind)));
-    html! {
-        div.fields.probe { (form.select(KIND, &kinds)) (form.input(ADDRESS)) }
-        div.fields.http { (form.input(STATUS)) (form.input(BODY)) }
-        div.fields { @for it in [INTERVAL, TIMEOUT, FALL, RISE] { (form.input(it)) } }
-        div.fields.wide { @for it in [GROUP, LABELS, PUBLIC] { (form.input(it)) } }
-        (form.textarea(SETTINGS, form.raw(SETTINGS.name).lines().count().clamp(4, 24) + 1))
-    }
-}
-
-/// The kinds that an API target may use.
-fn kinds() -> impl Iterator<Item = &'static str> {
-    Probe::kinds().filter(|kind| *kind != "exec")
-}
-
-/// The probe's key for the value of [`ADDRESS`].
-fn address_key(kind: &str, address: &str) -> &'static str {
-    match kind {
-        "http" | "websocket" => "url",
-        "postgres" if address.contains("://") => "url",
-        "dns" => "name",
-        "push" => "every",
-        _ => "address",
-    }
+/// What a form started from.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// A new target, with the values that were prefilled.
+    Defaults(&'a Form),
+    Target(&'a Definition),
 }
 
 /// The form of an existing target. Fails if saving that form unchanged would change the target.
 pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
-    let (mut form, mut rest) = (Form::default(), target_to_json(definition));
-    let kind = probes::kind_of(definition.probe.tag());
-    take(&mut rest, &["name"], |_| Some(String::new()));
+    let (kind, keys) = (probes::kind_of(definition.probe.tag()), keys_of(definition));
+    let mut only_yaml = Form::default();
+    only_yaml.set(KIND.name, kind);
+    only_yaml.set(SETTINGS.name, yaml::write(&keys));
+    for mut form in [form_of(kind, keys), only_yaml] {
+        let same = read(&mut form, &definition.name, Origin::Target(definition));
+        if same.as_ref() == Some(definition) {
+            return Ok(form);
+        }
+    }
+    Err(Problem::conflict(
+        "this form cannot preserve all settings of the target; replace the target through the API",
+    ))
+}
+
+/// The keys of a target, without its name, its secrets and the values that an empty field stands for.
+pub(super) fn keys_of(definition: &Definition) -> Value {
+    let mut keys = target_to_json(definition);
+    let timeout = definition.interval.min(base::Duration::from_secs(2));
+    let implied: [(&[&str], Value); 6] = [
+        (&["name"], keys["name"].clone()),
+        (&["interval"], json!("10s")),
+        (&["timeout"], json!(config_reader::duration_text(timeout))),
+        (&["fall"], json!(3)),
+        (&["rise"], json!(2)),
+        (&["from", "down_if"], json!("majority")),
+    ];
+    for (place, implied) in implied {
+        take(&mut keys, place, |value| {
+            (*value == implied).then(String::new)
+        });
+    }
+    keys
+}
+
+/// Puts each key into its field, or into the YAML field if it has none.
+pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
+    let mut form = Form::default();
     form.set(KIND.name, kind);
-    for key in ["url", "address", "name", "every"] {
-        let fits = |value: &Value| line(value).filter(|text| address_key(kind, text) == key);
+    for key in ["url", "address", "name"] {
+        let fits = |value: &Value| line(value).filter(|text| address::key(kind, text) == key);
         if let Some(address) = take(&mut rest, &[kind, key], fits) {
             form.set(ADDRESS.name, address);
         }
     }
-    for (field, keys) in PLAIN {
-        let fits = |value: &Value| match value.as_array().map(Vec::as_slice) {
-            Some([only]) => line(only),
-            Some(codes) if field.name == STATUS.name => Some(
-                codes
-                    .iter()
-                    .map(line)
-                    .collect::<Option<Vec<_>>>()?
-                    .join(", "),
-            ),
-            _ => line(value),
-        };
-        form.set(field.name, take(&mut rest, keys, fits).unwrap_or_default());
-    }
-    let labels = definition.labels.iter().filter_map(|(key, _)| {
-        take(&mut rest, &["labels", key], |value| {
-            let pair = format!("{}={}", line(&Value::from(&**key))?, line(value)?);
-            (!pair.contains(',') && !key.contains('=')).then_some(pair)
-        })
-    });
-    form.set(LABELS.name, Vec::from_iter(labels).join(", "));
+    inputs::all().for_each(|input| input.fill(kind, &mut form, &mut rest));
     form.set(SETTINGS.name, yaml::write(&rest));
-    match read(&mut form, &definition.name, Some(definition)) {
-        Some(same) if same == *definition => Ok(form),
-        _ => Err(Problem::conflict(
-            "this form cannot preserve all settings of the target; replace the target through the API",
-        )),
-    }
+    form
 }
 
-/// The value as text, if a one-line field returns it unchanged.
-fn line(value: &Value) -> Option<String> {
-    let text = match value {
-        Value::String(text) => text.clone(),
-        Value::Number(number) => number.to_string(),
-        _ => return None,
-    };
-    (!text.is_empty() && text.trim() == text && !text.contains(char::is_control)).then_some(text)
-}
-
-/// Removes the value at `keys` if `fits` converts it, and the mappings that this leaves empty.
-fn take(
-    value: &mut Value,
-    keys: &[&str],
-    fits: impl FnOnce(&Value) -> Option<String>,
-) -> Option<String> {
-    let (object, (key, deeper)) = (value.as_object_mut()?, keys.split_first()?);
-    let inner = object.get_mut(*key)?;
-    let text = match deeper {
-        [] => fits(inner)?,
-        _ => take(inner, deeper, fits)?,
-    };
-    if deeper.is_empty() || inner.as_object().is_some_and(|rest| rest.is_empty()) {
-        object.remove(*key);
-    }
-    Some(text)
-}
-
-/// The definition that a form describes, with the secrets of `current` in place of their
-/// placeholders. Returns `None` if the form has errors, which are recorded at their fields.
-pub(super) fn read(
-    form: &mut Form,
-    name: &str,
-    current: Option<&Definition>,
-) -> Option<Definition> {
+/// The definition that a form describes, with the stored secrets in place of their placeholders.
+/// Returns `None` if the form has errors, which are recorded at their fields.
+pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<Definition> {
     let checked = check_name(name).map_err(|why| form.fail(NAME.name, why.to_string()));
-    let mut document = Document::of(form)?;
-    document.add_fields(form);
-    if let Some(current) = current {
+    let mut document = Document::of(form, SETTINGS)?;
+    if document.has("name") {
+        form.fail(SETTINGS.name, "the name cannot be set here; remove 'name'");
+    }
+    let kind = kind(form, &document)?;
+    add_address(form, &mut document, kind);
+    add_inputs(form, &mut document, kind, origin);
+    if let Origin::Target(current) = origin {
         for (at, message) in secrets::restore(&mut document.root, current) {
             document.fail(form, at.line, message);
         }
     }
-    let name = checked.map_or("unnamed", |()| name);
-    let root = std::mem::replace(&mut document.root.kind, Kind::Refused);
+    let (name, root) = (checked.map_or("unnamed", |()| name), document.root.clone());
     // As in the API, no variable is defined.
-    let parsed = parse_target_node(name, node(0, root), &|_| None);
+    let parsed = parse_target_node(name, root, &|_| None);
+    let has_field = |name| inputs::all().any(|it| it.field.name == name && it.keys(kind).is_some());
     for error in parsed.as_ref().err().into_iter().flatten() {
-        document.fail(form, error.line, &error.message);
+        match REWORDED
+            .iter()
+            .find(|it| error.message.contains(it.0) && has_field(it.1))
+        {
+            Some((_, field, message)) => form.fail(field, *message),
+            None => document.fail(form, error.line, &error.message),
+        }
     }
     parsed.ok().filter(|_| form.is_valid())
 }
 
-struct Document {
-    root: Node<'static>,
-    /// The field of each artificial line.
-    fields: Vec<&'static str>,
-}
-
-fn node(line: u32, kind: Kind<'static>) -> Node<'static> {
-    let at = Position { line, column: 1 };
-    Node { at, kind }
-}
-
-impl Document {
-    /// Parses the YAML field.
-    fn of(form: &mut Form) -> Option<Self> {
-        let text = config_reader::json::to_yaml(form.raw(SETTINGS.name)).into_owned();
-        let mut errors = Errors::default();
-        let parsed = Reader::open(&text).and_then(|reader| {
-            let Some(mut reader) = reader else {
-                return Ok(None);
-            };
-            let root = reader.node(&mut errors)?;
-            reader.close().map(|()| Some(root.into_owned()))
-        });
-        let mut root = node(0, Kind::Map(Vec::new()));
-        match parsed.map(|root| root.filter(|root| !is_empty(root))) {
-            Ok(None) => {}
-            Ok(Some(given)) if matches!(given.kind, Kind::Map(_)) => root.kind = given.kind,
-            Ok(Some(other)) => errors.push(
-                other.at,
-                "expected keys with values, such as 'confirm: 1'".to_owned(),
+/// The chosen kind, or else the one that the YAML field or the address implies.
+fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
+    let in_yaml = Probe::kinds().find(|kind| document.has(kind));
+    let known = |kind: &str| KINDS.iter().map(|it| it.0).find(|it| *it == kind);
+    let (field, why) = match (form.get(KIND.name), in_yaml) {
+        // The node rejects a kind that this form lacks, and explains why.
+        (chosen, Some(kind)) if ["", kind].contains(&chosen) || known(kind).is_none() => {
+            return Some(kind);
+        }
+        (_, Some(other)) => (
+            KIND,
+            format!("the YAML below is for '{other}'; choose that kind, or change the YAML"),
+        ),
+        ("", None) => match address::kind(form.get(ADDRESS.name)) {
+            None => (
+                ADDRESS,
+                "no kind of check has this scheme; to check the port, enter host:port".to_owned(),
             ),
-            Err(error) => errors.push(error.at, error.message),
-        }
-        let document = Self {
-            root,
-            fields: Vec::new(),
-        };
-        let errors = errors.into_sorted("");
-        for error in &errors {
-            document.fail(form, error.line, &error.message);
-        }
-        errors.is_empty().then_some(document)
-    }
+            inferred => return inferred,
+        },
+        (chosen, None) => match known(chosen) {
+            None => (KIND, "choose a kind from the list".to_owned()),
+            kind => return kind,
+        },
+    };
+    form.fail(field.name, why);
+    None
+}
 
-    fn add_fields(&mut self, form: &mut Form) {
-        let (kind, address) = (
-            form.get(KIND.name).to_owned(),
-            form.get(ADDRESS.name).to_owned(),
-        );
-        let in_settings = Probe::kinds().find(|kind| self.has(kind));
-        if self.has("name") {
-            form.fail(SETTINGS.name, "the name cannot be set here; remove 'name'");
+fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
+    let given = form.get(ADDRESS.name).to_owned();
+    let has_schedule = ["every", "cron"].iter().any(|it| !form.get(it).is_empty());
+    match kind {
+        _ if given.is_empty() && document.has(kind) => {}
+        "push" if given.is_empty() => document.set(form, KIND, &[kind], &json!({})),
+        // Earlier releases took the period from this field.
+        "push" if !has_schedule => document.set(form, ADDRESS, &[kind, "every"], &text(&given)),
+        "http_steps" if given.is_empty() => {
+            form.fail(SETTINGS.name, "list the steps here, under 'http_steps'");
         }
-        match in_settings {
-            // The node rejects the probe and explains why.
-            Some(other) if !kinds().any(|known| known == other) => {}
-            Some(other) if other != kind => {
-                form.fail(
-                    KIND.name,
-                    format!("the settings below are for '{other}'; choose it or change them"),
-                );
-            }
-            Some(_) if address.is_empty() => {}
-            _ if kind == "http_steps" => match address.is_empty() {
-                true => form.fail(SETTINGS.name, "list the steps here, under 'http_steps'"),
-                false => form.fail(ADDRESS.name, "each step has its own URL; clear the field"),
-            },
-            _ if !kinds().any(|known| known == kind) => form.fail(KIND.name, "choose a probe"),
-            _ => {
-                // A key that the probe lacks has to be added in the YAML field.
-                let probe = node(self.line_for(SETTINGS), Kind::Map(Vec::new()));
-                insert(&mut self.root, &[&kind], probe);
-                self.add(
-                    form,
-                    ADDRESS,
-                    &[&kind, address_key(&kind, &address)],
-                    &address,
-                );
-            }
+        "push" | "http_steps" => {
+            form.fail(ADDRESS.name, "this kind has no address; clear the field");
         }
-        for (field, keys) in PLAIN {
-            match form.get(field.name).to_owned() {
-                text if text.is_empty() => {}
-                _ if keys[0] == "http" && kind != "http" => {
-                    form.fail(
-                        field.name,
-                        "this applies only to http probes; clear the field",
-                    );
-                }
-                text => self.add(form, field, keys, &text),
+        _ if given.is_empty() => form.fail(ADDRESS.name, "enter the address to check"),
+        _ => {
+            let value = text(&address::complete(kind, &given));
+            document.set(form, ADDRESS, &[kind, address::key(kind, &given)], &value);
+            if kind == "grpc" && address::split_scheme(&given).0 == "grpcs" {
+                form.set("tls", "on");
             }
-        }
-        let labels = form.get(LABELS.name).to_owned();
-        for pair in labels.split(',').filter(|pair| !pair.trim().is_empty()) {
-            match pair
-                .split_once('=')
-                .map(|(key, value)| (key.trim(), value.trim()))
-            {
-                Some((key, value)) => self.add(form, LABELS, &["labels", key], value),
-                None => form.fail(
-                    LABELS.name,
-                    format!("expected name=value, not '{}'", pair.trim()),
-                ),
-            }
-        }
-    }
-
-    fn has(&self, key: &str) -> bool {
-        matches!(&self.root.kind, Kind::Map(pairs) if pairs.iter().any(|pair| pair.0.text == key))
-    }
-
-    fn line_for(&mut self, field: Field) -> u32 {
-        self.fields.push(field.name);
-        FIELD_LINES + self.fields.len() as u32 - 1
-    }
-
-    fn add(&mut self, form: &mut Form, field: Field, keys: &[&str], text: &str) {
-        let line = self.line_for(field);
-        let scalar = |text: &str| Kind::Scalar {
-            text: text.trim().to_owned().into(),
-            plain: false,
-        };
-        let value = if field.name == STATUS.name {
-            Kind::List(
-                text.split(',')
-                    .map(|code| node(line, scalar(code)))
-                    .collect(),
-            )
-        } else if field.name == ADDRESS.name && text.is_empty() {
-            form.fail(field.name, "enter the address to check");
-            Kind::Refused
-        } else {
-            scalar(text)
-        };
-        if insert(&mut self.root, keys, node(line, value)).is_none() {
-            let key = keys.join(".");
-            form.fail(
-                field.name,
-                format!("'{key}' conflicts with another value in this form; remove one"),
-            );
-        }
-    }
-
-    fn fail(&self, form: &mut Form, line: u32, message: &str) {
-        match line.checked_sub(FIELD_LINES) {
-            Some(index) => {
-                let name = self.fields[index as usize];
-                form.fail(name, message.trim_start_matches(&format!("'{name}': ")));
-            }
-            // An error of the whole target is usually a consequence of the field errors.
-            None if line == 0 && !form.is_valid() => {}
-            None if line == 0 => form.fail("", message),
-            None => form.fail(SETTINGS.name, format!("line {line}: {message}")),
         }
     }
 }
 
-/// Returns `None` if the place is taken, or lies inside a value that is not a mapping.
-fn insert(parent: &mut Node<'static>, keys: &[&str], value: Node<'static>) -> Option<()> {
-    let (Kind::Map(pairs), [key, deeper @ ..]) = (&mut parent.kind, keys) else {
-        return None;
+fn add_inputs(form: &mut Form, document: &mut Document, kind: &str, origin: Origin<'_>) {
+    // Without a probe, the fields would only repeat the error.
+    let has_probe = document.has(kind);
+    for input in inputs::all() {
+        let Field { name, .. } = input.field;
+        let is_prefilled = matches!(origin, Origin::Defaults(it) if it.get(name) == form.get(name));
+        match input.keys(kind) {
+            Some(keys) if has_probe || keys[0] != kind => input.add(keys, form, document),
+            None if !form.get(name).is_empty() && !is_prefilled => {
+                form.fail(
+                    name,
+                    "this does not apply to the chosen kind; clear the field",
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Gives a heartbeat a token unless it has one, so that its URL works without other credentials.
+pub(super) fn with_token(definition: Definition) -> Definition {
+    let Probe::Push(mut push) = Probe::of(&definition) else {
+        return definition;
     };
-    if let Some((_, inner)) = pairs.iter_mut().find(|pair| pair.0.text == *key) {
-        return insert(inner, deeper, value);
+    let random = || getrandom::u64().expect("the kernel has randomness");
+    let token = format!("{:016x}{:016x}", random(), random());
+    push.token.get_or_insert(SecretSource::Text(token.into()));
+    let probe = Probe::Push(push).spec();
+    Definition {
+        probe,
+        ..definition
     }
-    let (at, text) = (value.at, (*key).to_owned().into());
-    let mut inner = node(at.line, Kind::Map(Vec::new()));
-    match deeper {
-        [] => inner = value,
-        _ => insert(&mut inner, deeper, value)?,
-    }
-    pairs.push((Key { at, text }, inner));
-    Some(())
 }

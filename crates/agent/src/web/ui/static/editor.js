@@ -1,0 +1,64 @@
+// Shows the kind and name that the server infers from the address, and keeps the fields of other kinds out of a
+// submission. The stylesheet hides those fields, so the form also works without this script.
+"use strict";
+
+{
+  const form = document.querySelector(".editor form");
+  const [address, kind, name, zones] = ["address", "kind", "name", "zone-list"].map((id) => document.getElementById(id));
+  const automatic = kind.options[0];
+  let timer = 0;
+  let asked = 0;
+
+  // A disabled field keeps its value, in case the user returns to its kind.
+  const update = () => {
+    const current = kind.selectedOptions[0].dataset.kind;
+    for (const control of form.querySelectorAll(":is(input, select, textarea)")) {
+      const kinds = control.closest("[data-for]")?.dataset.for.split(" ");
+      control.disabled = Boolean(kinds) && !kinds.includes(current) && !control.hasAttribute("aria-invalid");
+    }
+    if (current === "http_steps") document.getElementById("more").open = true;
+  };
+
+  const infer = async () => {
+    const mine = ++asked;
+    const body = new URLSearchParams({ action: "infer", kind: kind.value, address: address.value });
+    for (const hidden of form.querySelectorAll("[type=hidden]")) body.set(hidden.name, hidden.value);
+    try {
+      // The form has a control named "action", which hides the property.
+      const inferred = await (await fetch(form.getAttribute("action"), { method: "POST", body })).json();
+      if (mine !== asked || !inferred.name) return;
+      const option = address.value.trim() && [...kind.options].find((it) => it.value === inferred.kind);
+      automatic.dataset.kind = option ? option.value : "http";
+      automatic.textContent = option ? `Automatic: ${option.textContent}` : "Automatic";
+      if (name) name.placeholder = address.value.trim() || kind.value === "push" ? inferred.name : "Automatic";
+      update();
+    } catch {
+      // The server infers the same when the form is saved.
+    }
+  };
+
+  address.addEventListener("input", () => {
+    clearTimeout(timer);
+    timer = setTimeout(infer, 150);
+  });
+  kind.addEventListener("change", () => {
+    update();
+    infer();
+  });
+
+  // A browser suggests only whole values, so each suggestion repeats the items that precede it.
+  for (const input of form.querySelectorAll("#labels, #depends_on, #from, #from_each")) {
+    const values = [...input.list.options].map((option) => option.value);
+    input.addEventListener("input", () => {
+      const before = input.value.match(/^.*,\s*/)?.[0] ?? "";
+      input.list.replaceChildren(...values.map((value) => new Option("", before + value)));
+    });
+  }
+  zones.append(...Intl.supportedValuesOf("timeZone").map((zone) => new Option("", zone)));
+
+  // Going back restores the values of the fields after this script has run.
+  window.addEventListener("pageshow", () => {
+    update();
+    if (address.value || kind.value) infer();
+  });
+}
