@@ -2,12 +2,11 @@
 //!
 //! This is a convenience. The restrictions are enforced for each connection.
 
-use std::net::IpAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use config_reader::expand::expand;
 use health::Definition;
-use net::{Family, Guard, Host, Resolver};
+use net::{Guard, Host};
 use probes::target::target_with_secrets;
 use serde_json::Value;
 use url::Url;
@@ -15,8 +14,8 @@ use url::Url;
 use super::inputs::{ADDRESS, SETTINGS};
 use crate::web::ui::form::Form;
 
-/// The time for all lookups. A name that has not been resolved by then is accepted.
-const LOOKUPS_MAX: Duration = Duration::from_secs(2);
+/// The time for the lookups of all steps. The names that remain are accepted.
+const LOOKUPS_MAX: Duration = Duration::from_secs(4);
 
 /// Records an error for the first host that has only restricted addresses. Names that `current` has too are
 /// not looked up again.
@@ -26,34 +25,22 @@ pub(super) async fn check(
     new: &Definition,
     current: Option<&Definition>,
 ) {
-    let (resolver, until) = (Resolver::default(), Instant::now() + LOOKUPS_MAX);
     let known = current.map(hosts).unwrap_or_default();
-    for (field, host) in hosts(new) {
-        let addresses = match &host {
-            Host::Ip(address) => vec![*address],
-            Host::Name(_) if known.iter().any(|it| it.1 == host) => continue,
-            Host::Name(name) => resolve(&resolver, name, until).await,
-        };
-        let refusals: Option<Vec<_>> = addresses.iter().map(|it| guard.check(*it).err()).collect();
-        if let Some(why) = refusals.and_then(|all| all.into_iter().next()) {
-            let field = if form.get(field).is_empty() {
-                SETTINGS.name
-            } else {
-                field
+    let search = async {
+        for (field, host) in hosts(new) {
+            let verdict = match &host {
+                Host::Ip(address) => guard.check(*address),
+                Host::Name(_) if known.iter().any(|it| it.1 == host) => Ok(()),
+                Host::Name(name) => guard.check_host(name).await,
             };
-            return form.fail(field, why);
+            verdict.map_err(|why| (field, why))?;
         }
+        Ok(())
+    };
+    if let Ok(Err((field, why))) = tokio::time::timeout(LOOKUPS_MAX, search).await {
+        let is_in_yaml = form.get(field).is_empty();
+        form.fail(if is_in_yaml { SETTINGS.name } else { field }, why);
     }
-}
-
-async fn resolve(resolver: &Resolver, name: &str, until: Instant) -> Vec<IpAddr> {
-    let lookup = |family| resolver.resolve(name, family, until);
-    let (v4, v6) = tokio::join!(lookup(Family::OnlyV4), lookup(Family::OnlyV6));
-    let found = [v4, v6].into_iter().flatten();
-    found
-        .flat_map(|it| it.list.to_vec())
-        .map(|it| it.ip())
-        .collect()
 }
 
 /// The hosts to which the checks connect, each with the field that names it.
