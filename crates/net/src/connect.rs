@@ -254,7 +254,8 @@ pub fn allowed(connector: &Connector<'_>, address: SocketAddr) -> Result<(), Pro
     match guard.and_then(|guard| Some((guard.denies(address.ip())?, guard.setting()))) {
         None => Ok(()),
         Some((range, setting)) => {
-            let detail = format!("{address} is {range}; to allow it, add it to {setting}");
+            let network = ipnet::IpNet::from(address.ip());
+            let detail = format!("{address} is {range}; to allow it, add {network} to {setting}");
             Err(ProbeError::new(Reason::Denied, detail))
         }
     }

@@ -502,7 +502,10 @@ async fn a_test_has_the_restrictions_of_api_targets_and_saves_nothing() {
     let (server, url) = listen("127.0.0.1").await;
     let (_other, other_url) = listen("127.0.0.2").await;
     let denied = test(&user, &url, "").await.text;
-    assert!(denied.contains("address denied") && denied.contains("api.allow_targets"));
+    assert!(
+        denied.contains("address denied")
+            && denied.contains("add 127.0.0.1/32 to api.allow_targets")
+    );
 
     configure(&handle, |it| {
         it.allow_targets = vec!["127.0.0.1/32".parse().unwrap()];

@@ -242,7 +242,7 @@ impl Document {
         let message = match message.contains("environment variable") && message.contains("not set")
         {
             true => {
-                "variables work only in config files; enter the value, or write $${ for the text ${"
+                "variables work only in config files; enter the value, or write '$${' for the text '${'"
             }
             false => message.trim_end_matches(" or ${NAME}"),
         };

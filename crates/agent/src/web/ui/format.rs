@@ -33,7 +33,8 @@ pub(super) fn exact(span: Duration) -> String {
 pub(super) fn sentence(message: &str) -> String {
     let mut rest = message.chars();
     let first = rest.next().map(|first| first.to_ascii_uppercase());
-    let end = (!message.ends_with(['.', '?'])).then_some('.');
+    // A period would be copied along with a line for the config file.
+    let end = (!message.ends_with(['.', '?', '}'])).then_some('.');
     first.into_iter().chain(rest).chain(end).collect()
 }
 
