@@ -284,7 +284,7 @@ fn examples() -> Vec<Value> {
         json!({ "push": { "every": "1h", "token": "hunter2" } }),
         json!({ "push": { "cron": "0 3 * * *", "zone": "Europe/Berlin" } }),
         json!({ "tls": "a.example:443" }),
-        json!({ "tcp": { "address": "a.example:1", "tls": true, "dialogue": [{ "send": "a\\n\n" }, { "expect": "$${a}" }] } }),
+        json!({ "tcp": { "address": "a.example:1", "tls": true, "dialogue": [{ "send": "a\\n\n" }, { "expect": "[$${a}]" }] } }),
         json!({ "icmp": "a.example", "from": ["any"] }),
         json!({ "icmp": "a.example", "from": { "each": "all", "down_if": "any" }, "timeout": "1s" }),
         json!({ "http": { "url": "https://a.example/a$$b", "body": "\nab", "follow_redirects": false, "expect": { "body": {

@@ -243,7 +243,7 @@ async fn suggestions_are_existing_values_and_bounded() {
     for (field, value) in [
         ("group", "storage"),
         ("labels", "team=pay"),
-        ("depends_on", "cart-eu-0003"),
+        ("depends_on", "cart-ap-0019"),
     ] {
         let list = between(
             &page,

@@ -21,7 +21,8 @@ pub(super) const KINDS: [(&str, &str); 11] = [
 
 /// The kinds that have an address, that run a check, and that may see a certificate.
 pub(super) const ADDRESSED: &str = "http tcp icmp dns tls postgres websocket grpc udp";
-pub(super) const CHECKED: &str = "http tcp icmp dns tls postgres websocket grpc udp http_steps";
+pub(super) const CHECKED: &str =
+    "http tcp icmp dns tls postgres websocket grpc udp http_steps exec";
 const SECURED: &str = "http tcp tls postgres websocket grpc http_steps";
 
 pub(super) const ADDRESS: Field = Field::new(

@@ -126,7 +126,10 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section) -> Markup {
 /// Values that other targets use, for the fields that have any.
 fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
     let view = viewer.app.handle.view.load();
-    let rows = view.rows(None).take(SUGGESTIONS_MAX);
+    // Similar targets have adjacent names, so the sample is spread over all of them.
+    let rows = view
+        .rows(None)
+        .step_by(view.len().div_ceil(SUGGESTIONS_MAX).max(1));
     let values: BTreeSet<String> = match field {
         "group" => {
             let overview = viewer.app.overview(Freshness::Recent);
