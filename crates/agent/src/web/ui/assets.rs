@@ -48,7 +48,15 @@ pub(super) static MAINTENANCE: LazyLock<Asset> =
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("static/icon.svg")));
 
-static ALL: [&LazyLock<Asset>; 7] = [&EDITOR, &MAINTENANCE, &STYLE, &SCRIPT, &CLOCK, &PUBLIC, &ICON];
+static ALL: [&LazyLock<Asset>; 7] = [
+    &EDITOR,
+    &MAINTENANCE,
+    &STYLE,
+    &SCRIPT,
+    &CLOCK,
+    &PUBLIC,
+    &ICON,
+];
 
 fn script(text: &'static str) -> Asset {
     Asset::new("js", "text/javascript; charset=utf-8", text)

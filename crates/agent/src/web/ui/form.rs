@@ -133,6 +133,7 @@ impl Form {
         let name = field.name;
         let control = html! {
             input id=(name) name=(name) type=(kind) value=(self.raw(name)) list=[list]
+                placeholder=(field.example) autocapitalize="none"
                 step=[(kind == "datetime-local").then_some("any")] autocomplete="off"
                 aria-describedby={ (name) "-notes" } aria-invalid=[self.invalid(name)]
                 autofocus[self.has_first_error(name)];
@@ -220,19 +221,6 @@ impl Form {
                 aria-invalid=[self.invalid(name)] autofocus[self.has_first_error(name)] {
                 (options)
             }
-        };
-        self.labelled(field, &control)
-    }
-
-    /// A text field that suggests `values`.
-    pub(super) fn suggesting(&self, field: Field, values: &[String]) -> Markup {
-        let name = field.name;
-        let control = html! {
-            input id=(name) name=(name) type="text" value=(self.raw(name)) placeholder=(field.example)
-                list={ (name) "-list" } autocomplete="off" autocapitalize="none" spellcheck="false"
-                aria-describedby={ (name) "-notes" } aria-invalid=[self.invalid(name)]
-                autofocus[self.has_first_error(name)];
-            datalist id={ (name) "-list" } { @for value in values { option value=(value) {} } }
         };
         self.labelled(field, &control)
     }

@@ -29,7 +29,7 @@ pub(super) const ADDRESS: Field = Field::new(
     "address",
     "Address",
     "example.org",
-    "A URL, a host name, host:port or an IP address.",
+    "A URL, a domain name, host:port or an IP address.",
 );
 pub(super) const KIND: Field = Field::new("kind", "Kind", "", "");
 pub(super) const NAME: Field = Field::new("name", "Name", "Automatic", "");
@@ -110,15 +110,13 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("db_query", "Query", "SELECT 1", "", TEXT, postgres.query),
         input!("db_value", "Expected first value", "Any value", "", TEXT, postgres.expect.value),
         input!("every", "Expected every", "", "Such as 5m or 1d.", TEXT, push.every),
-        input!("cron", "Or on a cron schedule", "", "Such as 0 3 * * *.", TEXT, push.cron),
+        input!("cron", "Or on a cron schedule", "", "For 03:00 every night: 0 3 * * *", TEXT, push.cron),
         input!("zone", "Time zone of the schedule", "UTC", "", TEXT, push.zone),
         input!("grace", "Grace time", "Automatic", "How late a heartbeat may be.", TEXT, push.grace),
-        input!("push_token", "Token", "Generated", "Part of the URL that the job calls.", TEXT, push.token),
     ] },
     Section { title: "", inputs: &[
         input!("interval", "Check every", "10s", "", TEXT, interval),
         input!("group", "Group", "None", "", TEXT, group),
-        // The labels field takes what the next one leaves.
         input!("labels", "Labels", "team=pay, env=prod", "", Shape::Labels, labels),
         input!("public", "Name on the status page", "Not shown", "", TEXT, labels.status_page),
     ] },
@@ -132,6 +130,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("username", "User name", "", "", TEXT, http.auth.basic.username, websocket.auth.basic.username),
         input!("password", "Password", "", "", TEXT, http.auth.basic.password, websocket.auth.basic.password),
         input!("bearer", "Or a bearer token", "", "", TEXT, http.auth.bearer.token, websocket.auth.bearer.token),
+        input!("push_token", "Token", "Generated", "Part of the URL that the job calls.", TEXT, push.token),
     ] },
     Section { title: "JSON and text rules", inputs: &[
         input!("json_path", "JSON path", "$.status", "", Shape::Item(Item::Rule), http.expect.body.json),
@@ -144,7 +143,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("warn_certificate", "Warn before it expires", "21d", "", TEXT, warn.cert_valid_for; SECURED),
         input!("insecure", "Accept any certificate, such as a self-signed one", "", "", Shape::Plain(Flag(false)), http.tls.verify, websocket.tls.verify, tls.verify),
     ] },
-    Section { title: "Retries, slow responses and dependencies", inputs: &[
+    Section { title: "Timing and dependencies", inputs: &[
         input!("timeout", "Timeout", "2s", "", TEXT, timeout; CHECKED),
         input!("fall", "Failures until down", "3", "", TEXT, fall),
         input!("rise", "Successes until up", "2", "", TEXT, rise),
@@ -153,7 +152,7 @@ pub(super) static SECTIONS: [Section; 8] = [
     ] },
     Section { title: "Zones", inputs: &[
         input!("from", "Check from one of these zones", "Any zone", "", LIST, from; CHECKED),
-        input!("from_each", "Or from each of these zones", "", "Enter all for every zone.", LIST, from.each; CHECKED),
+        input!("from_each", "Or from each of these zones", "", "Zone names, or the word all.", LIST, from.each; CHECKED),
         input!("down_if", "With each zone, down if", "", "", DOWN_IF, from.down_if; CHECKED),
         input!("confirm", "Other nodes that confirm", "2", "", TEXT, confirm; CHECKED),
     ] },

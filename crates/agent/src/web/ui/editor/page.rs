@@ -45,8 +45,8 @@ pub(super) fn show(
     let fields = html! {
         (form.alert())
         (result)
-        div.address-field data-for=(ADDRESSED) { (form.input(ADDRESS)) }
-        div.fields.pair {
+        div data-for=(ADDRESSED) { (form.input(ADDRESS)) }
+        div.fields {
             (kind(form))
             @if edited.is_none() { (form.input(NAME)) }
         }
@@ -114,8 +114,15 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section) -> Markup {
             @for input in section.inputs {
                 div data-for=[kinds(std::slice::from_ref(input))] {
                     @match suggestions(viewer, input.field.name) {
-                        Some(values) => (form.suggesting(input.field, &values)),
+                        Some(values) => {
+                            @let list = format!("{}-list", input.field.name);
+                            (form.typed(input.field, "text", Some(&list)))
+                            datalist id=(list) { @for value in values { option value=(value) {} } }
+                        }
                         None => (input.show(form)),
+                    }
+                    @if input.field.name == "interval" {
+                        p.hint data-for="push" { "How often the node looks for a late heartbeat." }
                     }
                 }
             }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use base::Duration;
-use health::{CheckResult, Definition, Outcome, Reason};
+use health::{Definition, Outcome};
 use maud::{Markup, html};
 use net::guard::{Guard, Trust};
 use probes::{Shared, prepare, probe_once};
@@ -73,12 +73,6 @@ fn show(node: &str, outcome: &Outcome, is_shortened: bool) -> Markup {
                 @if let Some(address) = outcome.address { " · " (address) }
             }
             (chart::phases(&outcome.phases))
-            @if outcome.result == CheckResult::Failed(Reason::Denied) {
-                p {
-                    "Targets that are added here cannot reach loopback, link-local or metadata addresses. "
-                    "To allow a range, list it in " code { "api.allow_targets" } " in the node's config."
-                }
-            }
             p.quiet {
                 "Checked once from node " (node) @if is_shortened { ", with the timeout limited to 30 s" }
                 ". Nothing has been saved."
