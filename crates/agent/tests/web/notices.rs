@@ -164,7 +164,7 @@ async fn an_operator_manages_a_notice_with_forms_and_is_not_named_in_public() {
     user::configure(&handle, |_| {});
     let router = web::router(handle);
     let otto = User::sign_in(&router, "otto-token").await;
-    assert!(otto.get("/").await.text.contains("href=\"/notices\""));
+    assert!(otto.get("/page").await.text.contains("href=\"/notices\""));
     let mut fields = vec![
         ("title", "Slow"),
         ("state", "identified"),

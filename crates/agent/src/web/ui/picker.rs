@@ -58,7 +58,7 @@ impl Picker {
         all.filter(|it| !it.is_empty()).map(str::to_owned).collect()
     }
 
-    /// Lists the ticked options first. `beside` renders the rest of an option's row.
+    /// Lists the fixed and the ticked options first. `beside` renders the rest of an option's row.
     pub(super) fn show(
         &self,
         form: &Form,
@@ -97,6 +97,9 @@ impl Picker {
                 } @else {
                     // If all checkboxes are disabled, the keyboard needs another way to scroll.
                     ul tabindex=[all.is_empty().then_some("0")] {
+                        @for (option, why) in &options.fixed {
+                            li { label { input type="checkbox" checked disabled; (option) } span.quiet { (why) } }
+                        }
                         @for option in &all {
                             li {
                                 label {
@@ -105,9 +108,6 @@ impl Picker {
                                 }
                                 (beside(option))
                             }
-                        }
-                        @for (option, why) in &options.fixed {
-                            li { label { input type="checkbox" checked disabled; (option) } span.quiet { (why) } }
                         }
                     }
                 }

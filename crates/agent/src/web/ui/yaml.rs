@@ -13,7 +13,9 @@ pub(super) fn write(mapping: &Value) -> String {
 /// Returns nothing for a value that fits on its parent's line.
 fn lines(value: &Value) -> Vec<String> {
     let mut out = Vec::new();
-    for (key, inner) in value.as_object().into_iter().flatten() {
+    let mut fields = Vec::from_iter(value.as_object().into_iter().flatten());
+    fields.sort_by_key(|(key, _)| *key != "name");
+    for (key, inner) in fields {
         let (key, nested) = (string(key), lines(inner));
         out.push(match nested.is_empty() {
             true => format!("{key}: {}", scalar(inner)),

@@ -18,7 +18,7 @@ use crate::web::ui::{Form, actions};
 pub(super) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
 const SCOPES: [(&str, &str); 4] = [
     ("all", "All targets"),
-    ("targets", "Targets"),
+    ("targets", "Some targets"),
     ("groups", "Groups"),
     ("labels", "Labels"),
 ];

@@ -139,7 +139,7 @@ pub(super) fn show(handle: &NodeHandle, form: &Form) -> Markup {
             div.buttons {
                 img #logo-preview src=[logo] alt="The current logo" hidden[logo.is_none()];
                 input #logo-file type="file" accept="image/*" hidden;
-                button #logo-choose type="button" { "Choose an image" }
+                button #logo-choose type="button" { "Choose image" }
                 button #logo-remove type="button" hidden[form.get(LOGO.field.name).is_empty()] { "Remove" }
                 span #logo-error .invalid role="status" {}
             }
