@@ -205,7 +205,7 @@ fn act_as_a_new_user(access: Access) {
     browser.follow("main button.primary");
     assert_eq!(browser.eval("document.cookie"), "");
 
-    browser.follow("main a.primary");
+    // Signing in has led on to the form.
     browser.until("document.activeElement.id === 'address'");
     // The keyword is not submitted while the address is that of another kind.
     browser.fill("#keyword", "absent");
