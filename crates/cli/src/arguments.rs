@@ -146,6 +146,13 @@ pub(crate) enum Command {
     Owners(crate::owners::Owners),
     /// Print state changes, oldest first
     Events(crate::events::Events),
+    /// Show ongoing and past outages with their causes, newest first
+    ///
+    /// For one target, this also prints what each node saw, who was notified and who acknowledged.
+    /// With an API token, it prints the start of the first failing response.
+    ///
+    /// Example: roundsman incidents shop --since 12h
+    Incidents(crate::incidents::Incidents),
     /// Show why a target is in its current state
     Explain {
         /// Name of the target

@@ -144,6 +144,15 @@ impl Client {
         self.document(self.read(request))
     }
 
+    /// Like [`Self::get`], for a response that contains more if the request has a token.
+    pub(crate) fn get_with_token<T: DeserializeOwned>(
+        &self,
+        path: &str,
+    ) -> Result<T, RequestError> {
+        let request = self.http.get(format!("{}{path}", self.base));
+        self.document(self.with_token(request).call())
+    }
+
     /// Prints the response as it is, including the fields of a newer release.
     pub(crate) fn print(&self, path: &str) -> Result<(), Failure> {
         crate::out::json(&self.get::<Value>(path)?);

@@ -11,6 +11,7 @@ mod diff;
 mod events;
 mod explain;
 mod failure;
+mod incidents;
 mod leave;
 mod liveness;
 mod logs;
@@ -79,6 +80,7 @@ fn execute(
         Command::Check(check) => return check::check(check),
         Command::Status(status) => return status::status(&node()?, status),
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),
+        Command::Incidents(options) => incidents::incidents(&node()?, options),
         Command::Owners(owners) => owners::owners(owners),
         Command::Health => {
             (arguments.node.api.iter()).try_for_each(|api| liveness::check(&client::base(api)?))

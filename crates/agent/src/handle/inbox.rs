@@ -6,7 +6,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use health::{Answer, Heartbeat};
+use base::Wall;
+use health::{Answer, Heartbeat, View};
 use tokio::sync::oneshot::Sender;
 
 /// The heartbeats of each target in the order of their arrival.
@@ -14,19 +15,36 @@ type Waiting = HashMap<Arc<str>, Vec<(Heartbeat, Sender<Answer>)>>;
 
 /// Heartbeats that the node has not received yet.
 #[derive(Debug, Default)]
-pub struct Inbox(Mutex<Waiting>);
+pub struct Inbox {
+    waiting: Mutex<Waiting>,
+    /// When this process last accepted a heartbeat of each target. The node does not publish that time.
+    accepted: Mutex<HashMap<Arc<str>, Wall>>,
+}
 
 impl Inbox {
     pub(crate) fn put(&self, target: &str, heartbeat: Heartbeat, reply: Sender<Answer>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = all.entry(target.into()).or_default();
         waiting.retain(|(old, reply)| old.is_well != heartbeat.is_well || !reply.is_closed());
         waiting.push((heartbeat, reply));
     }
 
+    pub(crate) fn note_accepted(&self, view: &View, target: &str, at: Wall) {
+        let mut all = self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        all.insert(target.into(), at);
+        if all.len() > 2 * view.len() {
+            all.retain(|name, _| view.get(name).is_some());
+        }
+    }
+
+    pub(crate) fn last_accepted(&self, target: &str) -> Option<Wall> {
+        let all = self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
+        all.get(target).copied()
+    }
+
     /// Removes and returns all heartbeats.
     pub fn take(&self) -> Waiting {
-        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

@@ -48,7 +48,8 @@ use tokio::sync::Semaphore;
 use crate::handle::NodeHandle;
 
 pub(crate) use alerts::{quiet as suppression, suppression_label, warnings};
-pub(crate) use detail::{Change, TargetDetails, missing};
+use detail::Change;
+pub(crate) use detail::{TargetDetails, missing};
 pub(crate) use extract::{App, Name, read_limited};
 use extract::{Authorized, NoQuery};
 pub(crate) use failure::{error_of, failure};

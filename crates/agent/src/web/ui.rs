@@ -14,6 +14,7 @@ mod form;
 mod format;
 mod found;
 mod groups;
+mod incidents;
 mod layout;
 mod list;
 mod maintenance;
@@ -76,6 +77,7 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/maintenance/resume"           OPERATE maintenance::quiet::resume,
         GET    "/page"                         READ    page_settings::show,
         POST   "/page"                         ADMIN   page_settings::save,
+        GET    "/incidents"                    READ    incidents::index,
         GET    "/notices"                      OPERATE notices::index,
         POST   "/notices"                      OPERATE notices::create,
         GET    "/notices/{name}"               OPERATE notices::show,

@@ -155,7 +155,7 @@ fn months_are_shown_in_the_readers_own_time() {
     fake::label(&handle, "shop-eu-0000", "status_page", "Web shop");
     let address = serve(handle);
     browser.set_screen(1400, 900, "light");
-    let moment = "document.querySelector('.axis time')";
+    let moment = "document.querySelector('.why time')";
     let mut times = Vec::new();
     for zone in ["Asia/Kathmandu", "America/St_Johns"] {
         let zone = serde_json::json!({ "timezoneId": zone });
@@ -163,7 +163,7 @@ fn months_are_shown_in_the_readers_own_time() {
         browser.open(&format!("http://{address}/targets/shop-eu-0000?over=24h"));
         browser.until("document.querySelector('#pulse').dataset.state === 'live'");
         let own = format!(
-            "new Date({moment}.dateTime).toTimeString().slice(0, 5) === {moment}.textContent.slice(0, 5)"
+            "{moment}.textContent.includes(new Date({moment}.dateTime).toTimeString().slice(0, 8))"
         );
         browser.until(&own);
         // Fragments contain UTC, which the script converts before they are shown.

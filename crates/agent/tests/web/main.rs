@@ -25,6 +25,7 @@ mod routes;
 mod schema;
 mod sessions;
 mod sockets;
+mod target;
 mod tokens;
 mod uptime;
 mod user;

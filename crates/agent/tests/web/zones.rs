@@ -56,7 +56,7 @@ fn record(handle: &NodeHandle, slot: u32, micros: u32) {
 }
 
 /// `shop` is checked from this zone, from a stale zone and from one without a live node.
-fn handle() -> Arc<NodeHandle> {
+pub(crate) fn handle() -> Arc<NodeHandle> {
     let only = |zone| Locations::Only(Locations::zones([zone]));
     let each = Locations::Each(
         Some(Locations::zones(["ap", "eu-1", "us"])),
@@ -228,7 +228,7 @@ async fn an_unknown_zone_is_an_error_and_internal_names_are_neither_shown_nor_ac
     for (path, text) in [
         ("/", "eu-1<span class=\"unseen\"> up</span> 12"),
         ("/targets/shop", "refused: 10.0.0.1:443"),
-        ("/targets/shop?zone=eu-1", "Last 1 checks"),
+        ("/targets/shop?zone=eu-1", "total <b>12.0 ms"),
         ("/targets/shop?zone=mars", "is not checked from zone"),
         ("/targets/printer", "only nodes in zone office check it"),
     ] {

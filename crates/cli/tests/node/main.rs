@@ -18,6 +18,7 @@ mod excerpts;
 mod exporter;
 mod flood;
 mod history;
+mod incidents;
 mod kubernetes;
 mod lifecycle;
 mod lists;

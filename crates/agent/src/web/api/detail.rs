@@ -313,9 +313,13 @@ impl TargetDetails {
         })
     }
 
-    pub(crate) fn why(&self) -> String {
+    fn why(&self) -> String {
+        self.why_since(&moment(self.row.status.since, self.is_of_today()))
+    }
+
+    /// Explains the state in one sentence. `since` is the time of the last change.
+    pub(crate) fn why_since(&self, since: &str) -> String {
         let (status, rule) = (&self.row.status, self.row.definition.rule);
-        let since = moment(status.since, self.is_of_today());
         let mut why = match status.state {
             Condition::Paused => {
                 return format!("paused since {since} {}", self.paused_by);

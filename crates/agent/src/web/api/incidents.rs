@@ -12,12 +12,12 @@ use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config_reader::text::parse_rfc3339;
-use health::journal::{Cursor, Incident, Observation, Selection};
-use health::{Reason, View, Vote};
+use health::journal::{Cursor, Incident, Journal, Observation, Selection};
+use health::{Overview, Reason, View, Vote};
 
 use super::access::Caller;
 use super::failure::failure;
-use super::{App, AppState, JsonResult, Problem, Query, time};
+use super::{App, AppState, Freshness, JsonResult, Problem, Query, time};
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
@@ -29,11 +29,12 @@ pub(super) async fn list(
     query: Query,
 ) -> JsonResult<Incidents> {
     query.allow(&["target", "since", "until", "after", "limit"], &[])?;
-    Ok(Json(find(&app, &caller, selection(&query)?).await?))
+    Ok(Json(
+        find(&app, &caller, selection(&query)?, Part::All).await?,
+    ))
 }
 
-/// Reads the parameters of [`list`], and ignores others.
-pub(crate) fn selection(query: &Query) -> Result<Selection, Problem> {
+fn selection(query: &Query) -> Result<Selection, Problem> {
     let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
     let limit = |text: &str| text.parse().ok().filter(|n| (1..=LIMIT_MAX).contains(n));
     Ok(Selection {
@@ -45,33 +46,65 @@ pub(crate) fn selection(query: &Query) -> Result<Selection, Problem> {
     })
 }
 
+/// The incidents to find, by whether they have ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    All,
+    Ongoing,
+    Past,
+}
+
 /// One page of incidents. A response body may be private, so only a caller with a token gets excerpts.
 pub(crate) async fn find(
     app: &AppState,
     caller: &Caller,
-    mut selection: Selection,
+    selection: Selection,
+    part: Part,
 ) -> Result<Incidents, Problem> {
     let (handle, has_token) = (Arc::clone(&app.handle), caller.token.is_some());
     // Each search holds a copy of the journal's index, and a full journal takes too long for a request thread.
     let permit = Arc::clone(&app.searches).acquire_owned().await;
-    let search = move || {
+    let overview = app.overview(Freshness::ThisView);
+    let run = move || {
         let _permit = permit;
-        let (view, now, limit) = (
-            handle.view.load_full(),
-            handle.clock.wall(),
-            selection.limit,
-        );
-        selection.limit += 1;
-        let mut found = handle.journal().incidents(&view, &selection);
-        let has_more = found.len() > limit;
-        found.truncate(limit);
+        let (found, next) = search(&handle.journal(), &overview, selection, part);
+        let (view, now) = (&overview.view, handle.clock.wall());
         Incidents {
-            next: found.last().filter(|_| has_more).map(format_cursor),
-            items: Vec::from_iter(found.iter().map(|it| describe(it, &view, now, has_token))),
+            next,
+            items: Vec::from_iter(found.iter().map(|it| describe(it, view, now, has_token))),
         }
     };
-    let found = tokio::task::spawn_blocking(search).await;
+    let found = tokio::task::spawn_blocking(run).await;
     found.map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))
+}
+
+/// Also returns the cursor of the next page.
+fn search(
+    journal: &Journal,
+    overview: &Overview,
+    mut selection: Selection,
+    part: Part,
+) -> (Vec<Incident>, Option<String>) {
+    let limit = selection.limit;
+    match part {
+        Part::All => {}
+        Part::Ongoing => selection.since = Some(Wall(i64::MAX)),
+        // The journal cannot leave out ongoing incidents, so make room for them.
+        Part::Past => selection.limit += overview.outages().min(LIMIT_MAX),
+    }
+    selection.limit += 1;
+    let mut found = journal.incidents(&overview.view, &selection);
+    let mut next = None;
+    if found.len() == selection.limit {
+        found.pop();
+        next = found.last().map(format_cursor);
+    }
+    found.retain(|it| part != Part::Past || it.ended.is_some());
+    if found.len() > limit {
+        found.truncate(limit);
+        next = found.last().map(format_cursor);
+    }
+    (found, next)
 }
 
 fn format_cursor(incident: &Incident) -> String {
@@ -79,7 +112,7 @@ fn format_cursor(incident: &Incident) -> String {
     URL_SAFE_NO_PAD.encode(serde_json::json!([began.0, &*target, zone.as_deref()]).to_string())
 }
 
-fn parse_cursor(text: &str) -> Option<Cursor> {
+pub(crate) fn parse_cursor(text: &str) -> Option<Cursor> {
     let (began, target, zone): (i64, String, Option<String>) =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok()?;
     Some((Wall(began), target.into(), zone.map(Arc::from)))

@@ -5,12 +5,14 @@
 use axum::response::Response;
 use base::{Duration, Wall};
 use config::Role;
-use config_reader::text::encode_target;
+use config_reader::text::{encode_segment, encode_target};
+use health::alerting::{Kind, Patterns, Quieting};
 use health::{OpenRow, Selector};
 use maud::{Markup, html};
 
 use super::form::Field;
 use super::{Form, Viewer, editor, sign_in};
+use crate::handle::NodeHandle;
 use crate::web::api::{Name, Problem, alerts, pauses, silences};
 
 const SILENCE_FOR: Field = Field {
@@ -49,7 +51,7 @@ pub(super) fn path(name: &str) -> String {
 }
 
 pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
-    let path = path(row.name());
+    let (path, name) = (path(row.name()), encode_segment(row.name()));
     html! {
         section.actions aria-label="Actions" {
             @if viewer.may(Role::Operate) {
@@ -65,14 +67,19 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
                     @if row.is_paused() && !row.definition.paused {
                         (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
                     }
-                    @if row.is_outage() {
+                    @if row.is_outage() && !is_acknowledged(&viewer.app.handle, row) {
                         (viewer.form(&format!("{path}/acknowledge"), &html! {
                             button #acknowledge title="Stop notifications until this outage ends" { "Acknowledge" }
                         }))
                     }
+                    a.button #schedule href={ "/maintenance/new?target=" (name) } { "Schedule maintenance" }
                     @if viewer.may(Role::Admin) {
                         @if editor::is_editable(row) {
                             a.button #edit href={ (path) "/edit" } { "Edit" }
+                            a.button #rename href={ (path) "/rename" } { "Rename" }
+                        }
+                        a.button #clone href={ "/new-target?clone=" (name) } { "Clone" }
+                        @if editor::is_editable(row) {
                             a.button #delete href={ (path) "/delete" } { "Delete" }
                         } @else {
                             span.quiet { "Read-only: this target is " (super::detail::origin(row)) "." }
@@ -84,6 +91,20 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
             }
         }
     }
+}
+
+fn is_acknowledged(handle: &NodeHandle, row: &OpenRow) -> bool {
+    let (board, now) = (handle.board.load(), handle.clock.wall());
+    let subject = row.subject(now, probes::PROBE_KINDS);
+    board.quiet.silences.values().any(|it| {
+        matches!(it.kind, Quieting::Acknowledgement(_))
+            && it.covers(
+                &subject,
+                Kind::Outage,
+                now,
+                Patterns(notify::pattern_matches),
+            )
+    })
 }
 
 fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {

@@ -45,17 +45,30 @@ pub(super) static EDITOR: LazyLock<Asset> =
 /// The script of the forms for maintenance windows and the status page.
 pub(super) static MAINTENANCE: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("static/maintenance.js")));
+/// The module of a target's page.
+pub(super) static TARGET: LazyLock<Asset> = LazyLock::new(|| {
+    script(concat!(
+        include_str!("static/vendor/uPlot.iife.min.js"),
+        include_str!("static/target.js")
+    ))
+});
+pub(super) static CHART_STYLE: LazyLock<Asset> = LazyLock::new(|| {
+    let text = include_str!("static/vendor/uPlot.min.css");
+    Asset::new("css", "text/css; charset=utf-8", text)
+});
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("static/icon.svg")));
 
-static ALL: [&LazyLock<Asset>; 7] = [
-    &EDITOR,
-    &MAINTENANCE,
+static ALL: &[&LazyLock<Asset>] = &[
     &STYLE,
     &SCRIPT,
     &CLOCK,
     &PUBLIC,
     &ICON,
+    &EDITOR,
+    &MAINTENANCE,
+    &TARGET,
+    &CHART_STYLE,
 ];
 
 fn script(text: &'static str) -> Asset {

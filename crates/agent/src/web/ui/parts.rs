@@ -1,7 +1,7 @@
 //! Small pieces that several pages show.
 
 use base::Wall;
-use config_reader::text::rfc3339;
+use config_reader::text::{parse_rfc3339, rfc3339};
 use health::{State, Status};
 use maud::{Markup, html};
 
@@ -65,6 +65,27 @@ pub(super) fn ago(at: Wall, now: Wall) -> Markup {
 /// A time, which the script converts to the reader's time zone.
 pub(super) fn moment(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) } }
+}
+
+/// A text of the API, with each time after "since" or "until" as a [`moment`]. Other times may be
+/// quoted from a response, so they stay as they are.
+pub(super) fn with_moments(text: &str) -> Markup {
+    const LENGTH: usize = "2026-01-31T12:00:00.000Z".len();
+    let (mut pieces, mut from) = (Vec::new(), 0);
+    for (space, _) in text.match_indices(' ') {
+        let is_ours = ["since", "until"]
+            .iter()
+            .any(|it| text[..space].ends_with(it));
+        let stamp = text.get(space + 1..=space + LENGTH).filter(|_| is_ours);
+        if let Some(at) = stamp.and_then(|it| parse_rfc3339(it).filter(|at| rfc3339(*at) == it)) {
+            pieces.push((&text[from..=space], at));
+            from = space + 1 + LENGTH;
+        }
+    }
+    html! {
+        @for (before, at) in pieces { (before) (moment(at)) " " span data-zone { "UTC" } }
+        (&text[from..])
+    }
 }
 
 /// A bar of segments, each with its class and width.

@@ -1,36 +1,54 @@
-//! Shows a target's warnings, and the silences that suppress its alerts, with their authors.
+//! The notes below a target's state: its warnings, and what suppresses notifications.
 
+use std::sync::Arc;
+
+use base::Wall;
 use config::Role;
+use health::OpenRow;
 use health::alerting::{Kind, Patterns, Quieting, Silence};
 use maud::{Markup, html};
 
-use super::parts;
+use crate::handle::NodeHandle;
 use crate::web::api::{TargetDetails, suppression, warnings};
-use crate::web::ui::{Viewer, actions};
+use crate::web::ui::{Viewer, actions, maintenance, parts};
 
 /// The most silences to show. `roundsman silence list` shows all.
 const SHOWN: usize = 20;
+const PATTERNS: Patterns = Patterns(notify::pattern_matches);
 
-pub(super) fn notes(viewer: &Viewer, details: &TargetDetails) -> Markup {
+pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let (handle, row, now) = (&*viewer.app.handle, &details.row, details.wall);
     let board = handle.board.load();
     let subject = row.subject(now, probes::PROBE_KINDS);
-    let patterns = Patterns(notify::pattern_matches);
     let silences = board.quiet.silences.values();
-    let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, patterns));
-    let other =
-        suppression(handle, row).filter(|it| matches!(it.kind.as_str(), "window" | "dependency"));
+    let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, PATTERNS));
+    let dependency = suppression(handle, row).filter(|it| it.kind == "dependency");
     html! {
         ul.notes aria-label="Alerts" {
             @for warning in warnings(handle, row) {
-                li.unknown { "Warning: " (warning.text) }
+                li.warning { span { b { "Warning: " } (parts::with_moments(&warning.text)) } }
             }
             @for silence in silences.take(SHOWN) { (one(viewer, row.name(), silence)) }
-            @if let Some(other) = other {
-                li { "Alerts are suppressed: " (other.text) }
+            @for window in windows(handle, row, now).iter().filter(|it| it.is_active(now)).take(SHOWN) {
+                li { span {
+                    "In maintenance until " (parts::moment(window.until)) " " span data-zone { "UTC" } ": "
+                    a href="/maintenance" { (window.id) } ". Alerts are suppressed."
+                } }
+            }
+            @if let Some(dependency) = dependency {
+                li { "Alerts are suppressed: " (dependency.text) }
             }
         }
+        (maintenance::upcoming(handle, row))
     }
+}
+
+/// The occurrences of maintenance windows that cover `row` and have begun, as far as the node still has them.
+pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<Silence>> {
+    let (board, subject) = (handle.board.load(), row.subject(now, probes::PROBE_KINDS));
+    let begun = board.quiet.windows.iter().filter(|it| it.from <= now);
+    let covering = begun.filter(|it| it.covers(&subject, Kind::Outage, it.from, PATTERNS));
+    covering.cloned().collect()
 }
 
 fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {

@@ -1,0 +1,95 @@
+//! The last check of a target, and its progress towards the next change of state.
+
+use base::{Duration, Time, Wall};
+use health::{CheckResult, Explanation, State};
+use maud::{Markup, html};
+
+use super::{chart, rules};
+use crate::web::api::{TargetDetails, failure, missing};
+use crate::web::ui::{format, parts};
+
+pub(super) fn card(details: &TargetDetails) -> Markup {
+    let reading = &details.reading;
+    html! {
+        section.card.check aria-label="Last check" {
+            h2 { "Last check" }
+            @if let Some(last) = reading.last {
+                p.result {
+                    (verdict(last.result, reading.detail.as_deref()))
+                    " · " (parts::ago(last.at, details.wall)) " ago"
+                }
+                (rules::list(&details.row.definition, reading))
+                (chart::phases(&reading.phases))
+            } @else {
+                p.result.quiet { (details.by.as_ref().err().map_or_else(|| "Not checked yet.".to_owned(), missing)) }
+            }
+            dl {
+                @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
+                @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
+                @if let Some(at) = reading.cert_expiry { (certificate(at, details.wall)) }
+                @if let Some(counters) = &details.counters { (progress(details, counters)) }
+            }
+        }
+    }
+}
+
+pub(in crate::web::ui) fn verdict(result: CheckResult, detail: Option<&str>) -> Markup {
+    match result {
+        CheckResult::Passed => html! { b.up { "passed" } },
+        CheckResult::Failed(reason) => html! {
+            b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
+        },
+        CheckResult::Inconclusive(inconclusive) => html! {
+            b.unknown { "inconclusive" } " " (inconclusive.description())
+        },
+    }
+}
+
+fn certificate(ends: Wall, now: Wall) -> Markup {
+    let left = format::between(now, ends);
+    let soon = left < Duration::from_hours(14 * 24);
+    html! {
+        dt { "Certificate" }
+        dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
+            @if left.is_zero() { "expired " } @else { "expires in " (format::span(left)) ", " }
+            (parts::moment(ends))
+        }
+    }
+}
+
+fn progress(details: &TargetDetails, counters: &Explanation) -> Markup {
+    let rule = details.row.definition.rule;
+    let (window, failures) = if rule.of > rule.fall {
+        let seen = u64::MAX >> (64 - u32::from(rule.of).clamp(1, 64));
+        let failures = (counters.window & seen).count_ones();
+        (
+            format!("in the last {}", rule.of),
+            u16::try_from(failures).unwrap_or(u16::MAX),
+        )
+    } else {
+        ("in a row".to_owned(), counters.failures)
+    };
+    // Show only the counter that can change the current state.
+    let state = details.row.status.state;
+    html! {
+        @if matches!(state, State::Up | State::Unknown) {
+            dt { "Until down" }
+            dd { (chart::pips(failures, rule.fall, "down")) " failures " (window) }
+        }
+        @if state == State::Down {
+            dt { "Until up" }
+            dd { (chart::pips(counters.successes, rule.rise, "up")) " successes in a row" }
+        }
+        dt { "Next check" }
+        dd { (next_check(counters, details.now)) }
+    }
+}
+
+fn next_check(counters: &Explanation, now: Time) -> Markup {
+    html! {
+        @if counters.in_flight { "running" }
+        @else if let Some(due) = counters.next_due {
+            "in " (format::span(due.since(now) + Duration::from_millis(500)))
+        } @else { "none while paused" }
+    }
+}

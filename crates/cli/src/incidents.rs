@@ -1,0 +1,176 @@
+//! `incidents`: prints stored outages, as a table for all targets or in full for one.
+
+use std::time::{Duration, SystemTime};
+
+use api::{Incident, IncidentObservation, IncidentVote};
+use clap::Args;
+use config_reader::text::{parse_rfc3339, rfc3339};
+use serde_json::Value;
+
+use crate::client::{Client, RequestError, query, segment};
+use crate::failure::Failure;
+use crate::out;
+use crate::table::{from_zone, plain, prefixed, rows, span};
+
+/// Arguments of `incidents`.
+#[derive(Debug, Args)]
+pub(crate) struct Incidents {
+    /// Show the incidents of this target in full [default: a table of all targets]
+    target: Option<String>,
+
+    /// Show only incidents that lasted beyond this time: a duration ago, such as 12h, or a time
+    /// such as 2026-01-31T22:00:00+01:00
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<String>,
+
+    /// Show only incidents that began before this time, in the same format
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    until: Option<String>,
+
+    /// Maximum number of incidents (1 to 1000)
+    #[arg(long, value_name = "COUNT", default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..=1_000))]
+    limit: u16,
+
+    /// Print a JSON object with the field `items`
+    #[arg(long)]
+    json: bool,
+}
+
+/// Converts a duration ago or a time to RFC 3339.
+fn time(text: &str) -> Result<String, String> {
+    let ago = humantime::parse_duration(text).ok().map(|ago| {
+        let at = SystemTime::now().checked_sub(ago);
+        let at = at.map_or(SystemTime::UNIX_EPOCH, |at| at.max(SystemTime::UNIX_EPOCH));
+        humantime::format_rfc3339_millis(at).to_string()
+    });
+    let expected = "expected a duration such as 12h, or a time such as 2026-01-31T22:00:00+01:00";
+    (ago.or_else(|| parse_rfc3339(text).map(rfc3339))).ok_or_else(|| expected.to_owned())
+}
+
+pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Failure> {
+    let limit = Some(arguments.limit.to_string());
+    let parameters = [
+        ("target", &arguments.target),
+        ("since", &arguments.since),
+        ("until", &arguments.until),
+        ("limit", &limit),
+    ];
+    let given = parameters.map(|(key, value)| Some((key, value.as_deref()?)));
+    let given = Vec::from_iter(given.into_iter().flatten());
+    // Only a request with a token gets the excerpts of responses.
+    let document: Value = match node.get_with_token(&format!("/v1/incidents{}", query(&given))) {
+        Err(RequestError::Problem { status: 404, .. }) => {
+            let text =
+                "the node is too old to store incidents; upgrade it, or use `roundsman events`";
+            return Err(Failure::Other(text.to_owned()));
+        }
+        other => other?,
+    };
+    let found: api::Incidents = node.decode(&document)?;
+    if let (Some(name), []) = (&arguments.target, &found.items[..]) {
+        // A misspelled name must not look like a target without outages.
+        node.get::<Value>(&format!("/v1/targets/{}", segment(name)))?;
+    }
+    if arguments.json {
+        out::json(&document);
+        return Ok(());
+    }
+    let lines = match &arguments.target {
+        _ if found.items.is_empty() => vec!["no incidents".to_owned()],
+        Some(_) => Vec::from_iter(found.items.iter().map(details)).join(&String::new()),
+        None => {
+            let cells = Vec::from_iter(found.items.iter().map(row));
+            let headings = ["BEGAN", "TARGET", "LASTED", "ENDING", "ERROR"];
+            rows(headings, &cells, out::columns())
+        }
+    };
+    lines.iter().map(|it| plain(it)).for_each(out::print_line);
+    if found.next.is_some() {
+        out::eprint_line("there are older incidents; raise --limit, or use --until");
+    }
+    Ok(())
+}
+
+fn name(it: &Incident) -> String {
+    let zone = it.zone.as_deref().map(from_zone).unwrap_or_default();
+    it.target.clone() + &prefixed(" ", &zone)
+}
+
+fn lasted(it: &Incident) -> String {
+    span(Duration::from_millis(it.duration_ms))
+}
+
+fn row(it: &Incident) -> [String; 5] {
+    [
+        it.began_at.to_string(),
+        name(it),
+        lasted(it),
+        it.ending.as_deref().unwrap_or("ongoing").to_owned(),
+        it.error.lines().next().unwrap_or_default().to_owned(),
+    ]
+}
+
+/// A headline, the facts in the order of their times, and the excerpt.
+fn details(it: &Incident) -> Vec<String> {
+    let (name, lasted) = (name(it), lasted(it));
+    let mut lines = vec![match &it.ended_at {
+        Some(_) => format!("{name} was down for {lasted}"),
+        None => format!("{name} has been down for {lasted}"),
+    }];
+    let mut facts: Vec<(&str, Vec<String>)> = Vec::new();
+    for part in it.zones.iter().chain([it]) {
+        let zone = part.zone.as_deref().map(|zone| from_zone(zone) + ": ");
+        let zone = zone.unwrap_or_default();
+        let observed = part.observations.iter();
+        facts.extend(observed.map(|seen| (&*seen.at, observation(&zone, seen))));
+        if let (Some(at), Some(ending)) = (&part.ended_at, &part.ending) {
+            facts.push((at, vec![format!("{zone}{ending}")]));
+        }
+    }
+    for sent in &it.notifications {
+        let what = if sent.recovery { " (resolved)" } else { "" };
+        facts.push((&sent.at, vec![format!("notified {}{what}", sent.sink)]));
+    }
+    for ack in &it.acknowledgements {
+        let (by, comment) = (prefixed(" by ", &ack.by), prefixed(": ", &ack.comment));
+        facts.push((&ack.at, vec![format!("acknowledged{by}{comment}")]));
+    }
+    facts.sort_by_key(|fact| fact.0);
+    for (at, texts) in facts {
+        let times = std::iter::once(at).chain(std::iter::repeat(""));
+        lines.extend((times.zip(texts)).map(|(at, text)| format!("  {at:24}  {text}")));
+    }
+    if it.notifications.is_empty() && it.zone.is_none() {
+        lines.push("  nobody was notified".to_owned());
+    }
+    if let Some(excerpt) = &it.excerpt {
+        lines.push("  first failing response:".to_owned());
+        lines.extend(excerpt.lines().map(|line| format!("    {line}")));
+    }
+    lines
+}
+
+fn observation(zone: &str, seen: &IncidentObservation) -> Vec<String> {
+    let error = format!("{zone}{}", seen.error);
+    let mut lines = Vec::from_iter(error.lines().map(str::to_owned));
+    match seen.votes.is_empty() {
+        true => lines.extend(seen.node.iter().map(|node| format!("seen by {node}"))),
+        false => lines.extend(seen.votes.iter().map(vote)),
+    }
+    lines
+}
+
+/// "vote of n1 (eu): refused".
+fn vote(vote: &IncidentVote) -> String {
+    let result = match vote.passed {
+        Some(true) => "passed",
+        Some(false) => vote.error.as_deref().unwrap_or("failed"),
+        None => "none",
+    };
+    let zone = vote.zone.as_ref().map(|zone| format!(" ({zone})"));
+    format!(
+        "vote of {}{}: {result}",
+        vote.node,
+        zone.unwrap_or_default()
+    )
+}

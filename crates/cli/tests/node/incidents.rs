@@ -1,0 +1,330 @@
+//! The page, the API and the command say why a target was down, whatever has happened to the nodes since.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use serde_json::{Value, json};
+use testkit::free_address;
+
+use crate::cluster::Cluster;
+use crate::support::client::{TOKEN, column, list};
+use crate::support::http::{Server, response};
+use crate::support::node::Node;
+use crate::support::process::roundsman;
+use crate::support::targets::{Mode, Targets};
+use crate::support::webhook::Webhook;
+
+const ERROR: &str = "status 503: expected 200-299";
+const BODY: &str = "database pool exhausted";
+
+fn signed_in(node: &Node, path: &str) -> String {
+    let request = ureq::get(node.url(path)).header("Authorization", format!("Bearer {TOKEN}"));
+    let mut response = request.call().expect("a response");
+    response.body_mut().read_to_string().expect("text")
+}
+
+/// The text of a page, without its tags.
+fn visible(page: &str) -> String {
+    let pieces = page.split('<').filter_map(|it| it.split_once('>'));
+    pieces.map(|it| it.1).collect()
+}
+
+fn incidents(node: &Node, query: &str) -> Vec<Value> {
+    list(&node.get(&format!("/v1/incidents?{query}"))["items"])
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in {text}");
+    }
+}
+
+/// Requires the whole story of the outage of `shop`, which `owner` first saw.
+fn assert_explains(node: &Node, owner: &str) {
+    node.wait("the node knows the end and both notifications", || {
+        let all = incidents(node, "target=shop");
+        all.first().is_some_and(|it| {
+            let sent = list(&it["notifications"]);
+            it["ending"] == "recovered" && sent.iter().any(|it| it["recovery"] == true)
+        })
+    });
+    let found: Value = serde_json::from_str(&signed_in(node, "/v1/incidents")).expect("JSON");
+    let [it] = &list(&found["items"])[..] else {
+        panic!("not one incident: {found}");
+    };
+    assert_eq!(it["error"], ERROR);
+    assert_has(it["excerpt"].as_str().unwrap_or_default(), &[BODY]);
+    let first = &it["observations"][0];
+    let votes = list(&first["votes"]);
+    let failed = votes.iter().filter(|it| it["error"] == "status 503");
+    assert!(first["node"] == owner && failed.count() >= 2, "{it}");
+    assert_eq!(it["notifications"][0]["sink"], "pager", "{it}");
+    assert_eq!(it["notifications"][0]["recovery"], false, "{it}");
+    assert_eq!(column(&list(&it["acknowledgements"]), "by"), ["alice"]);
+
+    let vote = format!("{owner}: status 503");
+    let common = [
+        ERROR,
+        BODY,
+        &vote,
+        "recovered",
+        "pager",
+        "(resolved)",
+        "by alice",
+        "on it",
+    ];
+    for path in ["/incidents", "/targets/shop"] {
+        assert_has(&visible(&signed_in(node, path)), &common);
+    }
+    for path in ["/incidents", "/targets/shop", "/v1/incidents"] {
+        let anonymous = node.text(path);
+        assert!(
+            anonymous.contains(ERROR) && !anonymous.contains(BODY),
+            "{path}"
+        );
+    }
+    assert_has(
+        &node.cli(&["incidents", "shop", "--since", "12h"]).success(),
+        &common,
+    );
+    assert_has(
+        &node.cli(&["incidents"]).success(),
+        &["shop", "recovered", ERROR],
+    );
+    assert_eq!(node.cli(&["incidents", "--json"]).json(), found);
+}
+
+#[test]
+fn an_incident_survives_its_owner_a_restart_and_a_restore() {
+    let is_down = Arc::new(AtomicBool::new(false));
+    let shared = Arc::clone(&is_down);
+    let server = Server::start(move |_| match shared.load(Relaxed) {
+        true => response(503, "text/plain", BODY),
+        false => response(200, "text/plain", "ok"),
+    });
+    let (_webhook, hook) = Webhook::start();
+    let config = format!(
+        "alerts: [{{ name: pager, webhook: 'http://{hook}/' }}]\n\
+         targets: [{{ name: shop, http: 'http://{}/', interval: 1s, timeout: 1s }}]\n",
+        server.address
+    );
+    let mut cluster = Cluster::converged(3, &config);
+    cluster.wait_until("all see each other", Cluster::alive);
+    let page = visible(&cluster.nodes[0].text("/targets/shop"));
+    assert_has(&page, &["An outage notifies pager"]);
+    is_down.store(true, Relaxed);
+    cluster.wait_all("the outage is notified", |node| {
+        (incidents(node, "").first()).is_some_and(|it| it["notifications"][0].is_object())
+    });
+    let owner = incidents(&cluster.nodes[0], "")[0]["observations"][0]["node"].clone();
+    let owner = owner.as_str().expect("a node");
+    let at: usize = owner[1..].parse().unwrap();
+    let other = (at + 1) % 3;
+    let ack = json!({ "by": "alice", "why": "on it" });
+    let acknowledged = cluster.nodes[other].post_json("/v1/targets/shop/ack", &ack);
+    assert_eq!(acknowledged.unwrap().status, 200);
+
+    cluster.nodes[at].kill();
+    let survivor = &cluster.nodes[other];
+    survivor.wait("another node takes over", || {
+        let now = &survivor.get("/v1/targets/shop")["owner"];
+        now.is_string() && now != owner
+    });
+    assert_has(
+        &visible(&survivor.text("/incidents")),
+        &["Ongoing for", ERROR],
+    );
+    is_down.store(false, Relaxed);
+    assert_explains(survivor, owner);
+
+    let backup = survivor.path("backup");
+    survivor.cli(&["backup", &backup]).success();
+    let nodes = &mut cluster.nodes;
+    nodes
+        .iter_mut()
+        .filter(|it| it.is_running())
+        .for_each(Node::kill);
+    nodes.iter_mut().for_each(Node::spawn);
+    nodes.iter().for_each(Node::wait_ready);
+    nodes.iter().for_each(|node| assert_explains(node, owner));
+
+    nodes.iter_mut().for_each(Node::kill);
+    let mut restored = Node::prepare(&[], &[], &config);
+    let data = restored.path("data");
+    restored
+        .cli(&["restore", &backup, "--data-dir", &data])
+        .success();
+    restored.boot();
+    assert_explains(&restored, owner);
+}
+
+#[test]
+fn an_incident_names_the_zones_that_saw_it() {
+    let is_down = Arc::new([false, false].map(AtomicBool::new));
+    let shared = Arc::clone(&is_down);
+    let server = Server::start(move |request| {
+        let at = usize::from(request.line.contains("/eu"));
+        let status = if shared[at].load(Relaxed) {
+            [502, 503][at]
+        } else {
+            200
+        };
+        response(status, "text/plain", "")
+    });
+    let config = format!(
+        "targets: [{{ name: shop, http: 'http://{}/${{SITE}}', interval: 1s, timeout: 1s, \
+         from: {{ each: [ap, eu], down_if: all }} }}]\n",
+        server.address
+    );
+    let addresses = [(); 2].map(|()| free_address().to_string());
+    let start = |(zone, listen): (&str, &String)| {
+        let flags = ["--cluster-listen", listen, "--join", &addresses.join(",")];
+        let mut node = Node::prepare(&["env", &format!("SITE={zone}")], &flags, &config);
+        let identity = format!("name: {zone}1, zone: {zone}");
+        node.replace_config(&node.read_config().replace("name: test", &identity));
+        node.spawn();
+        node
+    };
+    let nodes = Vec::from_iter(["ap", "eu"].into_iter().zip(&addresses).map(start));
+    nodes.iter().for_each(Node::wait_ready);
+    let node = &nodes[0];
+    let wait_zones = |expected: [&str; 2]| {
+        node.wait(&format!("the zones are {expected:?}"), || {
+            column(&list(&node.get("/v1/targets/shop")["zones"]), "state") == expected
+        });
+    };
+    wait_zones(["up", "up"]);
+
+    is_down[1].store(true, Relaxed);
+    node.wait_shows("/incidents", "only from eu");
+    assert_has(
+        &node.cli(&["incidents"]).success(),
+        &["shop from eu", "ongoing"],
+    );
+
+    is_down[0].store(true, Relaxed);
+    node.wait_state("shop", "down");
+    is_down.iter().for_each(|it| it.store(false, Relaxed));
+    wait_zones(["up", "up"]);
+    node.wait("one incident with both zones has ended", || {
+        let all = incidents(node, "target=shop");
+        all.len() == 1 && all[0]["ending"] == "recovered" && list(&all[0]["zones"]).len() == 2
+    });
+    let errors = ["status 502: expected 200-299", ERROR];
+    let page = visible(&node.text("/targets/shop"));
+    assert_has(
+        &page,
+        &[
+            "ap from ",
+            "eu from ",
+            errors[0],
+            errors[1],
+            "NotifiedNobody",
+            "Nobody would be notified",
+        ],
+    );
+    let printed = node.cli(&["incidents", "shop"]).success();
+    assert_has(
+        &printed,
+        &[
+            "from ap: status 502",
+            "from eu: status 503",
+            "nobody was notified",
+        ],
+    );
+}
+
+#[test]
+fn an_old_ongoing_incident_comes_first_and_the_pages_list_every_other_once() {
+    const COUNT: usize = 26;
+    let targets = Targets::start();
+    let node = Node::start(&targets.config(COUNT, "interval: 500ms, timeout: 500ms, fall: 1"));
+    node.wait("all are up", || node.count("up") == COUNT);
+    targets.set(0, Mode::Status503);
+    node.wait_state("t0", "down");
+    for (mode, down) in [(Mode::Status503, COUNT), (Mode::Up, 1)] {
+        (1..COUNT).for_each(|nth| targets.set(nth, mode));
+        node.wait("the others change", || node.count("down") == down);
+    }
+    // A stall of this machine may have caused further incidents.
+    let all = column(&incidents(&node, ""), "target");
+    assert!(all.len() >= COUNT, "{all:?}");
+
+    let (mut paged, mut query) = (Vec::new(), Some(String::new()));
+    while let Some(after) = query {
+        let page = node.get(&format!("/v1/incidents?limit=7{after}"));
+        paged.extend(column(&list(&page["items"]), "target"));
+        query = page["next"].as_str().map(|it| format!("&after={it}"));
+    }
+    assert_eq!(paged, all);
+
+    let (mut pages, mut link) = (Vec::new(), Some("/incidents".to_owned()));
+    while let Some(path) = link {
+        let page = node.text(&path);
+        let values = |start| {
+            page.split(start)
+                .skip(1)
+                .filter_map(|it| it.split('"').next())
+        };
+        pages.push(Vec::from_iter(
+            values("href=\"/targets/").map(str::to_owned),
+        ));
+        link = values("rel=\"next\" href=\"")
+            .next()
+            .map(|it| it.replace("&amp;", "&"));
+    }
+    let mut expected = all.clone();
+    expected.remove(all.iter().position(|it| it == "t0").unwrap());
+    expected.insert(0, "t0".to_owned());
+    assert!(pages.len() > 1);
+    assert_eq!(pages.concat(), expected);
+
+    let one = node.text("/incidents?target=t3");
+    assert!(one.contains("/targets/t3") && !one.contains("/targets/t0"));
+    let future = node.text("/incidents?from=2100-01-01T00:00");
+    assert!(future.contains("/targets/t0") && !future.contains("/targets/t3"));
+    assert!(node.shows("/incidents?to=2000-01-01T00:00", "No incidents match"));
+
+    let table = node.cli(&["incidents", "--limit", "5"]);
+    assert!(
+        table.out.lines().count() == 6 && table.err.contains("--limit"),
+        "{table:?}"
+    );
+    assert_eq!(
+        node.cli(&["incidents", "t3", "--until", "1d"])
+            .success()
+            .trim(),
+        "no incidents"
+    );
+    node.cli(&["incidents", "t99"]).assert_error(1, "t99");
+    node.cli(&["incidents", "--since", "last night"])
+        .assert_error(2, "such as 12h");
+}
+
+#[test]
+fn the_command_says_that_a_node_without_the_route_is_too_old() {
+    let problem = json!({ "title": "Not Found", "status": 404, "detail": "no such route" });
+    let old = Server::start(move |_| response(404, "application/problem+json", &problem));
+    let api = format!("http://{}", old.address);
+    roundsman(&["incidents", "--api", &api]).assert_error(1, "too old");
+}
+
+#[test]
+fn a_heartbeat_page_shows_the_last_run_and_the_next_deadline() {
+    let node =
+        Node::start("targets: [{ name: job, push: { every: 1d, grace: 1h }, interval: 1s }]");
+    node.wait_shows("/targets/job", "Waiting for the first heartbeat");
+    assert_eq!(node.post("/v1/push/job?msg=42+files+copied"), Some(200));
+    node.wait("the run is shown", || {
+        let page = node.text("/targets/job");
+        page.contains("42 files copied") && !page.contains("first heartbeat")
+    });
+    let page = node.text("/targets/job");
+    let time = |after: &str| {
+        let rest = page.split_once(after).expect(after).1;
+        humantime::parse_rfc3339(&rest.split_once("datetime=\"").unwrap().1[..24]).unwrap()
+    };
+    let wait = time("Next deadline").duration_since(time("Received"));
+    assert_eq!(wait.unwrap().as_secs(), 25 * 3_600);
+}
