@@ -2,6 +2,8 @@
 
 #[path = "page/devtools.rs"]
 mod devtools;
+#[path = "page/first_week.rs"]
+mod first_week;
 mod support;
 
 use std::net::SocketAddr;
