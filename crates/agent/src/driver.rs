@@ -484,6 +484,12 @@ impl Driver {
                 .meters
                 .lag
                 .observe(finished.started.since(finished.check.due));
+            if matches!(finished.outcome.result, CheckResult::Failed(_))
+                && finished.outcome.http_status.is_some()
+                && let Some(defined) = self.defined.get_mut(finished.check.slot)
+            {
+                defined.may_be_down = true;
+            }
             let input = Input::Probed(Probed {
                 slot: finished.check.slot,
                 ticket: finished.check.ticket,

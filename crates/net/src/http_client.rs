@@ -70,6 +70,9 @@ pub struct HttpClient {
     guard: Option<Guard>,
 }
 
+/// A host label of this length with a digit is taken for a generated, secret one.
+const GENERATED_LABEL: usize = 14;
+
 type Addresses = HashMap<(String, u16), Vec<SocketAddr>>;
 
 impl HttpClient {
@@ -126,10 +129,29 @@ impl HttpClient {
     /// A sink's response, or whether the request may have arrived. The caller enforces the timeout.
     pub async fn send(&self, outgoing: &HttpRequest) -> Result<(Parts, Vec<u8>), Answer> {
         let begun = self.begin(outgoing).await;
-        let (stream, request) = begun.map_err(|why| Answer::Refused(why.into()))?;
+        let shown = |why: String| self.without_secret_hosts(why, outgoing).into();
+        let (stream, request) = begun.map_err(|why| Answer::Refused(shown(why)))?;
         self.begin_sending();
         let response = exchange(stream, request, RESPONSE_MAX, BODY_WAIT).await;
-        response.map_err(|why| Answer::Lost(why.into()))
+        response.map_err(|why| Answer::Lost(shown(why)))
+    }
+
+    /// An error about `outgoing`, without the secret parts of the names of its server and proxy.
+    pub fn without_secret_hosts(&self, why: String, outgoing: &HttpRequest) -> String {
+        let why = self.without_secret_host(why, outgoing.url.host_str().unwrap_or_default());
+        let proxy = outgoing.route.server_for(&outgoing.url);
+        self.without_secret_host(why, &proxy.unwrap_or_default())
+    }
+
+    /// The API hides a sink's host name if it has a generated label, so errors must hide that label.
+    fn without_secret_host(&self, why: String, host: &str) -> String {
+        let is_secret = |label: &&str| {
+            self.is_restricted()
+                && label.len() >= GENERATED_LABEL
+                && label.contains(|c: char| c.is_ascii_digit())
+        };
+        let labels = host.split(['.', ':']).filter(is_secret);
+        labels.fold(why, |why, label| why.replace(label, model::redact::HIDDEN))
     }
 
     /// The response head and at most `max` bytes of the body. The caller enforces the timeout.

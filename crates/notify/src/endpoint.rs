@@ -195,7 +195,10 @@ pub(crate) async fn send(
         json: serde_json::from_slice(&body).unwrap_or_default(),
         headers: head.headers,
     };
-    let why = || response.describe(secrets).into();
+    let why = || {
+        let why = response.describe(secrets);
+        client.without_secret_hosts(why, request).into()
+    };
     match classify(&response).unwrap_or(response.status) {
         200..=299 => Answer::Delivered,
         429 => Answer::Later(response.retry_after(), why()),

@@ -142,6 +142,21 @@ fn a_restricted_client_runs_no_program_and_reads_no_file() {
 }
 
 #[test]
+fn a_restricted_client_hides_a_generated_host_name() {
+    let label = "k3v9x2m7q1w8k3v9";
+    let url = format!("http://{label}.example.org/").parse().unwrap();
+    let request = endpoint::Endpoint::new(url, &None).json(&Value::Null);
+    let why = format!("cannot resolve '{label}.example.org'");
+    let client = HttpClient::new();
+    assert_eq!(client.without_secret_hosts(why.clone(), &request), why);
+    let client = client.restricted(Some(net::Guard::default()));
+    assert_eq!(
+        client.without_secret_hosts(why, &request),
+        "cannot resolve '***.example.org'"
+    );
+}
+
+#[test]
 fn invalid_sinks_and_templates_are_config_errors() {
     assert!(parse_list("[{ webhook: 'http://x/' }]").is_err());
     for (keys, expected) in [

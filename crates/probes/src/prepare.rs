@@ -245,6 +245,7 @@ impl Preparer<'_> {
 
     /// Compiles a pattern for a whole text, as opposed to the lines of a dialogue.
     pub(crate) fn pattern(&mut self, written: &str) -> Option<Pattern> {
+        self.hide_variables(written);
         let compiled = lock(&self.shared.patterns).whole(written, &self.expander());
         self.value(compiled)
     }

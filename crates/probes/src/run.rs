@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base::Slot;
 use config_reader::secret::ENVIRONMENT;
-use model::{CheckResult, Outcome};
+use model::{CheckResult, Outcome, Reason};
 use net::{ConnectOptions, Connector, ProbeError, Trace, resolver, tls};
 
 use crate::capacity::Capacity;
@@ -68,6 +68,8 @@ pub(crate) struct Run<'a> {
     pub(crate) timeout: Duration,
     /// The pool of idle connections, and the slot and identity of this target in it.
     pub(crate) idle: Option<(&'a Idle, Slot, &'a Arc<Prepared>)>,
+    /// See [`crate::Job::down_with`].
+    pub(crate) down_with: Reason,
 }
 
 impl<'a> Deref for Run<'a> {
@@ -97,7 +99,13 @@ impl<'a> Run<'a> {
             shared,
             timeout,
             idle: None,
+            down_with: Reason::None,
         }
+    }
+
+    /// Whether `error` is the cause of the current outage, so that it needs no excerpt.
+    pub(crate) fn is_known(&self, error: &ProbeError) -> bool {
+        error.reason() == Some(self.down_with)
     }
 
     /// The same check with other connection options.

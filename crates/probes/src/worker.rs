@@ -15,13 +15,14 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Time};
-use model::{Check, CheckResult, InconclusiveReason, Outcome};
+use model::{Check, CheckResult, InconclusiveReason, Outcome, Reason};
 use net::clock::Clock;
 use net::trace::{ProbeError, Trace};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
+use crate::http::excerpt;
 use crate::http::idle::Idle;
 use crate::{Prepared, PreparedKind, Run, Shared};
 
@@ -48,6 +49,9 @@ pub struct Job {
     pub timeout: Duration,
     /// The probe.
     pub prepared: Arc<Prepared>,
+    /// Why the target is down, if it is. Another failure for this reason has no excerpt, because an
+    /// incident keeps only the first.
+    pub down_with: Reason,
 }
 
 /// A probe that was run.
@@ -257,11 +261,16 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
             job.timeout,
         );
         run.idle = Some((&self.idle, job.check.slot, &job.prepared));
+        run.down_with = job.down_with;
         let found = {
             // Pinned here, because a future that is passed by value is stored twice.
             let probe = pin!(job.prepared.run(&run));
             self.within(&pending, job.timeout, probe).await
         };
+        // A response that breaks off is recorded before the reason is known.
+        if found.as_ref().is_err_and(|error| run.is_known(error)) {
+            excerpt::forget(&run);
+        }
         let outcome = job.prepared.outcome(&pending.trace, found);
         pending.finish(outcome);
     }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Sender, channel};
 
 use base::{Duration, Slot};
 use config_reader::secret::SecretFiles;
-use health::{Check, CheckResult, Definition, InconclusiveReason, Outcome, Source};
+use health::{Check, CheckResult, Definition, InconclusiveReason, Outcome, Reason, Source, State};
 use net::guard::Trust;
 use probes::{Finished, Job, Prepared, Shared};
 
@@ -36,6 +36,8 @@ pub(super) struct Defined {
     compiled: Option<Compiled>,
     /// Its files are being read.
     is_reading: bool,
+    /// It has failed with an HTTP response, and has not been seen in a state other than down since.
+    pub(super) may_be_down: bool,
     /// The secret files that were read for it. Most targets have none.
     pub(super) secret_files: Option<Box<SecretFiles>>,
 }
@@ -71,6 +73,7 @@ impl Driver {
             source,
             compiled: None,
             is_reading: false,
+            may_be_down: false,
             secret_files: None,
         };
         self.prepare(slot, &mut defined, definition);
@@ -96,8 +99,15 @@ impl Driver {
     pub(super) fn probe(&mut self, check: Check) {
         let defined = self
             .defined
-            .get(check.slot)
+            .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
+        let mut down_with = Reason::None;
+        if defined.may_be_down {
+            match self.node.view().find(&defined.definition().name) {
+                Some(row) if row.state() == State::Down => down_with = row.status().reason,
+                _ => defined.may_be_down = false,
+            }
+        }
         let timeout = Duration::from_micros(defined.timeout);
         match &defined.compiled {
             None => self.held_checks.entry(check.slot).or_default().push(check),
@@ -107,6 +117,7 @@ impl Driver {
                     check,
                     timeout,
                     prepared,
+                    down_with,
                 });
             }
             Some(Err(why)) => {

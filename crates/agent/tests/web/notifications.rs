@@ -202,6 +202,32 @@ async fn secrets_are_never_shown_and_survive_an_unchanged_put_or_form() {
 }
 
 #[tokio::test]
+async fn a_mail_user_that_equals_the_password_is_hidden() {
+    let ((handle, router, admin), server) = (start().await, Server::start(|_| empty(200)));
+    let settings = json!({ "mail": { "server": server.address.to_string(), "tls": "none",
+        "user": SECRET, "password": SECRET, "from": "a@example.org", "to": ["b@example.org"] } });
+    let created = put(&router, "s", settings.clone()).await;
+    assert_eq!(created.json()["settings"]["mail"]["user"], "***");
+    let edit = "/notifications/s/edit";
+    assert_eq!(submit(&admin, edit, &[]).await.status, 303);
+    let reply = submit(&admin, edit, &[("password", "another")]).await;
+    assert!(reply.text.contains("enter the user name") && !reply.text.contains(SECRET));
+    assert_eq!(stored(&handle, "s"), settings);
+}
+
+#[tokio::test]
+async fn a_list_of_one_alertmanager_keeps_its_secret() {
+    let ((handle, router, admin), server) = (start().await, Server::start(|_| empty(200)));
+    let url = format!("{}/{SECRET}", server.url);
+    let created = put(&router, "s", json!({ "alertmanager": [url] })).await;
+    let replaced = put(&router, "s", created.json()["settings"].clone()).await;
+    assert_eq!(replaced.status, 200, "{}", replaced.text);
+    let saved = submit(&admin, "/notifications/s/edit", &[]).await;
+    assert_eq!(saved.status, 303, "{}", saved.text);
+    assert_eq!(stored(&handle, "s"), json!({ "alertmanager": url }));
+}
+
+#[tokio::test]
 async fn a_path_of_ordinary_words_is_a_secret_too() {
     let (router, server) = (start().await.1, Server::start(|_| empty(200)));
     let reply = put(

@@ -114,11 +114,14 @@ pub fn filter_of(name: &str, settings: &Value) -> Sink {
     }
 }
 
-/// Writes `slack: URL` as `slack: { url: URL }`, so that each value has only one place.
+/// Writes `slack: URL` and a list of one URL as `slack: { url: URL }`, so that each value has only one place.
 #[must_use]
 pub fn long_form(settings: &Value) -> Value {
     let (mut settings, kind) = (settings.clone(), kind_of(settings));
     if let Some(value) = settings.get_mut(kind).filter(|it| !it.is_object()) {
+        if let Some([only]) = value.as_array_mut().map(Vec::as_mut_slice) {
+            *value = only.take();
+        }
         let key = main_key(kind, value.as_str().unwrap_or_default());
         *value = Value::from_iter([(key, value.take())]);
     }

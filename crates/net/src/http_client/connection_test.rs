@@ -29,10 +29,11 @@ impl HttpClient {
         else {
             return Connection::Failed(None, format!("'{server}' has no port").into());
         };
+        let unresolved = |why| Connection::Failed(None, self.without_secret_host(why, host).into());
         let addresses = match timeout(RESOLVE_MAX, self.resolve(host, port)).await {
             Ok(Ok(addresses)) => addresses,
-            Ok(Err(why)) => return Connection::Failed(None, why.into()),
-            Err(_) => return Connection::Failed(None, format!("cannot resolve '{host}'").into()),
+            Ok(Err(why)) => return unresolved(why),
+            Err(_) => return unresolved(format!("cannot resolve '{host}'")),
         };
         // A denied server proves nothing about the uplink, like a local one. A delivery reports the denial.
         let addresses = self.allowed_of(addresses).unwrap_or_default();

@@ -26,15 +26,15 @@ impl Service for Teams {
             json!({ "type": "TextBlock", "text": text, "weight": weight, "wrap": true })
         };
         let card = |text: &str| {
-            let mut body = vec![block(&content.title, "Bolder")];
-            body.extend(text.strip_suffix('\n').map(|text| block(text, "Default")));
+            // A workflow may read the second block, so it exists even without text.
+            let text = text.strip_suffix('\n').unwrap_or(text);
             json!({ "type": "message", "attachments": [{
             "contentType": "application/vnd.microsoft.card.adaptive",
             "content": {
                 "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
                 "type": "AdaptiveCard",
                 "version": "1.4",
-                "body": body,
+                "body": [block(&content.title, "Bolder"), block(text, "Default")],
                 "actions": [{ "type": "Action.OpenUrl", "title": "Open", "url": content.url }],
             },
         }] })

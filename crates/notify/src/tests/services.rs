@@ -98,6 +98,15 @@ fn a_chat_message_does_not_repeat_its_title() {
 }
 
 #[test]
+fn a_teams_card_always_has_two_blocks() {
+    for message in of_every_state("s") {
+        let card = sent(service("teams"), &message);
+        let text = &card["attachments"][0]["content"]["body"][1]["text"];
+        assert!(text.is_string(), "{card}");
+    }
+}
+
+#[test]
 fn size_limits_hold_after_escaping_in_each_services_unit() {
     type Measure = fn(&Value) -> usize;
     let bytes: Measure = |value| value.as_str().unwrap().len();

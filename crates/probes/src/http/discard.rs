@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use model::Reason;
 use net::ProbeError;
 use tokio::time::{timeout, timeout_at};
 
@@ -38,7 +39,8 @@ pub(super) async fn body(
         }
         let now = Instant::now();
         let left = run.until.saturating_duration_since(now + MARGIN);
-        if !left.is_zero() && response.lacks_start() {
+        let is_known = run.down_with == Reason::Status(response.status());
+        if !is_known && !left.is_zero() && response.lacks_start() {
             response.set_overdue();
             let rest =
                 async { while response.lacks_start() && next(response).await == Ok(false) {} };

@@ -9,8 +9,8 @@ mod readable;
 use std::sync::Arc;
 
 use config_reader::secret::Redactor;
-use net::Trace;
 use net::trace::Sample;
+use net::{ProbeError, Trace};
 
 use super::cookie::SECRET_COOKIE_MIN;
 use super::request::Request;
@@ -26,7 +26,14 @@ const GUESSES_MAX: usize = 64;
 
 /// Records `response` as the one with which the check fails.
 #[cold]
-pub(crate) fn record(run: &Run<'_>, request: &[u8], response: &Response) {
+pub(crate) fn record(run: &Run<'_>, error: &ProbeError, request: &[u8], response: &Response) {
+    if !run.is_known(error) {
+        sample(run, request, response);
+    }
+}
+
+#[cold]
+fn sample(run: &Run<'_>, request: &[u8], response: &Response) {
     let start = response.start().filter(|(text, _)| !text.is_empty());
     run.trace.sample.set(start.map(|(text, is_cut)| {
         let cookies = cookies(request, response);
@@ -90,7 +97,7 @@ impl<'a> Reading<'a> {
 impl Drop for Reading<'_> {
     fn drop(&mut self) {
         if !self.is_finished && self.response.body_bytes() > 0 && !std::thread::panicking() {
-            record(self.run, self.request, self.response);
+            sample(self.run, self.request, self.response);
         }
     }
 }

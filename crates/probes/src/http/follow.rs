@@ -166,9 +166,9 @@ impl Client for Check<'_> {
             Err(error) if may_continue && error.reason().is_some() => Ok(false),
             result => {
                 self.last = Some(Arc::clone(response));
-                if result.is_err() {
+                if let Err(error) = &result {
                     let request = self.sent.as_ref().unwrap_or(&self.http.request);
-                    excerpt::record(self.run, request, response);
+                    excerpt::record(self.run, error, request, response);
                 }
                 result.map(|()| true)
             }

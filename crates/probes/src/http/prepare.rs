@@ -13,7 +13,7 @@ use super::dynamic::Dynamic;
 use super::expect::{Conditions, Statuses};
 use super::keep::is_repeatable;
 use super::request::Request;
-use super::{BodyRule, Http};
+use super::{BodyRule, HeaderCondition, Http};
 use crate::Preparer;
 
 /// The prepared form of an `http` probe.
@@ -121,8 +121,15 @@ impl Preparer<'_> {
         }
         self.hide_variables(http.body.as_deref().unwrap_or_default());
         for rule in &http.expect.body {
-            if let BodyRule::Json(rule) = rule {
-                self.hide_variables(&rule.value);
+            match rule {
+                BodyRule::Matches(it) | BodyRule::NotMatches(it) => self.hide_variables(it),
+                BodyRule::Json(rule) => self.hide_variables(&rule.value),
+            }
+        }
+        for rule in &http.expect.headers {
+            if let HeaderCondition::Matches(it) | HeaderCondition::NotMatches(it) = &rule.condition
+            {
+                self.hide_variables(it);
             }
         }
     }

@@ -211,8 +211,11 @@ impl Response {
         }
     }
 
-    /// The most bytes that the head and the decompressed body can have.
+    /// The most bytes that rules can inspect: the head, and a stored body after decompression.
     pub(crate) fn decoded_size_max(&self) -> usize {
+        if !self.options.body.is_stored() {
+            return self.head.len();
+        }
         let ratio = self
             .content
             .as_ref()

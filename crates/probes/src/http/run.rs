@@ -66,13 +66,13 @@ async fn request(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {
     }
     run.trace.record_status(response.status());
     check_status(&http.status, response.status())
-        .inspect_err(|_| excerpt::record(run, &http.request, &response))?;
+        .inspect_err(|error| excerpt::record(run, error, &http.request, &response))?;
     let Some(conditions) = &http.conditions else {
         return Ok(());
     };
     let response = Arc::new(response);
     let result = Box::pin(conditions.check(run, &response)).await;
-    result.inspect_err(|_| excerpt::record(run, &http.request, &response))
+    result.inspect_err(|error| excerpt::record(run, error, &http.request, &response))
 }
 
 /// Connects to the target and returns the response to its prepared request.

@@ -64,8 +64,8 @@ pub(super) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), Pro
         let response = session.last.take();
         let captured = step.capture(run, response.as_ref(), &mut values).await;
         result?;
-        if let (Err(_), Some(response)) = (&captured, &response) {
-            excerpt::record(run, &step.http.request.bytes(), response);
+        if let (Err(error), Some(response)) = (&captured, &response) {
+            excerpt::record(run, error, &step.http.request.bytes(), response);
         }
         captured?;
         run.trace

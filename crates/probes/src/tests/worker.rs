@@ -51,6 +51,7 @@ impl Crew {
             },
             timeout: Duration::from_secs(5),
             prepared: Arc::new(prepared),
+            down_with: Reason::None,
         }
     }
 

@@ -109,12 +109,13 @@ impl Section {
         reject_older_members(handle, self.noun)?;
         if self.key == ALERTS {
             (_, settings) = super::sinks::validate(handle, name, &settings).await?;
-        }
-        let resolved = parse(self.key, name, node_of(&settings)).map_err(|errors| {
-            Problem::refused(errors.into_iter().map(|error| error.message).collect())
-        })?;
-        if let Resolved::Window(window) = &resolved {
-            windows::admit(handle, window, self.limit).await?;
+        } else {
+            let resolved = parse(self.key, name, node_of(&settings)).map_err(|errors| {
+                Problem::refused(errors.into_iter().map(|error| error.message).collect())
+            })?;
+            if let Resolved::Window(window) = &resolved {
+                windows::admit(handle, window, self.limit).await?;
+            }
         }
         settings.as_object_mut().and_then(|it| it.remove("name"));
         let stored = handle.items.load_full();

@@ -15,7 +15,17 @@ use crate::shared::literals::{is_harmless, is_public};
 
 /// The settings with `***` in place of each secret.
 pub(crate) fn hidden(settings: &Value) -> Value {
-    hide("", "", settings)
+    let mut shown = hide("", "", settings);
+    if is_user_secret(settings) {
+        shown["mail"]["user"] = HIDDEN.into();
+    }
+    shown
+}
+
+/// Some mail services, such as Postmark, use one token as both the user name and the password.
+fn is_user_secret(settings: &Value) -> bool {
+    let mail = &settings["mail"];
+    !mail["user"].is_null() && mail["user"] == mail["password"]
 }
 
 fn hide(parent: &str, key: &str, value: &Value) -> Value {
@@ -63,7 +73,18 @@ pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Op
         restored: &mut restored,
     };
     visitor.visit("", "", root, (&hidden(&real), &real));
-    if destination(&long_form(&root.clone().into_value())) != destination(&real) {
+    let new = long_form(&root.clone().into_value());
+    // Beside another password, the restored user name would be shown.
+    if is_user_secret(&real) && !is_user_secret(&new) {
+        let user = quote_key("user").to_string();
+        for (at, key) in restored.iter().filter(|it| it.1 == user) {
+            let message = format!(
+                "{key}: the password was changed; enter the user name in place of {HIDDEN}"
+            );
+            decoder.error(*at, message);
+        }
+    }
+    if destination(&new) != destination(&real) {
         for (at, key) in restored {
             let message = format!(
                 "{key}: the destination was changed, and a stored secret is not sent to a new one; \

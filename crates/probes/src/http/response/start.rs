@@ -1,5 +1,5 @@
 //! Keeps the start of a body for an excerpt. The head decides that, so that a check which passes
-//! copies nothing.
+//! copies nothing, or little if it has header rules.
 
 use super::{Response, Stage};
 use crate::http::content::Content;
@@ -8,6 +8,8 @@ use crate::http::redirect::is_redirect;
 
 /// Enough to reach the visible text of most error pages.
 const START_MAX: usize = 16 << 10;
+/// The limit if only a header rule can fail the check, because every passing check copies this much.
+const SHORT_START_MAX: usize = 1 << 10;
 
 /// What decides whether a check may fail with a response.
 #[derive(Debug)]
@@ -30,7 +32,7 @@ impl Response {
         self.sampling.as_ref()?;
         let plain = Content::default();
         let content = self.content.as_deref().unwrap_or(&plain);
-        let (text, is_cut) = content.read_start(&self.body, START_MAX)?;
+        let (text, is_cut) = content.read_start(&self.body, self.start_max())?;
         // A body without a length may be complete although its connection is still open.
         let is_whole = matches!(self.stage, Stage::Done | Stage::UntilClose)
             && self.body_bytes == self.body.len() as u64;
@@ -62,9 +64,16 @@ impl Response {
         !is_followed && sampling.is_some_and(|it| !it.expected.contains(self.status))
     }
 
+    fn start_max(&self) -> usize {
+        match self.options.body.is_stored() || self.is_unexpected() {
+            true => START_MAX,
+            false => SHORT_START_MAX,
+        }
+    }
+
     pub(super) fn keep_start(&mut self, part: &[u8]) {
         // One more byte shows `read_start` that it has cut the body.
-        let room = (START_MAX + 1).saturating_sub(self.body.len());
+        let room = (self.start_max() + 1).saturating_sub(self.body.len());
         self.body.extend_from_slice(&part[..part.len().min(room)]);
     }
 }

@@ -239,3 +239,20 @@ proptest! {
         prop_assert_eq!(read(&single, OPTIONS), expected);
     }
 }
+
+#[test]
+fn header_rules_copy_little_of_the_body_and_do_not_count_it() {
+    let options = ReadOptions {
+        body: Body::Skip(299),
+        ..OPTIONS
+    };
+    let mut response = Response::new(options).sampled(Sampling {
+        expected: crate::http::expect::Statuses::new(&[]),
+        has_header_rules: true,
+    });
+    let head = b"HTTP/1.1 200 OK\r\nContent-Length: 9000\r\n\r\n";
+    let bytes = [&head[..], &[b'x'; 9_000]].concat();
+    assert_eq!(response.feed(&bytes), Ok(true));
+    assert_eq!(response.decoded_size_max(), head.len());
+    assert_eq!(response.start(), Some(("x".repeat(1_024), true)));
+}

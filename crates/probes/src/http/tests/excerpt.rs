@@ -196,6 +196,36 @@ fn the_secrets_of_the_request_are_hidden_in_every_form() {
 }
 
 #[test]
+fn the_variables_of_every_pattern_are_hidden() {
+    for keys in [
+        "body: { matches: '^${NOT_SET:-primrose}' }",
+        "body: { not_matches: '${NOT_SET:-primrose}' }",
+        "headers: { X-Ok: '${NOT_SET:-primrose}' }",
+    ] {
+        let outcome = expect(ok("got primrose here"), keys);
+        assert_eq!(outcome.excerpt.as_deref(), Some("got *** here"), "{keys}");
+    }
+}
+
+#[test]
+fn the_cause_of_the_current_outage_needs_no_further_excerpt() {
+    let crew = Crew::of(1);
+    let broken = [HEAD, b"database"].concat();
+    for (bytes, cause) in [
+        ([HEAD, MESSAGE.as_bytes()].concat(), Reason::Status(503)),
+        (broken, Reason::ClosedEarly),
+    ] {
+        let mut job = crew.job(1, get(respond_with(bytes)));
+        for down_with in [Reason::None, Reason::Status(500), cause] {
+            job.down_with = down_with;
+            let outcome = crew.run(vec![job.clone()]).remove(0).outcome;
+            assert_eq!(reason(&outcome), cause);
+            assert_eq!(outcome.excerpt.is_none(), down_with == cause);
+        }
+    }
+}
+
+#[test]
 fn after_a_redirect_the_last_response_counts() {
     let address = route(|request| match header(request, "Cookie") {
         "" => response(302, "Set-Cookie: s=larkspur\r\nLocation: /b\r\n", "moved"),
