@@ -82,6 +82,8 @@ pub struct NodeHandle {
     pub generated_token: OnceLock<Secret>,
     /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,
+    /// Set from the start of a cluster member until it has first been ready, or has waited long enough.
+    pub awaits_peers: AtomicBool,
     /// Startup progress and stall detection.
     pub liveness: LivenessMonitor,
     /// The log queue, for counting dropped lines.
@@ -325,6 +327,7 @@ impl NodeHandle {
             settings: ArcSwap::from_pointee(settings),
             generated_token: OnceLock::new(),
             ready: AtomicBool::new(false),
+            awaits_peers: AtomicBool::new(false),
             liveness: LivenessMonitor::default(),
             log: None,
             supervisor: Supervisor::default(),
@@ -349,6 +352,11 @@ impl NodeHandle {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.ready.load(Relaxed) && self.liveness() == Liveness::Running
+    }
+
+    /// Whether the node may have yet to learn of the writes that it missed while it was down.
+    pub(crate) fn is_catching_up(&self) -> bool {
+        self.awaits_peers.load(Relaxed) && !self.ready.load(Relaxed)
     }
 
     /// Returns the startup progress or the state of the event loop.

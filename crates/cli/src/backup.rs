@@ -121,5 +121,8 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
             former.display()
         ));
     }
+    out::print_line(
+        "tokens that were revoked after the backup may be valid again; review the Access page",
+    );
     Ok(())
 }

@@ -123,6 +123,8 @@ impl Client {
 
     /// Switches to the first reachable node if there are several.
     pub(crate) fn choose(&mut self) {
+        // Another process may listen at the same address by now.
+        self.local.take();
         if self.bases.len() < 2 {
             return;
         }
@@ -135,7 +137,6 @@ impl Client {
         };
         if let Some(alive) = self.bases.iter().find(is_alive) {
             self.base = alive.clone();
-            self.local.take();
         }
     }
 
@@ -286,7 +287,7 @@ impl Client {
                 path.display()
             ),
             (None, Some(Lookup::Unreadable(why))) => {
-                format!("{why}; run this command as the node's user, {REMEDY}")
+                format!("{why}; run this command as root, or inside the container, or {REMEDY}")
             }
             (None, _) => format!("this command requires the API token; {REMEDY}"),
         };

@@ -57,9 +57,9 @@ impl Boot {
         if !self.handle.settings.load().has_tokens() {
             let generated = &self.handle.generated_token;
             generated.get_or_init(|| token::load_or_create(&data_dir));
-            self.runtime
-                .spawn(token::announce(Arc::clone(&self.handle)));
         }
+        let is_member = self.config.cluster.listen.is_some();
+        token::start(&self.runtime, &self.handle, is_member);
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport

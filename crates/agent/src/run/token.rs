@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use axum::http::HeaderMap;
 use base::Duration;
@@ -13,10 +14,18 @@ use config_reader::Secret;
 use crate::handle::NodeHandle;
 use crate::telemetry::liveness::Liveness;
 use crate::web::api::access::links::{self, Kind};
+use crate::web::api::access::named::{for_browsers, owner};
 use crate::web::api::access::tokens::{Tokens, fresh_secret};
+use crate::web::api::items::reject_older_members;
 
 /// The name of the file in the data directory that has the generated token.
 pub const TOKEN_FILE: &str = "token";
+
+/// A member that finds no peer becomes ready well within this time. One that loses its peers during
+/// its first sync never does.
+const READY_WITHIN: Duration = Duration::from_secs(15);
+/// The time that a member has to create the token `owner` before the next one tries.
+const TURN: Duration = Duration::from_secs(2);
 
 /// Reads the token, or creates it. The store must be open, because its lock also covers this file.
 pub(super) fn load_or_create(data_dir: &Path) -> Secret {
@@ -60,16 +69,54 @@ fn write(data_dir: &Path, token: &Secret) -> io::Result<()> {
     File::open(data_dir)?.sync_all()
 }
 
-/// Logs a sign-in link once the node serves pages.
-pub(super) async fn announce(handle: Arc<NodeHandle>) {
-    while matches!(handle.liveness(), Liveness::Loading(..)) {
+/// Withholds a member's replicated tokens until it is ready, and then logs a sign-in link.
+pub(super) fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, is_member: bool) {
+    handle.awaits_peers.store(is_member, Relaxed);
+    let handle = Arc::clone(handle);
+    runtime.spawn(async move {
+        until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
+        wait(READY_WITHIN, || handle.is_ready()).await;
+        handle.awaits_peers.store(false, Relaxed);
+        announce(&handle).await;
+    });
+}
+
+async fn until(is_done: impl Fn() -> bool) {
+    while !is_done() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    let tokens = Tokens::of(&handle);
+}
+
+async fn wait(limit: Duration, is_done: impl Fn() -> bool) {
+    let _ = tokio::time::timeout(limit, until(is_done)).await;
+}
+
+/// Members that start together take turns, because a second `owner` would void the first one's links.
+async fn wait_for_turn(handle: &NodeHandle) {
+    let exists = || owner(handle).is_some();
+    // The release of a peer is unknown at first.
+    wait(TURN, || {
+        exists() || reject_older_members(handle, "token").is_ok()
+    })
+    .await;
+    let rank = handle.view.load().cluster_view().map_or(0, |cluster| {
+        let members = cluster.members.iter();
+        let earlier = members.filter(|it| it.state == "alive" && it.name < cluster.me);
+        earlier.take(3).count()
+    });
+    for _ in 0..rank {
+        wait(TURN, exists).await;
+    }
+}
+
+async fn announce(handle: &NodeHandle) {
+    let tokens = Tokens::of(handle);
     let Some(token) = tokens.unnamed().filter(|_| !tokens.settings.has_tokens()) else {
         return;
     };
-    let url = links::issue(&handle, &token, Kind::SignIn, &HeaderMap::new()).url;
+    wait_for_turn(handle).await;
+    let token = for_browsers(handle, token).await;
+    let url = links::issue(handle, &token, Kind::SignIn, &HeaderMap::new()).url;
     // The message is named so that it comes last, and the link has a line of its own.
     tracing::info!(
         event = "sign_in_link",

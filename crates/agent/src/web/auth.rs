@@ -38,6 +38,7 @@ pub(super) async fn admit(
 ) -> Response {
     // The order matters: a node that has loaded has all its tokens.
     let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
+    let is_catching_up = app.handle.is_catching_up();
     let tokens = Tokens::of(&app.handle);
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     let accepts_session = match route {
@@ -51,6 +52,14 @@ pub(super) async fn admit(
     if accepts_session && caller.token.is_none() {
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
     }
+    // The token may have been revoked while this node was down.
+    if is_catching_up && caller.token.as_ref().is_some_and(|it| tokens.is_stored(it)) {
+        let is_health = matches!(route, Route::Api("/healthz" | "/-/healthy" | "/readyz", _));
+        if caller.session.is_none() && !is_health {
+            return loading::retry();
+        }
+        caller = caller.with(None);
+    }
     let viewer = Viewer { app, caller };
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
@@ -58,7 +67,8 @@ pub(super) async fn admit(
     let is_foreign = is_form && is_cross_site(&tokens.settings, request.headers());
     let mut refused = None;
     if let Some(role) = role.filter(|role| !viewer.may(*role)) {
-        if is_loading && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
+        let is_early = is_loading || is_catching_up;
+        if is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
             return loading::retry();
         }
         let problem = refusal(&tokens, &viewer.caller, role, request.headers());
@@ -85,7 +95,7 @@ pub(super) async fn admit(
     loading::gate(&viewer, request, next).await
 }
 
-/// Whether the request may have a token that the node has yet to read from its data directory.
+/// Whether the request may have a token that the node has yet to read from its disk or its peers.
 fn may_be_known_later(tokens: &Tokens, request: &Request) -> bool {
     let headers = request.headers();
     let has_session = session_cookies(headers).next().is_some();

@@ -1,5 +1,7 @@
 //! Named tokens, sign-in links, invitations, the Access page, and forms whose session has ended.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use axum::Router;
 use config::ReadCredentials;
 use config_reader::Secret;
@@ -351,6 +353,89 @@ async fn the_generated_token_gives_way_to_any_token_in_the_file() {
             .status,
         401
     );
+}
+
+#[tokio::test]
+async fn the_generated_token_signs_in_as_owner_once_the_node_is_ready() {
+    let (handle, router) = node(|it| *it = Settings::default());
+    let generated = &handle.generated_token;
+    generated.set(Secret::new("generated")).unwrap();
+    handle.ready.store(false, Relaxed);
+    assert!(code(&router, "generated", "").await.starts_with("admin."));
+    let early = User::sign_in(&router, "generated").await;
+    assert!(
+        early
+            .get("/access")
+            .await
+            .text
+            .contains("disables the generated one")
+    );
+    assert!(stored(&handle, "tokens").is_empty());
+
+    handle.ready.store(true, Relaxed);
+    let user = User::sign_in(&router, "generated").await;
+    let link = format!("/sign-in?code={}", code(&router, "generated", "").await);
+    assert_eq!(user.get("/access").await.status, 200);
+    let refused = with(&router, "generated", "DELETE", "/v1/tokens/admin", "").await;
+    assert!(refused.text.contains("and revoke 'owner'"));
+    with(&router, "generated", "DELETE", "/v1/tokens/owner", "").await;
+    assert_eq!(user.get("/access").await.status, 401);
+    assert!(
+        user.get(&link)
+            .await
+            .text
+            .contains("incomplete or was revoked")
+    );
+}
+
+#[tokio::test]
+async fn a_member_accepts_tokens_from_the_api_only_after_it_has_caught_up() {
+    let (handle, router) = node(private);
+    let value = create(&router, "ben", "admin").await;
+    let user = User::sign_in(&router, &value).await;
+    let link = format!("/sign-in?code={}", code(&router, &value, "").await);
+    let status = async |token: &str, path: &str| with(&router, token, "GET", path, "").await.status;
+    handle.ready.store(false, Relaxed);
+    handle.awaits_peers.store(true, Relaxed);
+    assert_eq!(status(&value, "/v1/tokens").await, 503);
+    assert_eq!(status("not-synced-yet", "/v1/tokens").await, 503);
+    assert_eq!(user.get("/access").await.status, 503);
+    assert_eq!(user.get(&link).await.status, 503);
+    assert_eq!(status(&value, "/healthz").await, 200);
+    assert_eq!(status(TOKEN, "/v1/tokens").await, 200);
+
+    // A member that drains is not ready either.
+    handle.awaits_peers.store(false, Relaxed);
+    assert_eq!(status(&value, "/v1/tokens").await, 200);
+    assert_eq!(user.get("/access").await.status, 200);
+}
+
+#[tokio::test]
+async fn a_used_link_is_reported_to_a_session_with_a_lower_role() {
+    let router = node(private).1;
+    let link = format!("/sign-in?code={}", code(&router, TOKEN, "").await);
+    assert_eq!(User::anonymous(&router).get(&link).await.status, 303);
+    for (token, status) in [("rita-token", 410), ("ada-token", 303)] {
+        let user = User::sign_in(&router, token).await;
+        assert_eq!(user.get(&link).await.status, status, "{token}");
+    }
+}
+
+#[tokio::test]
+async fn an_invitation_for_another_address_than_the_browsers_has_a_hint() {
+    let router = node(|it| it.url = Some("http://internal.example.org".into())).1;
+    let admin = User::sign_in(&router, "ada-token").await;
+    for (origin, has_hint) in [
+        ("https://ops.example.org", true),
+        ("http://internal.example.org", false),
+    ] {
+        let headers = [("origin", origin), ("sec-fetch-site", "same-origin")];
+        let fields = [("name", "otto")];
+        let page = admin
+            .send("POST", "/access/invite", &headers, &fields)
+            .await;
+        assert_eq!(page.text.contains("change its start"), has_hint, "{origin}");
+    }
 }
 
 #[tokio::test]

@@ -46,14 +46,10 @@ pub(super) fn find(base: &str) -> Lookup {
     let socket = PathBuf::from(format!("socket:[{}]", listener.inode));
     let mut processes = entries(Path::new("/proc")).filter(|it| is_process(it));
     let Some(process) = processes.find(|it| open_files(it).any(|file| file == socket)) else {
-        let is_own = fs::metadata("/proc/self").is_ok_and(|it| it.uid() == listener.user);
-        return match is_own {
-            true => Lookup::Missing,
-            false => Lookup::Unreadable(format!(
-                "cannot read the node's token file, because the node runs as user {}",
-                listener.user
-            )),
-        };
+        // A process with capabilities is hidden from its own user too.
+        let why =
+            "this command requires the API token, and cannot inspect the node's process to find it";
+        return Lookup::Unreadable(why.to_owned());
     };
     let Some(store) = open_files(&process).find(|it| it.ends_with("store.redb")) else {
         return Lookup::Missing;

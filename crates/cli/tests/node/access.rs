@@ -221,6 +221,19 @@ fn a_link_is_used_up_on_all_nodes_and_its_session_outlives_its_node() {
 }
 
 #[test]
+fn a_logged_link_works_on_any_node_until_owner_is_revoked() {
+    let [a, b] = pair();
+    let (first, second) = (logged_link(&a), logged_link(&b));
+    // Writes arrive in order.
+    let token = create(&a, "ben");
+    b.wait("the token arrives", || may_read(&b, &token));
+    assert_eq!(visit(&b, &first, "").status, 303);
+    let revoked = call(&b, &generated(&b), ("DELETE", "/v1/tokens/owner"), "");
+    assert_eq!(revoked.status, 204);
+    assert_eq!(visit(&b, &second, "").status, 400);
+}
+
+#[test]
 fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
     let [a, b] = pair();
     let token = create(&a, "ben");
@@ -262,7 +275,8 @@ fn a_backup_restores_tokens_and_sessions_without_containing_a_token() {
     assert!(content.contains("sha256") && !content.contains(&token) && !content.contains(&old));
     node.kill();
     fs::remove_dir_all(node.data()).unwrap();
-    roundsman(&["restore", &file, "--data-dir", &node.path("data")]).success();
+    let printed = roundsman(&["restore", &file, "--data-dir", &node.path("data")]).success();
+    assert!(printed.contains("review the Access page"));
     node.boot();
     assert!(may_read(&node, &token) && !may_read(&node, &old));
     assert_eq!(visit(&node, "/access", &cookie).status, 200);

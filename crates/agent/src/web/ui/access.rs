@@ -3,7 +3,7 @@
 //! Names are passed in forms and queries, because browsers would drop the name `..` from a path.
 
 use api::SignInLink;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use config::{Role, Token};
 use config_reader::Secret;
@@ -55,6 +55,12 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             }
             section.card {
                 h2 { "Tokens" }
+                @if !settings.has_tokens() {
+                    p.quiet #first-token {
+                        "Any token in the config file disables the generated one. If you copy a token there, add one "
+                        "with the role admin too."
+                    }
+                }
                 ul.rows data-live="tokens" {
                     @for token in named::list(handle) {
                         @let is_named = settings.tokens.iter().any(|it| *it.name == *token.name);
@@ -172,6 +178,11 @@ async fn invitation(
     let is_loopback = ["//localhost:", "//127.", "//[::1]"]
         .iter()
         .any(|it| url.contains(it));
+    // `api.url` may be an internal name, as it is by default in the Helm chart.
+    let origin_of = |url: &str| Some(url::Url::parse(url).ok()?.origin().ascii_serialization());
+    let browser = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
+    let browser = browser.and_then(origin_of);
+    let other_origin = browser.filter(|it| origin_of(&url).as_ref() != Some(it));
     let content = html! {
         p { "Copy what you need now, because this page is shown only once." }
         section.secret #link {
@@ -180,7 +191,10 @@ async fn invitation(
             p.quiet {
                 "It signs one browser in for 30 days."
                 @if let Some(at) = parse_rfc3339(&expires_at) { " Use it before " (parts::moment(at)) "." }
-                @if is_loopback { " This address works only on the node's machine. For others, set " code { "api.listen" } " and " code { "api.url" } "." }
+                @if let Some(origin) = &other_origin {
+                    " The link starts with " code { "api.url" } ", but you use " code { (origin) } ". If it does not open for others, "
+                    "change its start, and correct " code { "api.url" } "."
+                } @else if is_loopback { " This address works only on the node's machine. For others, set " code { "api.listen" } " and " code { "api.url" } "." }
             }
         }
         @if let Some(value) = value {

@@ -11,6 +11,7 @@ use maud::{Markup, html};
 use super::form::Field;
 use super::{Form, Viewer, access, parts};
 use crate::web::api::access::links::{Kind, Link};
+use crate::web::api::access::named::for_browsers;
 use crate::web::api::access::tokens::Tokens;
 use crate::web::api::session::{Lifetime, Session};
 use crate::web::api::{Problem, Query};
@@ -48,7 +49,7 @@ pub(super) async fn invitation(viewer: Viewer, query: Query) -> Response {
     let code = query.get("code").unwrap_or_default();
     let token = match Link::verify(&viewer.app.handle, Kind::Invitation, code) {
         Ok(link) => link.token,
-        Err(problem) => return unusable(&viewer, Kind::Invitation, &problem),
+        Err(problem) => return unusable(&viewer, Kind::Invitation, code, &problem),
     };
     let fields = html! {
         input type="hidden" name="code" value=(code);
@@ -81,13 +82,15 @@ async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) ->
     };
     match token.await {
         Ok(token) => start(viewer, headers, &token, Lifetime::Month, "/"),
-        Err(problem) => unusable(viewer, kind, &problem),
+        Err(problem) => unusable(viewer, kind, code, &problem),
     }
 }
 
-fn unusable(viewer: &Viewer, kind: Kind, problem: &Problem) -> Response {
+fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Response {
+    let tokens = Tokens::of(&viewer.app.handle);
     // People open a link again to return to the site.
-    if problem.status() == StatusCode::GONE && viewer.caller.session.is_some() {
+    let has_role = Link::signed(&tokens, kind, code).is_some_and(|it| viewer.may(it.token.role));
+    if problem.status() == StatusCode::GONE && viewer.caller.session.is_some() && has_role {
         return viewer.redirect("/");
     }
     let why = problem.detail();
@@ -102,6 +105,13 @@ fn unusable(viewer: &Viewer, kind: Kind, problem: &Problem) -> Response {
         }
         (StatusCode::GONE | StatusCode::BAD_REQUEST, Kind::Invitation) => {
             "; ask an administrator for a new invitation"
+        }
+        // Using a link is a write, but signing in with a token is not.
+        (StatusCode::SERVICE_UNAVAILABLE, Kind::SignIn) if !viewer.app.handle.is_catching_up() => {
+            match tokens.settings.has_tokens() {
+                true => "; paste a token instead",
+                false => "; paste the content of the file 'token' in the data directory",
+            }
         }
         _ => "",
     };
@@ -137,6 +147,7 @@ pub(super) async fn submit(viewer: Viewer, headers: HeaderMap, mut form: Form) -
         form.fail("token", "this node has no such token");
         return page(&viewer, form.status(), &form);
     };
+    let token = for_browsers(&viewer.app.handle, token).await;
     let next = Some(form.get("next")).filter(|next| is_local(next));
     start(
         &viewer,

@@ -24,6 +24,7 @@ use super::{bearer_token, constant_time_eq};
 use crate::handle::NodeHandle;
 use crate::web::api::extract::read_body;
 use crate::web::api::items::store;
+use crate::web::api::liveness::unavailable;
 use crate::web::api::session::sign;
 use crate::web::api::{App, AppState, NoQuery, Problem, time};
 
@@ -103,11 +104,11 @@ pub(crate) async fn invite(
 ) -> Result<SignInLink, Problem> {
     let tokens = Tokens::of(&app.handle);
     let token = tokens.signers().find(|it| *it.name == *name);
-    let token = for_browsers(app, token.ok_or_else(|| not_found(name))?).await?;
+    let token = for_browsers(&app.handle, token.ok_or_else(|| not_found(name))?).await;
     Ok(issue(&app.handle, &token, Kind::Invitation, headers))
 }
 
-/// A link that is signed, current and unused.
+/// A link with a valid signature.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) token: Token,
@@ -118,9 +119,12 @@ pub(crate) struct Link {
 impl Link {
     /// Checks a code without using it. The status of the error is 410 if the code was valid once.
     pub(crate) fn verify(handle: &NodeHandle, kind: Kind, code: &str) -> Result<Self, Problem> {
-        let link = Self::signed(&Tokens::of(handle), kind, code).ok_or_else(|| {
-            Problem::bad_request("this link is incomplete, or this node does not have its token")
-        })?;
+        if handle.is_catching_up() {
+            let detail = "the node is catching up with its peers; try again in a few seconds";
+            return Err(unavailable(detail.to_owned()));
+        }
+        let link = Self::signed(&Tokens::of(handle), kind, code)
+            .ok_or_else(|| Problem::bad_request("this link is incomplete or was revoked"))?;
         let left = link.expiry.0.saturating_sub(handle.clock.wall().0);
         if !(1..=kind.lifetime_ms() + SKEW_MS).contains(&left) {
             return Err(Problem::new(StatusCode::GONE, "this link has expired"));
@@ -128,7 +132,8 @@ impl Link {
         link.reject_used(handle).map(|()| link)
     }
 
-    fn signed(tokens: &Tokens, kind: Kind, code: &str) -> Option<Self> {
+    /// Checks only the signature.
+    pub(crate) fn signed(tokens: &Tokens, kind: Kind, code: &str) -> Option<Self> {
         // A name may contain dots.
         let [tag, nonce, expiry, name] = *Vec::from_iter(code.rsplitn(4, '.')) else {
             return None;
@@ -153,7 +158,7 @@ impl Link {
 
     /// Uses the link up, and returns the token of the new session.
     pub(crate) async fn redeem(self, app: &AppState) -> Result<Token, Problem> {
-        let token = for_browsers(app, self.token.clone()).await?;
+        let token = for_browsers(&app.handle, self.token.clone()).await;
         let (handle, _lock) = (&app.handle, app.editing.lock().await);
         self.reject_used(handle)?;
         delete_expired(handle).await;
@@ -205,7 +210,7 @@ pub(in crate::web::api) async fn post(
     };
     let link = match posted.name {
         None => {
-            let token = for_browsers(&app, own).await?;
+            let token = for_browsers(&app.handle, own).await;
             issue(&app.handle, &token, Kind::SignIn, &headers)
         }
         Some(name) if own.role == Role::Admin => invite(&app, &name, &headers).await?,

@@ -8,6 +8,7 @@ use axum::http::StatusCode;
 use config::{Role, Token};
 use config_reader::Secret;
 use health::Answer;
+use tokio::sync::Mutex;
 
 use super::tokens::{SECTION, Tokens, decode, encode, fresh_secret};
 use crate::handle::NodeHandle;
@@ -83,19 +84,26 @@ async fn insert(handle: &NodeHandle, name: &str, role: Role, by: &str) -> Result
     Ok(value)
 }
 
+/// The token [`OWNER`], if it exists.
+pub(crate) fn owner(handle: &NodeHandle) -> Option<Token> {
+    decode(&OWNER.into(), handle.items.load().get(SECTION, OWNER)?)
+}
+
 /// The token with which a browser signs in for `token`. That is `token` itself, except that
-/// [`OWNER`] replaces the generated one, so that the session outlives this node.
-pub(crate) async fn for_browsers(app: &AppState, token: Token) -> Result<Token, Problem> {
-    if !Tokens::of(&app.handle).is_generated(&token) {
-        return Ok(token);
+/// [`OWNER`] replaces the generated one where possible, so that the session outlives this node.
+pub(crate) async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
+    static CREATING: Mutex<()> = Mutex::const_new(());
+    if !Tokens::of(handle).is_generated(&token) {
+        return token;
     }
-    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
-    let owner = || decode(&OWNER.into(), handle.items.load().get(SECTION, OWNER)?);
-    if owner().is_none() {
-        // Nobody learns the value, so only links can sign in with it.
-        insert(handle, OWNER, Role::Admin, &token.name).await?;
+    let _lock = CREATING.lock().await;
+    // A node that has not synced would overwrite the cluster's token, and so end its sessions.
+    let may_create = handle.is_ready() && reject_older_members(handle, "token").is_ok();
+    if may_create && owner(handle).is_none() {
+        // Nobody learns the value. After a failure, the generated token is still a way in.
+        drop(insert(handle, OWNER, Role::Admin, &token.name).await);
     }
-    owner().ok_or_else(|| not_found(OWNER))
+    owner(handle).unwrap_or(token)
 }
 
 /// Deletes a token that was created through the API, also if a config file overrides it.
@@ -106,7 +114,9 @@ pub(crate) async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<
     }
     let local = list(handle).into_iter().find(|it| it.name == name);
     let detail = match local.ok_or_else(|| not_found(name))?.source.as_str() {
-        "generated" => "the data directory; delete the file 'token' there and restart the node",
+        "generated" => {
+            "the data directory; delete the file 'token' there, restart the node and revoke 'owner'"
+        }
         _ => "the config file; remove it there and reload",
     };
     Err(Problem::conflict(format!(

@@ -80,6 +80,11 @@ impl Tokens {
             .filter_map(|(name, item)| decode(name, item))
     }
 
+    /// Whether `token` is from the API, so that another node may have revoked it.
+    pub(crate) fn is_stored(&self, token: &Token) -> bool {
+        self.stored().any(|it| it == *token)
+    }
+
     /// All API tokens.
     pub(crate) fn all(&self) -> impl Iterator<Item = Token> {
         self.local().chain(self.stored())
