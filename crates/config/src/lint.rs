@@ -103,6 +103,10 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
 
 pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
     let lines = alerting.windows.iter().filter_map(|window| {
+        // This is not a warning, so that a valid config stays valid as time passes.
+        if let Some(why) = window.once().and_then(|_| window.why_over(now)) {
+            return Some(format!("maintenance window '{}' {why}", window.name));
+        }
         let all = window.next(now, 4).into_iter();
         let next = all
             .filter(|(open, _)| open.as_millisecond() >= now.0)
@@ -126,7 +130,7 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
     let mut names = BTreeSet::new();
     for window in &alerting.windows {
         let (name, next) = (&window.name, window.next(now, 50));
-        if let Some(why) = window.why_over(now) {
+        if let Some(why) = window.why_over(now).filter(|_| window.once().is_none()) {
             warn(format!(
                 "maintenance window '{name}' {why}; change or remove it"
             ));

@@ -82,7 +82,8 @@ impl StatusPage {
     }
 
     /// The section as a config file would state it. A logo that only `logo_file` can hold is left out.
-    pub(crate) fn to_json(&self) -> Value {
+    #[must_use]
+    pub fn to_json(&self) -> Value {
         let text = |text: &Arc<str>| Value::from(config_reader::escape(text));
         let mut json = json!({ "title": text(&self.title) });
         if let Some(url) = &self.url {

@@ -330,6 +330,52 @@ async fn an_edit_preserves_any_window() {
 }
 
 #[tokio::test]
+async fn a_stale_form_restores_no_window() {
+    let (handle, router) = node(|_| {});
+    let otto = User::sign_in(&router, "otto-token").await;
+    for action in ["/maintenance/end", "/maintenance/delete"] {
+        put(&router, "w", &period(&handle, -1, 1)).await;
+        let page = otto.get("/maintenance/edit?name=w").await.text;
+        assert_eq!(otto.post(action, &[("name", "w")]).await.status, 303);
+        let before = windows(&handle);
+        let value = |name| {
+            between(
+                between(&page, &format!(" name=\"{name}\""), ">"),
+                "value=\"",
+                "\"",
+            )
+        };
+        let kept = ["original", "revision", "name", "start", "end"].map(|name| (name, value(name)));
+        let chosen = [("repeat", "once"), ("scope", "all"), ("text", "Mine")];
+        let reply = otto
+            .post("/maintenance/edit", &[&kept[..], &chosen[..]].concat())
+            .await;
+        assert!(
+            reply.status == 409 && reply.text.contains("Mine"),
+            "{}",
+            reply.text
+        );
+        assert_eq!(windows(&handle), before);
+    }
+}
+
+#[tokio::test]
+async fn a_recurring_window_that_is_switched_to_once_starts_within_an_hour() {
+    let (handle, router) = node(|_| {});
+    let otto = User::sign_in(&router, "otto-token").await;
+    put(
+        &router,
+        "w",
+        &json!({ "cron": "0 3 * * *", "for": "1h", "zone": "Asia/Tokyo" }),
+    )
+    .await;
+    let before = handle.clock.wall().0;
+    submit(&otto, "/maintenance/edit?name=w", &[("repeat", "once")]).await;
+    let start = windows(&handle)[0].once().expect("a one-time window").0.0;
+    assert!((before..=handle.clock.wall().0 + HOUR).contains(&start));
+}
+
+#[tokio::test]
 async fn the_public_page_shows_the_text_of_a_window_until_it_is_ended() {
     let handle = crate::public::handle([("Shop", State::Up), ("false", State::Up)]);
     let router = web::router(Arc::clone(&handle));

@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::fake;
 use crate::maintenance::{copied, submit};
 use crate::schema::{call, get, visit};
-use crate::user::{User, configure, node, private};
+use crate::user::{User, between, configure, node, private};
 
 /// Does what the driver does after a write.
 fn apply(handle: &NodeHandle) -> Arc<StatusPage> {
@@ -103,8 +103,43 @@ async fn a_large_fleet_has_a_bounded_list_and_a_text_field() {
         let reply = submit(&ada, "/page", &[(field, value)]).await;
         assert!(reply.status == 422 && reply.text.contains(error), "{field}");
     }
-    submit(&ada, "/page", &[("targets", "shop-us-0008")]).await;
-    assert!(apply(&handle).targets.contains_key("shop-us-0008"));
+    assert!(!page.contains("Select all"));
+    let typed = "shop-us-0008\nshop-eu-0000 = Web shop";
+    submit(&ada, "/page", &[("targets", typed)]).await;
+    let saved = apply(&handle);
+    assert_eq!(saved.targets["shop-us-0008"], None);
+    assert_eq!(saved.targets["shop-eu-0000"].as_deref(), Some("Web shop"));
+    // The entry of the target with the label has no checkbox.
+    assert_eq!(submit(&ada, "/page", &[]).await.status, 303);
+    assert_eq!(apply(&handle), saved);
+}
+
+#[tokio::test]
+async fn an_entry_follows_its_target_and_a_stale_form_cannot_restore_it() {
+    let (handle, router) = node(|_| {});
+    let ada = User::sign_in(&router, "ada-token").await;
+    call(&router, "PUT", "/v1/targets/a", r#"{"push": "1h"}"#).await;
+    submit(&ada, "/page", &[("target:a", "on"), ("name:a", "Job")]).await;
+    submit(&ada, "/targets/a/rename", &[("name", "b")]).await;
+    let moved = [("b".into(), Some("Job".into()))];
+    assert_eq!(Vec::from_iter(apply(&handle).targets.clone()), moved);
+    let form = ada.get("/targets/b/edit").await.text;
+    assert!(form.contains("This target is public") && !form.contains("Not shown"));
+
+    let stale = ada.get("/page").await.text;
+    assert_eq!(
+        call(&router, "DELETE", "/v1/targets/b", "").await.status,
+        204
+    );
+    let revision = between(&stale, "name=\"revision\" value=\"", "\"");
+    let fields = [
+        ("revision", revision),
+        ("title", "Mine"),
+        ("target:b", "on"),
+    ];
+    let reply = submit(&ada, "/page", &fields).await;
+    assert!(reply.status == 409 && reply.text.contains("value=\"Mine\""));
+    assert!(apply(&handle).targets.is_empty());
 }
 
 #[tokio::test]

@@ -63,6 +63,16 @@ targets:
 }
 
 #[test]
+fn a_one_time_window_that_has_ended_is_listed_without_a_warning() {
+    let yaml = "maintenance: [{ name: move, start: '2020-01-01T00:00', for: 1h }]";
+    let config = crate::parse("f", yaml, &|_| None).unwrap();
+    let now = Wall(1_790_000_000_000);
+    assert!(!config.warnings(now).iter().any(|it| it.contains("'move'")));
+    let ended = "maintenance window 'move' has already ended";
+    assert_eq!(config.next_windows(now), [ended]);
+}
+
+#[test]
 fn keep_alive_without_effect_is_reported() {
     let yaml = "
 targets:

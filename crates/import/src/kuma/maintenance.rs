@@ -91,7 +91,13 @@ fn window(
     let strategy = row.get("strategy").text();
     let strategy = strategy.as_deref().unwrap_or("single");
     if strategy == "single" {
-        return Err(silence(start.unwrap_or(now).max(now), end, &targets));
+        let end = end.ok_or("it has no end date")?;
+        for (key, at) in [("start", start.unwrap_or(now)), ("end", end)] {
+            entry.keys.put(key, Node::text(format!("{at:.0}")));
+        }
+        entry.keys.put("zone", Node::text(zone_name));
+        entry.keys.put_match(targets);
+        return Ok(());
     }
     let (cron, duration) = schedule(row, strategy, entry)?;
     if let Some(start) = start.filter(|&start| start > now) {
@@ -107,15 +113,6 @@ fn window(
     entry.keys.put("zone", Node::text(zone_name));
     entry.keys.put_match(targets);
     Ok(())
-}
-
-fn silence(start: Timestamp, end: Option<Timestamp>, targets: &[String]) -> String {
-    let duration = end.map(|end| format!("{}s", end.as_second() - start.as_second()));
-    format!(
-        "it occurs only once; run `roundsman silence TARGET --from {start:.0} --for {}` for {}",
-        duration.as_deref().unwrap_or("DURATION"),
-        targets.join(", ")
-    )
 }
 
 /// The cron expression, and the duration in seconds.

@@ -519,7 +519,7 @@ fn each_maintenance_strategy_is_converted_or_reported() {
         (json!({"strategy": "manual"}), "paused: true"),
         (
             json!({"strategy": "single", "start_date": "2999-01-01 09:00:00", "end_date": "2999-01-01T10:00"}),
-            "--from 2999-01-01T00:00:00Z --for 3600s` for a",
+            "start: \"2999-01-01T00:00:00Z\"\n    end: \"2999-01-01T01:00:00Z\"\n    zone: Asia/Tokyo\n    match: { target: a }",
         ),
     ] {
         (row["id"], row["start_time"], row["end_time"]) =

@@ -16,7 +16,7 @@ use discovery::config::FOUND_BY;
 use health::{Answer, Definition, Row};
 
 use super::extract::read_body;
-use super::{App, Authorized, Name, NoQuery, Problem, Query, strings, target, token};
+use super::{App, Authorized, Name, NoQuery, Problem, Query, published, strings, target, token};
 use crate::handle::{NodeHandle, NodeRequest, found_by};
 
 /// The header that carries a deletion's version, because that response has no body.
@@ -104,18 +104,26 @@ pub(super) async fn delete(
     Name(name): Name,
     _: NoQuery,
 ) -> Result<Response, Problem> {
+    // Other deletions need not wait for each other.
+    let _lock = match published::listing(&app.handle, &name) {
+        Some(_) => Some(app.editing.lock().await),
+        None => None,
+    };
     let version = remove(&app.handle, &name, &caller.author(&app.handle, "")).await?;
     let version = token::token(&app.handle, version);
     Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
 }
 
-/// Deletes a target that was created through the API.
+/// Deletes a target that was created through the API, with its pause and its entry on the status page.
 pub(crate) async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<Version, Problem> {
     reject_discovered(handle, name)?;
     match handle.delete(name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
             tracing::info!(event = "target_removed", target = name, %version, by, "target removed through the API");
             super::pauses::forget(handle, name).await;
+            if handle.view.load().get(name).is_none() {
+                published::move_entry(handle, name, None, by).await?;
+            }
             Ok(version)
         }
         Answer::NotFound => Err(Problem::no_target(name)),

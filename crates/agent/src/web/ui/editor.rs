@@ -19,16 +19,16 @@ use axum::response::{IntoResponse, Response};
 use health::{Definition, Source};
 use maud::{Markup, html};
 use net::Guard;
+use probes::Probe;
 use probes::target::target_with_secrets;
 use serde_json::json;
 
 use super::actions::path;
 use super::{Form, Viewer};
 use crate::handle::found_by;
-use crate::web::api::session::sign;
 use crate::web::api::{Name, Problem, Query, writes};
 use draft::Origin;
-use inputs::{ADDRESS, KIND, KINDS, NAME, SETTINGS};
+use inputs::{ADDRESS, KIND, NAME, SETTINGS};
 
 /// `GET /new-target`.
 pub(super) async fn new(viewer: Viewer, query: Query) -> Response {
@@ -40,8 +40,11 @@ pub(super) async fn new(viewer: Viewer, query: Query) -> Response {
 
 fn start(viewer: &Viewer, query: &Query) -> Result<Form, Problem> {
     query.allow(&["kind", "clone"], &[])?;
-    let known = |text: &str| KINDS.iter().map(|it| it.0).find(|it| *it == text);
-    let kind = query.parse("kind", "a kind such as 'http' or 'push'", known)?;
+    let kind = query.parse(
+        "kind",
+        "a kind such as 'http' or 'push'",
+        inputs::known_kind,
+    )?;
     let mut form = match query.get("clone") {
         Some(name) => prefill::clone(&viewer.app.handle, name)?,
         None => prefill::defaults(&viewer.app.handle),
@@ -126,7 +129,8 @@ async fn act(
     check_dependencies(viewer, &definition, current, form);
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
     restricted::check(form, &guard, &definition, current).await;
-    if !current.is_some_and(|it| it.probe.is_push()) {
+    // A job that has no token so far would be locked out by one.
+    if !matches!(current.map(Probe::of), Some(Probe::Push(push)) if push.token.is_none()) {
         definition = draft::with_token(definition);
     }
     // Another form may have been saved during the lookups. The lock is held until the view shows this one.
@@ -216,11 +220,9 @@ pub(super) fn is_editable(row: &health::OpenRow) -> bool {
     row.source == Source::Api && found_by(&row.definition).is_none()
 }
 
-/// Identifies a definition, including its secrets. It is keyed so that they cannot be guessed from it.
+/// Identifies a definition, including its secrets.
 fn revision(viewer: &Viewer, definition: &Definition) -> String {
-    let text = target_with_secrets(definition).to_string();
-    let token = viewer.caller.token.as_ref();
-    token.map_or_else(String::new, |token| sign(token, "revision", &text))
+    viewer.revision(&target_with_secrets(definition))
 }
 
 /// The current definition, if it is still the one that the form was opened with.

@@ -11,9 +11,9 @@ use serde_json::json;
 
 use super::picker::LISTED_MAX;
 use super::{Form, Viewer, assets, notices, parts};
-use crate::web::api::Query;
 use crate::web::api::items::{PAGE, PAGES};
 use crate::web::api::published::public_name;
+use crate::web::api::{Problem, Query};
 
 const PATH: &str = "/page";
 const TITLE: &str = "Status page";
@@ -24,21 +24,31 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     if query.get("fragment").is_some() {
         return viewer.live_page(TITLE, &notices_card(&viewer), true);
     }
-    page(
-        &viewer,
-        &fields::filled(&viewer.app.handle),
-        query.get("saved").is_some(),
-    )
+    // In this order, a write in between causes a conflict instead of being undone.
+    let (revision, mut form) = (revision(&viewer), fields::filled(&viewer.app.handle));
+    form.set("revision", revision);
+    page(&viewer, &form, query.get("saved").is_some())
+}
+
+fn revision(viewer: &Viewer) -> String {
+    viewer.revision(&fields::saved(&viewer.app.handle).0)
 }
 
 /// `POST /page`.
 pub(super) async fn save(viewer: Viewer, form: Form) -> Response {
     let handle = &*viewer.app.handle;
     let write = async |form: &mut Form| {
+        let _lock = viewer.app.editing.lock().await;
+        PAGES.reject_from_file(handle, PAGE)?;
+        if form.get("revision") != revision(&viewer) {
+            return Err(Problem::conflict(
+                "the settings were changed after you opened this page, so nothing was saved; open \
+                 Status page again and repeat your changes",
+            ));
+        }
         let Some(settings) = fields::read(handle, form) else {
             return Ok(None);
         };
-        let _lock = viewer.app.editing.lock().await;
         PAGES.put(handle, PAGE, settings, viewer.author()).await?;
         Ok(Some(format!("{PATH}?saved=1")))
     };
@@ -51,6 +61,11 @@ fn page(viewer: &Viewer, form: &Form, is_saved: bool) -> Response {
     let handle = &*viewer.app.handle;
     let item = PAGES.get(handle, PAGE).ok();
     let is_in_file = item.as_ref().is_some_and(|it| it.source == "file");
+    let omits_logo = is_in_file
+        && handle.status_page.load().logo.is_some()
+        && item
+            .as_ref()
+            .is_some_and(|it| !it.settings.contains_key("logo"));
     let content = html! {
         header.page {
             h1 { (TITLE) }
@@ -68,6 +83,7 @@ fn page(viewer: &Viewer, form: &Form, is_saved: bool) -> Response {
                     (summary(viewer, is_in_file))
                 }
                 @if let Some(item) = item { (parts::as_yaml(&json!({ STATUS_PAGE: item.settings }))) }
+                @if omits_logo { p.quiet { "The YAML leaves out the logo, which is too large for it. Add " code { "logo_file" } " to a copy." } }
             }
             (notices_card(viewer))
         }

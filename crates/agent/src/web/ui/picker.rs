@@ -30,6 +30,8 @@ pub(super) struct Options {
     pub(super) has_more: bool,
     /// Options that are always chosen, each with the reason.
     pub(super) fixed: Vec<(String, String)>,
+    /// What to do if the list is incomplete, besides typing names.
+    pub(super) advice: &'static str,
 }
 
 impl Options {
@@ -41,7 +43,7 @@ impl Options {
                 .map(|it| it.to_string())
                 .collect(),
             has_more: all.next().is_some(),
-            fixed: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -53,9 +55,14 @@ impl Picker {
 
     /// The ticked and the typed names.
     pub(super) fn chosen(&self, form: &Form) -> BTreeSet<String> {
-        let typed = form.get(self.field.name).lines().map(str::trim);
-        let all = form.checked(self.prefix).chain(typed);
+        let all = form.checked(self.prefix).chain(self.typed(form));
         all.filter(|it| !it.is_empty()).map(str::to_owned).collect()
+    }
+
+    /// The lines of the text field.
+    pub(super) fn typed<'a>(&self, form: &'a Form) -> impl Iterator<Item = &'a str> + use<'a> {
+        let lines = form.get(self.field.name).lines().map(str::trim);
+        lines.filter(|it| !it.is_empty())
     }
 
     /// Lists the fixed and the ticked options first. `beside` renders the rest of an option's row.
@@ -89,7 +96,7 @@ impl Picker {
                 @if all.len() + fixed.len() >= FILTERED_MIN {
                     div.field.filter {
                         input type="search" data-filter aria-label={ "Filter the " (noun) } placeholder="Filter";
-                        button type="button" data-tick { "Select all" }
+                        @if !options.has_more { button type="button" data-tick { "Select all" } }
                     }
                 }
                 @if all.is_empty() && fixed.is_empty() {
@@ -113,6 +120,7 @@ impl Picker {
                 }
                 @if has_text_field {
                     (form.textarea(Field::new(name, "Others", example, "The list is too long to show in full. Enter one per line."), 2))
+                    @if !options.advice.is_empty() { p.hint { (options.advice) } }
                 } @else {
                     div.field { (form.notes(self.field)) }
                 }

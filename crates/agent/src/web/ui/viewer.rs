@@ -12,6 +12,7 @@ use maud::{Markup, html};
 use super::layout::Frame;
 use super::{Form, format, respond};
 use crate::web::api::access::Caller;
+use crate::web::api::session::sign;
 use crate::web::api::{AppState, Problem};
 
 /// An extractor. The middleware has already checked the route's role and the form token.
@@ -42,6 +43,12 @@ impl Viewer {
     /// The name of the user's token, as the author of a write.
     pub(super) fn author(&self) -> &str {
         self.caller.token.as_ref().map_or("", |token| &token.name)
+    }
+
+    /// Identifies the settings that a form was opened with. It is keyed so that their secrets cannot be guessed.
+    pub(super) fn revision(&self, settings: &serde_json::Value) -> String {
+        let (token, text) = (self.caller.token.as_ref(), settings.to_string());
+        token.map_or_else(String::new, |token| sign(token, "revision", &text))
     }
 
     /// A form that posts to the path `action`, with the session's form token.

@@ -68,6 +68,18 @@ async fn an_address_alone_gives_the_kind_and_an_unused_name() {
             json!({ "grpc": { "address": "d.localhost", "tls": true } }),
         ),
         (
+            "grpc",
+            "https://h.localhost:443",
+            "h.localhost:443",
+            json!({ "grpc": { "address": "h.localhost:443", "tls": true } }),
+        ),
+        (
+            "tcp",
+            "tls://i.localhost:993",
+            "i.localhost:993",
+            json!({ "tcp": { "address": "i.localhost:993", "tls": true } }),
+        ),
+        (
             "",
             "dns://e.example",
             "e.example",
@@ -283,4 +295,38 @@ async fn a_clone_has_the_settings_but_not_the_secrets() {
         assert_eq!(copy.probe, parsed(&target("other")).unwrap().probe);
     }
     assert_eq!(user.get("/new-target?clone=none").await.status, 404);
+}
+
+#[tokio::test]
+async fn a_scheme_that_the_kind_would_ignore_is_refused() {
+    let (handle, user) = admin().await;
+    let reply = add(
+        &user,
+        &[("kind", "tcp"), ("address", "imaps://192.0.2.1:993")],
+    )
+    .await;
+    assert!(errors(&reply.text)[0].1.contains("does not apply") && stored(&handle).is_none());
+}
+
+#[tokio::test]
+async fn the_empty_fields_of_a_heartbeat_stay_automatic_in_an_edit() {
+    let (handle, user) = admin().await;
+    put(&user, &json!({ "push": "1d" })).await;
+    save(
+        &user,
+        &open(&user, "/targets/t/edit").await,
+        &[("every", "1h")],
+    )
+    .await;
+    assert_eq!(stored(&handle), parsed(&json!({ "push": "1h" })));
+
+    put(&user, &json!({ "push": { "every": "1h", "token": "old" } })).await;
+    save(
+        &user,
+        &open(&user, "/targets/t/edit").await,
+        &[("push_token", "")],
+    )
+    .await;
+    let keys = target_with_secrets(&stored(&handle).unwrap());
+    assert_eq!(keys["push"]["token"].as_str().map(str::len), Some(32));
 }

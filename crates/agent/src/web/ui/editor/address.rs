@@ -60,6 +60,19 @@ pub(super) fn complete(kind: &str, address: &str) -> String {
     }
 }
 
+/// Whether the scheme stands for the probe's `tls` key. Returns `None` if `kind` would ignore its meaning.
+pub(super) fn implies_tls(kind: &str, address: &str) -> Option<bool> {
+    match (kind, &*split_scheme(address).0) {
+        ("tcp" | "grpc", "tls" | "https" | "wss" | "grpcs") => Some(true),
+        ("tcp" | "grpc", "tcp" | "http" | "ws" | "grpc")
+        | ("tls", "tls" | "https" | "wss" | "grpcs")
+        | ("udp", "udp")
+        | (_, "") => Some(false),
+        ("tcp" | "grpc" | "tls" | "udp", _) => None,
+        _ => Some(false),
+    }
+}
+
 /// A name that no target has: the host and port, without the parts that may be secret.
 pub(super) fn name(view: &View, kind: &str, address: &str) -> String {
     let shown = redact::url(address);

@@ -2,10 +2,10 @@
 
 use health::{Definition, SecretSource, check_name};
 use probes::Probe;
-use probes::target::{parse_target_node, target_to_json};
+use probes::target::{parse_target, parse_target_node, target_to_json};
 use serde_json::{Value, json};
 
-use super::inputs::{self, ADDRESS, KIND, KINDS, NAME, SETTINGS};
+use super::inputs::{self, ADDRESS, KIND, NAME, SETTINGS, known_kind};
 use super::{address, secrets};
 use crate::web::api::Problem;
 use crate::web::ui::document::{Document, line, take, text};
@@ -52,13 +52,14 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
 pub(super) fn keys_of(definition: &Definition) -> Value {
     let mut keys = target_to_json(definition);
     let timeout = definition.interval.min(base::Duration::from_secs(2));
-    let implied: [(&[&str], Value); 6] = [
+    let implied: [(&[&str], Value); 7] = [
         (&["name"], keys["name"].clone()),
         (&["interval"], json!("10s")),
         (&["timeout"], json!(config_reader::duration_text(timeout))),
         (&["fall"], json!(3)),
         (&["rise"], json!(2)),
         (&["from", "down_if"], json!("majority")),
+        (&["push", "grace"], derived_grace(&keys).unwrap_or_default()),
     ];
     for (place, implied) in implied {
         take(&mut keys, place, |value| {
@@ -66,6 +67,14 @@ pub(super) fn keys_of(definition: &Definition) -> Value {
         });
     }
     keys
+}
+
+/// The grace time that a heartbeat's schedule has by default.
+fn derived_grace(keys: &Value) -> Option<Value> {
+    let mut push = keys["push"].as_object()?.clone();
+    push.retain(|key, _| matches!(key.as_str(), "every" | "cron" | "zone"));
+    let job = parse_target("job", &json!({ "push": push }).to_string(), &|_| None).ok()?;
+    Some(target_to_json(&job)["push"]["grace"].take())
 }
 
 /// Puts each key into its field, or into the YAML field if it has none.
@@ -118,10 +127,9 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
 /// The chosen kind, or else the one that the YAML field or the address implies.
 fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
     let in_yaml = Probe::kinds().find(|kind| document.has(kind));
-    let known = |kind: &str| KINDS.iter().map(|it| it.0).find(|it| *it == kind);
     let (field, why) = match (form.get(KIND.name), in_yaml) {
         // The node rejects a kind that this form lacks, and explains why.
-        (chosen, Some(kind)) if ["", kind].contains(&chosen) || known(kind).is_none() => {
+        (chosen, Some(kind)) if ["", kind].contains(&chosen) || known_kind(kind).is_none() => {
             return Some(kind);
         }
         (_, Some(other)) => (
@@ -135,7 +143,7 @@ fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
             ),
             inferred => return inferred,
         },
-        (chosen, None) => match known(chosen) {
+        (chosen, None) => match known_kind(chosen) {
             None => (KIND, "choose a kind from the list".to_owned()),
             kind => return kind,
         },
@@ -162,8 +170,13 @@ fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
         _ => {
             let value = text(&address::complete(kind, &given));
             document.set(form, ADDRESS, &[kind, address::key(kind, &given)], &value);
-            if kind == "grpc" && address::split_scheme(&given).0 == "grpcs" {
-                form.set("tls", "on");
+            match address::implies_tls(kind, &given) {
+                Some(true) => form.set("tls", "on"),
+                Some(false) => {}
+                None => form.fail(
+                    ADDRESS.name,
+                    "this scheme does not apply to the chosen kind; enter host:port",
+                ),
             }
         }
     }

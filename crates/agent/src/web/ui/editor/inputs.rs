@@ -19,6 +19,10 @@ pub(super) const KINDS: [(&str, &str); 11] = [
     ("http_steps", "HTTP steps (YAML)"),
 ];
 
+pub(super) fn known_kind(text: &str) -> Option<&'static str> {
+    KINDS.iter().map(|it| it.0).find(|it| *it == text)
+}
+
 /// The kinds that have an address, that run a check, and that may see a certificate.
 pub(super) const ADDRESSED: &str = "http tcp icmp dns tls postgres websocket grpc udp";
 pub(super) const CHECKED: &str =

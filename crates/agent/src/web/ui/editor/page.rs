@@ -16,6 +16,7 @@ use super::inputs::{
 };
 use crate::web::api::Freshness;
 use crate::web::ui::actions::path;
+use crate::web::ui::form::Field;
 use crate::web::ui::{Form, Viewer, assets};
 
 /// The number of suggestions for one field, and of the targets that are read for them.
@@ -42,6 +43,14 @@ pub(super) fn show(
     let has_placeholder = names.any(|name| form.raw(name).contains(HIDDEN));
     let yaml_rows = form.raw(SETTINGS.name).lines().count().clamp(4, 24) + 1;
     let has_yaml = is_used(form, SETTINGS.name) || form.get(KIND.name) == "http_steps";
+    let name = edited.unwrap_or_else(|| form.get(NAME.name));
+    let is_listed = viewer
+        .app
+        .handle
+        .status_page
+        .load()
+        .targets
+        .contains_key(name);
     let fields = html! {
         (form.alert())
         (result)
@@ -59,12 +68,12 @@ pub(super) fn show(
                 }
             }
         }
-        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it)) }
+        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, is_listed)) }
         div.sections {
             @for it in SECTIONS.iter().filter(|it| !it.title.is_empty()) {
                 details data-for=[kinds(it.inputs)] open[it.inputs.iter().any(|it| is_used(form, it.field.name))] {
                     summary { (it.title) }
-                    (grid(viewer, form, it))
+                    (grid(viewer, form, it, is_listed))
                 }
             }
             details #more open[has_yaml] {
@@ -108,7 +117,8 @@ fn kinds(inputs: &[Input]) -> Option<String> {
     (some.len() < KINDS.len()).then(|| some.join(" "))
 }
 
-fn grid(viewer: &Viewer, form: &Form, section: &Section) -> Markup {
+/// `is_listed` is whether the settings of the status page publish the target.
+fn grid(viewer: &Viewer, form: &Form, section: &Section, is_listed: bool) -> Markup {
     html! {
         div.fields data-for=[kinds(section.inputs)] {
             @for input in section.inputs {
@@ -119,7 +129,14 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section) -> Markup {
                             (form.typed(input.field, "text", Some(&list)))
                             datalist id=(list) { @for value in values { option value=(value) {} } }
                         }
-                        None => (input.show(form)),
+                        None => {
+                            @if is_listed && input.field.name == "public" {
+                                (form.input(Field { example: "Published", ..input.field }))
+                                p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." }
+                            } @else {
+                                (input.show(form))
+                            }
+                        }
                     }
                     @if input.field.name == "interval" {
                         p.hint data-for="push" { "How often the node looks for a late heartbeat." }

@@ -7,7 +7,8 @@ use health::{Definition, View, check_name};
 use maud::html;
 
 use super::{check_new_name, editable, revision, unchanged};
-use crate::web::api::{Name, Problem, writes};
+use crate::web::api::items::{PAGE, PAGES};
+use crate::web::api::{Name, Problem, published, writes};
 use crate::web::ui::actions::path;
 use crate::web::ui::form::Field;
 use crate::web::ui::{Form, Viewer};
@@ -61,8 +62,11 @@ async fn rename(viewer: &Viewer, old: &str, form: &mut Form) -> Result<(), Probl
         ..Definition::clone(&current)
     };
     writes::define(handle, renamed, viewer.author()).await?;
-    let removed = writes::remove(handle, old, viewer.author()).await;
-    removed.map(drop).map_err(|why| {
+    let removal = async {
+        published::move_entry(handle, old, Some(&new), viewer.author()).await?;
+        writes::remove(handle, old, viewer.author()).await
+    };
+    removal.await.map(drop).map_err(|why| {
         let detail = format!(
             "'{new}' was created, but '{old}' was not deleted: {}",
             why.detail()
@@ -93,6 +97,9 @@ async fn page(viewer: &Viewer, name: &str, form: &Form) -> Response {
         .is_some_and(|row| row.definition().probe.is_push());
     let search = tokio::task::spawn_blocking(move || dependents(&view, &parent));
     let dependents = search.await.unwrap_or_default();
+    let handle = &*viewer.app.handle;
+    let is_listed_in_file = handle.status_page.load().targets.contains_key(name)
+        && PAGES.reject_from_file(handle, PAGE).is_err();
     let fields = html! {
         (form.alert())
         input type="hidden" name="revision" value=(form.get("revision"));
@@ -101,6 +108,7 @@ async fn page(viewer: &Viewer, name: &str, form: &Form) -> Response {
         ul.consequences {
             li { "Its uptime history and incidents stay with the old name." }
             li { "Pauses, silences, maintenance windows and notifications that select the old name no longer apply." }
+            @if is_listed_in_file { li { "It leaves the status page until you change " code { "status_page.targets" } " in the config file." } }
             @if is_push { li { "The heartbeat URL contains the name, so the old URL stops working. Give the job the new one." } }
             @if !dependents.is_empty() {
                 li {

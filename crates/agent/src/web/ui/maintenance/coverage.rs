@@ -84,7 +84,8 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value) {
 /// The style sheet shows only the list of the chosen scope.
 pub(super) fn show(form: &Form, overview: &Overview) -> Markup {
     let view = &*overview.view;
-    let targets = Options::of(view.rows(None).map(health::Row::name));
+    let mut targets = Options::of(view.rows(None).map(health::Row::name));
+    targets.advice = "To cover many targets, choose All targets, Groups or Labels above.";
     let groups = Options::of(overview.groups.iter().filter_map(|it| it.name.as_deref()));
     let labels = BTreeSet::from_iter(view.rows(None).take(SAMPLED).flat_map(health::Row::labels));
     let mut labels = Options::of(labels.iter().map(|(key, value)| format!("{key}={value}")));

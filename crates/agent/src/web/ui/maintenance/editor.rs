@@ -70,12 +70,13 @@ pub(in crate::web::ui) async fn edit(viewer: Viewer, query: Query) -> Response {
     };
     let (mut form, mut rest) = (Form::default(), item.settings.clone());
     form.set(ORIGINAL, name);
+    form.set("revision", viewer.revision(&item.settings));
     form.set(NAME.name, name);
     schedule::prefill(&mut form, handle.clock.wall());
     coverage::prefill(&mut form, std::iter::empty());
     coverage::fill(&mut form, &mut rest);
     if let Some(window) = window_of(&item) {
-        schedule::fill(&mut form, &mut rest, window);
+        schedule::fill(&mut form, &mut rest, window, handle.clock.wall());
         let fits = |text: &&str| !text.contains(|c: char| c.is_control() && c != '\n');
         let text = |_: &Value| window.text.as_deref().filter(fits).map(str::to_owned);
         form.set(
@@ -106,6 +107,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
     let fields = html! {
         (form.alert())
         input type="hidden" name=(ORIGINAL) value=(form.raw(ORIGINAL)) data-fresh[is_fresh];
+        input type="hidden" name="revision" value=(form.get("revision"));
         (form.input(NAME))
         (schedule::show(form))
         (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
@@ -156,6 +158,13 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
         }
     }
     let _lock = viewer.app.editing.lock().await;
+    let is_unchanged = |it: Arc<StoredItem>| form.get("revision") == viewer.revision(&it.settings);
+    if !original.is_empty() && !editable(handle, &original).is_ok_and(is_unchanged) {
+        return Err(Problem::conflict(
+            "this window was changed, ended or deleted after you opened this page, so nothing was \
+             saved; return to the list and start again",
+        ));
+    }
     if name != original && WINDOWS.get(handle, &name).is_ok() {
         form.fail(
             NAME.name,

@@ -106,19 +106,22 @@ pub(super) fn describe(settings: &Map<String, Value>, window: &MaintenanceWindow
 
 /// Proposes the next full hour in UTC. The script converts that to the browser's zone.
 pub(super) fn prefill(form: &mut Form, now: Wall) {
-    let hour = |ahead: i64| {
-        format::moment(Wall((now.0 / HOUR_MS + ahead) * HOUR_MS))[..16].replace(' ', "T")
-    };
+    propose(form, now, |at| format::moment(at)[..16].replace(' ', "T"));
     form.set(REPEAT.name, "once");
-    form.set(START.field.name, hour(1));
-    form.set(END.field.name, hour(2));
     form.set(TIME.name, "03:00");
     form.set(FOR.field.name, "1h");
     form.set(ZONE.field.name, "UTC");
 }
 
+fn propose(form: &mut Form, now: Wall, local: impl Fn(Wall) -> String) {
+    for (setting, ahead) in [(START, 1), (END, 2)] {
+        let at = Wall((now.0 / HOUR_MS + ahead) * HOUR_MS);
+        form.set(setting.field.name, local(at));
+    }
+}
+
 /// Moves the schedule from `rest` to a prefilled form, as far as the fields can hold it.
-pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow) {
+pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow, now: Wall) {
     let Some(keys) = rest.as_object_mut() else {
         return;
     };
@@ -132,6 +135,8 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
         }
         return;
     }
+    // The user may switch to Once, whose times are in the window's zone.
+    propose(form, now, |at| window.local_time(at).unwrap_or_default());
     form.set(REPEAT.name, "cron");
     if let Some(simple) = Simple::of(keys) {
         form.set(

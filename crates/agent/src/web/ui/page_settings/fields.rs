@@ -1,6 +1,6 @@
 //! Converts between the form of the status page and the keys of `status_page`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use config::shared::{Resolved, STATUS_PAGE};
@@ -40,7 +40,7 @@ const TARGETS: Picker = Picker {
     field: Field::new(
         "targets",
         "Targets to show",
-        "shop",
+        "shop = Web shop",
         "Targets with the same public name share one row.",
     ),
     prefix: "target:",
@@ -61,7 +61,7 @@ const YAML: Field = Field::new(
 );
 
 /// The settings that were saved through the API, and their meaning.
-fn saved(handle: &NodeHandle) -> (Value, Option<Arc<StatusPage>>) {
+pub(super) fn saved(handle: &NodeHandle) -> (Value, Option<Arc<StatusPage>>) {
     match handle
         .items
         .load()
@@ -118,6 +118,12 @@ pub(super) fn show(handle: &NodeHandle, form: &Form) -> Markup {
     });
     let mut options = Options::of(unlabelled.map(health::Row::name));
     options.fixed = labelled.take(LISTED_MAX).collect();
+    options.advice = "A public name may follow, as in shop = Web shop. To publish many targets, give them the label status_page.";
+    // Their rows have no fields, but their entries must survive a save.
+    let overridden = options
+        .fixed
+        .iter()
+        .flat_map(|(target, _)| [TARGETS.prefix, NAME].map(|prefix| format!("{prefix}{target}")));
     let public_name = |target: &str| {
         let name = format!("{NAME}{target}");
         html! {
@@ -132,6 +138,10 @@ pub(super) fn show(handle: &NodeHandle, form: &Form) -> Markup {
         .any(|it| !form.get(it.name).is_empty());
     html! {
         (form.alert())
+        input type="hidden" name="revision" value=(form.get("revision"));
+        @for name in overridden.filter(|it| !form.raw(it).is_empty()) {
+            input type="hidden" name=(name) value=(form.raw(&name));
+        }
         (TITLE.show(form))
         (TARGETS.show(form, &options, public_name))
         div.logo {
@@ -160,11 +170,7 @@ pub(super) fn read(handle: &NodeHandle, form: &mut Form) -> Option<Value> {
     for setting in [TITLE, URL, LOGO] {
         document.add(form, &setting);
     }
-    let target = |target: &String| match form.get(&format!("{NAME}{target}")) {
-        "" => picker::value(target),
-        name => json!({ "target": picker::value(target), "name": document::text(name) }),
-    };
-    let targets = Vec::from_iter(TARGETS.chosen(form).iter().map(target));
+    let targets = targets(handle, form);
     let lines = form
         .get(GROUPS.name)
         .lines()
@@ -180,6 +186,25 @@ pub(super) fn read(handle: &NodeHandle, form: &mut Form) -> Option<Value> {
         other => document.fail_all(form, &other.err().unwrap_or_default()),
     }
     form.is_valid().then(|| document.root.into_value())
+}
+
+/// The entries for the ticked targets, and for lines such as "shop" or "shop = Web shop".
+fn targets(handle: &NodeHandle, form: &Form) -> Vec<Value> {
+    let view = handle.view.load();
+    let beside = |target: &str| form.get(&format!("{NAME}{target}"));
+    let mut names = BTreeMap::from_iter(form.checked(TARGETS.prefix).map(|it| (it, beside(it))));
+    for line in TARGETS.typed(form) {
+        // The name of a target may contain the separator.
+        let pair = line.split_once(" = ").or_else(|| line.split_once('='));
+        let pair = pair.filter(|_| view.get(line).is_none());
+        let (target, name) = pair.unwrap_or_else(|| (line, beside(line)));
+        names.insert(target.trim(), name.trim());
+    }
+    let entries = names.into_iter().map(|(target, name)| match name {
+        "" => picker::value(target),
+        name => json!({ "target": picker::value(target), "name": document::text(name) }),
+    });
+    entries.collect()
 }
 
 /// Reads "Shop: Website, Checkout".

@@ -52,7 +52,7 @@
     filter.addEventListener("keydown", (event) => {
       if (event.key === "Enter") event.preventDefault();
     });
-    picker.querySelector("[data-tick]").addEventListener("click", () => {
+    picker.querySelector("[data-tick]")?.addEventListener("click", () => {
       const boxes = [...picker.querySelectorAll("li:not([hidden]) [type=checkbox]:enabled")];
       const isAnyUnticked = boxes.some((box) => !box.checked);
       for (const box of boxes) box.checked = isAnyUnticked;
