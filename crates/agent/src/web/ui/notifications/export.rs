@@ -20,19 +20,14 @@ pub(super) fn show(name: &str, settings: &Value) -> Markup {
         };
         entry.insert(key.clone(), with_variables(&variable, value));
     }
-    let entry = Value::from(entry);
-    // The name comes first, although keys are sorted.
-    let mut text = yaml::write(&json!({ "alerts": [{ "name": escape(name) }] }));
-    text.extend(
-        yaml::write(&entry)
-            .lines()
-            .map(|line| format!("    {line}\n")),
-    );
+    let has_variables = Some(&entry) != settings.as_object();
+    entry.insert("name".to_owned(), escape(name).into());
+    let text = yaml::write(&json!({ "alerts": [entry] }));
     html! {
         details.yaml {
             summary { "Show as YAML" }
             (parts::copyable("Copy as YAML", &text))
-            @if entry != *settings { p.hint { "Secrets are not shown. Set these variables in the node's environment." } }
+            @if has_variables { p.hint { "Secrets are not shown. Set these variables in the node's environment." } }
             @if settings[kind]["body"] == HIDDEN { p.hint { "The body may contain secrets too. Replace *** with its template." } }
         }
     }
