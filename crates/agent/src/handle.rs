@@ -10,6 +10,8 @@ mod inbox;
 pub mod items;
 pub(crate) mod joining;
 pub(crate) mod latency;
+pub(crate) mod links;
+pub(crate) mod recent;
 pub(crate) mod running;
 
 use std::collections::HashMap;
@@ -61,6 +63,9 @@ const RELOAD_TIMEOUT: Duration = Duration::from_mins(2);
 /// The capacity of the driver's queue, in messages.
 pub(crate) const QUEUE_CAPACITY: usize = 8_192;
 
+/// The name of the only target of a node without a config file.
+pub(crate) const SELF_CHECK: &str = "roundsman itself";
+
 /// The state that the driver publishes, and the queue for requests to it.
 #[derive(Debug)]
 pub struct NodeHandle {
@@ -106,6 +111,7 @@ pub struct NodeHandle {
     pub history: HistoryHandle,
     pub(crate) heartbeats: Arc<Inbox>,
     pub(crate) latencies: Latencies,
+    pub(crate) peer_links: links::PeerLinks,
     pub(crate) applied: Applied,
     pub(crate) joining: ArcSwap<joining::Joining>,
     /// Only readers update it, so a node without readers does not count its targets.
@@ -338,6 +344,7 @@ impl NodeHandle {
             history: HistoryHandle::default(),
             heartbeats: Arc::default(),
             latencies: Latencies::default(),
+            peer_links: links::PeerLinks::default(),
             applied: Applied::default(),
             joining: ArcSwap::default(),
             census: Mutex::default(),

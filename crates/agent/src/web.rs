@@ -2,7 +2,6 @@
 
 pub mod api;
 mod auth;
-mod link;
 mod loading;
 mod route;
 mod server;

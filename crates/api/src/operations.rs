@@ -68,6 +68,7 @@ impl Operation {
         let limit = json!({ "type": "integer", "minimum": 1, "maximum": 1000, "default": 100 });
         self.query("state", "A comma-separated list of states.")
             .query_of("stale", "Only stale targets, or only fresh ones.", flag())
+            .query_of("warning", "Only targets with a warning, or only those without.", flag())
             .query("group", "Only this group.")
             .query_of(
                 "label",
@@ -76,7 +77,8 @@ impl Operation {
             )
             .query(
                 "q",
-                "Case-insensitive search in name, address, labels, group and error.",
+                "Terms that must all occur in the name, address, labels, group or error, in any case. \
+                 Supports quotes, kind:, state: and group:.",
             )
             .query_of("limit", "The maximum number of items.", limit)
             .query("cursor", "The 'next' value of the previous page.")

@@ -270,10 +270,61 @@ fn act_as_a_new_user(access: Access) {
     browser.follow("main button");
     browser.until_text("main", "No targets yet");
     browser.follow("header button");
-    browser.until_text("header nav", "Sign in");
+    browser.until_text(".account", "Sign in");
 
     // Chromium also logs the status of error pages and interrupted streams.
     let errors = browser.console_errors().iter();
     let errors = errors.filter(|it| !it.contains(r#""source":"network""#));
     assert_eq!(Vec::from_iter(errors), [""; 0]);
+}
+
+#[test]
+fn a_background_tab_shows_an_outage_and_an_update_keeps_the_selection() {
+    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+        return;
+    };
+    let is_up = Arc::new(AtomicBool::new(true));
+    let server = target_server(Arc::clone(&is_up));
+    let target = |name| format!("  - {{ name: {name}, http: 'http://{server}/{name}' }}\n");
+    let node = Node::start(&format!(
+        "defaults: {{ interval: 500ms, timeout: 500ms, fall: 2, rise: 1 }}\ntargets:\n{}",
+        ["blog", "mail", "shop"].map(target).concat()
+    ));
+    let mut browser = Browser::start(&chromium);
+    browser.open(&node.url("/sign-in"));
+    browser.fill("#token", support::client::TOKEN);
+    browser.follow("main button");
+    browser.until("document.querySelectorAll('tbody tr.up').length === 3");
+    let icon = "document.querySelector('link[rel=icon]').href";
+    let calm = browser.eval(icon);
+
+    browser.click("#first-steps summary");
+    browser.click("[name='target:mail']");
+    browser.eval("document.querySelector('[name=duration]').value = '1d'");
+    browser.eval("document.addEventListener('refreshed', () => window.wasRefreshed = true)");
+    is_up.store(false, Relaxed);
+    browser.until("document.querySelector('tbody tr').dataset.key === 'shop' && wasRefreshed");
+    let kept = "[[...document.querySelectorAll('input:checked')].map(it => it.name), ticked.textContent, \
+        document.activeElement.name, document.querySelector('[name=duration]').value, \
+        document.querySelector('#first-steps details').open].join()";
+    assert_eq!(
+        browser.eval(kept),
+        "target:mail,1 selected,target:mail,1d,true"
+    );
+    assert_ne!(browser.eval(icon), calm);
+    browser.follow("#bulk-pause");
+    browser.until_text("#done", "Paused 1 target");
+    browser.until(&class_of("mail", "paused"));
+
+    let tab = browser.call(
+        "Target.createTarget",
+        serde_json::json!({ "url": "about:blank" }),
+    );
+    browser.call("Target.activateTarget", tab);
+    browser.until("document.hidden && source === null && document.title.startsWith('(1 down)')");
+    is_up.store(true, Relaxed);
+    browser.until(&format!(
+        "document.title === 'roundsman' && {icon} === {calm}"
+    ));
+    assert_eq!(browser.console_errors(), [""; 0]);
 }

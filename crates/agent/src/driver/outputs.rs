@@ -6,7 +6,7 @@ use base::{Duration, Slot};
 use health::{Cause, CheckResult, Input, Output};
 
 use super::{Driver, ExitReason, Reply};
-use crate::handle::latency;
+use crate::handle::{latency, links};
 use crate::telemetry::notices;
 
 impl Driver {
@@ -94,6 +94,7 @@ impl Driver {
                 }
             }
             Output::Posted(from, bytes) if latency::receive(&self.handle, &from, &bytes) => {}
+            Output::Posted(from, bytes) if links::receive(&self.handle, &from, &bytes) => {}
             Output::Posted(from, bytes) => self.handle.history.receive(from, bytes),
             Output::Loaded(diff) => {
                 // A clustered node is ready only once it has also caught up with its peers.

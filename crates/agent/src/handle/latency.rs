@@ -1,4 +1,4 @@
-//! The latest latency of targets that other nodes check.
+//! The latest latency and results of targets that other nodes check.
 //!
 //! Latencies change with every check, so they are not replicated. A node requests those of one page
 //! from their owners and caches them. The messages travel in the wire's history section, under tags
@@ -15,6 +15,7 @@ use health::{Row, State, View, split_zone};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::recent::Recent;
 use crate::handle::NodeHandle;
 
 /// The recipient's rank in the ownership order, then target names.
@@ -23,12 +24,15 @@ const REQUEST: u64 = 0x7e;
 const RESPONSE: u64 = 0x7f;
 /// Follows a response. For each per-zone check that saw a certificate, its hash and the expiry.
 const CERTIFICATES: u64 = 0x7d;
+/// Follows a request, where it is empty, and then also its response, with a [`Recent`] for each name.
+/// Older releases ignore it in a request.
+const RESULTS: u64 = 0x7c;
 /// The size at which a request is split, so that it and its response fit in a datagram each.
 const MESSAGE_BYTES: usize = 1_100;
 /// The longest entry of a response.
-const ENTRY_BYTES: usize = 15;
+const ENTRY_BYTES: usize = 22;
 /// The same with a certificate.
-const ZONE_ENTRY_BYTES: usize = 35;
+const ZONE_ENTRY_BYTES: usize = 42;
 
 /// The longest time that a reader waits for other nodes.
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(400);
@@ -55,6 +59,7 @@ struct Cache {
 #[derive(Debug, Default)]
 struct Entry {
     micros: Option<u32>,
+    recent: Recent,
     /// When the owner's response expires, and that of the first standby.
     expires: [Time; 2],
 }
@@ -70,11 +75,7 @@ fn key(name: &str) -> u64 {
 }
 
 fn measured_here(handle: &NodeHandle, row: &Row) -> Option<Duration> {
-    handle
-        .statistics
-        .read(row.slot)
-        .last
-        .map(|last| last.latency)
+    Some(handle.statistics.last(row.slot)?.latency)
 }
 
 /// The last latency of `row` that this node knows. With `each`, that of the slowest fresh zone.
@@ -97,6 +98,24 @@ pub(crate) fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
             .micros?;
         Some(Duration::from_micros(micros.into()))
     })
+}
+
+/// The last results of `row` that this node knows. With `each`, those of its fresh zones combined.
+pub(crate) fn recent(handle: &NodeHandle, row: &Row) -> Recent {
+    if row.is_overall() {
+        let (view, now) = (handle.view.load(), handle.clock.now());
+        let zones = view.zone_rows(row).map(|(_, row)| row);
+        let fresh = zones.filter(|row| !handle.is_stale(row, now));
+        return fresh.fold(Recent::default(), |all, row| all.merge(recent(handle, row)));
+    }
+    let records = handle.statistics.recent(row.slot);
+    if !records.is_empty() {
+        return Recent::of(&records);
+    }
+    let cache = handle.latencies.lock();
+    let entry = cache.entries.get(&key(row.name()));
+    let entry = entry.filter(|_| !row.has_no_live_node());
+    entry.map(|entry| entry.recent).unwrap_or_default()
 }
 
 /// The last certificate expiry that this node knows for a per-zone check.
@@ -198,6 +217,7 @@ fn requests(rank: usize, mut names: &[&str]) -> Vec<Vec<u8>> {
             w.number(rank as u64);
             batch.iter().for_each(|name| w.bytes(name.as_bytes()));
         });
+        w.field_bytes(RESULTS, &[]);
         requests.push(w.finish());
         names = rest;
     }
@@ -208,7 +228,7 @@ fn requests(rank: usize, mut names: &[&str]) -> Vec<Vec<u8>> {
 pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> bool {
     let mut message = Reader::new(bytes);
     let handled = match message.field() {
-        Ok(Some((REQUEST, request))) => respond(handle, from, request),
+        Ok(Some((REQUEST, request))) => respond(handle, from, request, message),
         Ok(Some((RESPONSE, response))) => store(handle, from, response, message),
         _ => return false,
     };
@@ -218,14 +238,25 @@ pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> boo
     true
 }
 
-fn respond(handle: &NodeHandle, to: &Arc<str>, mut request: Reader<'_>) -> Result<(), DecodeError> {
+fn respond(
+    handle: &NodeHandle,
+    to: &Arc<str>,
+    mut request: Reader<'_>,
+    mut rest: Reader<'_>,
+) -> Result<(), DecodeError> {
+    let wants_results = matches!(rest.field()?, Some((RESULTS, _)));
     let (view, mut entries) = (handle.view.load(), Writer::new());
-    let mut certificates = Writer::new();
+    let (mut certificates, mut results) = (Writer::new(), Writer::new());
     entries.number(request.number()?);
-    while !request.is_empty() && entries.len() + certificates.len() <= MESSAGE_BYTES {
+    while !request.is_empty() && entries.len() + certificates.len() + results.len() <= MESSAGE_BYTES
+    {
         let name = request.text()?;
-        let reading = view.find(name).map(|row| handle.reading(row));
-        let reading = reading.unwrap_or_default();
+        let row = view.find(name);
+        let reading = row.map(|row| handle.reading(row)).unwrap_or_default();
+        if wants_results {
+            let row = row.filter(|_| reading.last.is_some());
+            results.number(row.map_or(0, |row| Recent::of(&handle.statistics.recent(row.slot)).0));
+        }
         let latency = reading.last.map(|last| last.latency);
         if let Some(expiry) = reading.cert_expiry.filter(|_| split_zone(name).1.is_some()) {
             certificates.number(key(name));
@@ -239,6 +270,9 @@ fn respond(handle: &NodeHandle, to: &Arc<str>, mut request: Reader<'_>) -> Resul
     if !certificates.is_empty() {
         w.field_bytes(CERTIFICATES, &certificates.finish());
     }
+    if wants_results {
+        w.field_bytes(RESULTS, &results.finish());
+    }
     handle.post(Arc::clone(to), w.finish());
     Ok(())
 }
@@ -249,6 +283,14 @@ fn store(
     mut response: Reader<'_>,
     mut rest: Reader<'_>,
 ) -> Result<(), DecodeError> {
+    let (mut certificates, mut results) = (Reader::new(&[]), Reader::new(&[]));
+    while let Some((tag, field)) = rest.field()? {
+        match tag {
+            CERTIFICATES => certificates = field,
+            RESULTS => results = field,
+            _ => {}
+        }
+    }
     let rank = usize::from(response.number()? > 0);
     let expires = handle.clock.now() + MAX_AGE;
     let mut cache = handle.latencies.lock();
@@ -261,8 +303,14 @@ fn store(
     }
     while !response.is_empty() {
         let (key, micros) = (response.number()?, response.number()?.checked_sub(1));
+        let recent = if results.is_empty() {
+            0
+        } else {
+            results.number()?
+        };
         if micros.is_some() {
             cache.certificates.remove(&key);
+            cache.entries.entry(key).or_default().recent = Recent(recent);
         }
         let entry = cache.entries.entry(key).or_default();
         entry.micros = micros
@@ -275,11 +323,9 @@ fn store(
             handle.clock.now()
         };
     }
-    if let Some((CERTIFICATES, mut certificates)) = rest.field()? {
-        while !certificates.is_empty() {
-            let (key, expiry) = (certificates.number()?, Wall(certificates.signed()?));
-            cache.certificates.insert(key, expiry);
-        }
+    while !certificates.is_empty() {
+        let (key, expiry) = (certificates.number()?, Wall(certificates.signed()?));
+        cache.certificates.insert(key, expiry);
     }
     handle.latencies.updated.notify_waiters();
     Ok(())

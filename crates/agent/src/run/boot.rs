@@ -283,7 +283,7 @@ fn self_check(handle: &NodeHandle) -> Arc<Definition> {
         timeout: Duration::from_secs(1),
         confirm: 0,
         ..Definition::new(
-            "roundsman itself",
+            crate::handle::SELF_CHECK,
             ProbeSpec::http_get(&format!("http://{address}/healthz")),
         )
     })

@@ -14,6 +14,7 @@ mod extract;
 mod failure;
 mod filter;
 pub(crate) mod incidents;
+pub(crate) mod inventory;
 pub(crate) mod items;
 pub(crate) mod liveness;
 mod metrics;
@@ -27,6 +28,7 @@ pub(crate) mod published;
 mod push;
 mod query;
 mod routes;
+mod search;
 pub(crate) mod session;
 pub(crate) mod silences;
 pub(crate) mod sinks;
@@ -71,9 +73,10 @@ pub(crate) struct AppState {
     pub(crate) editing: tokio::sync::Mutex<()>,
     /// Limits the concurrent tests of unsaved targets and sinks.
     pub(crate) trials: Arc<Semaphore>,
-    /// Limits the concurrent searches of the journal.
+    /// Limits the concurrent searches of the journal and of the targets.
     pub(crate) searches: Arc<Semaphore>,
     pub(crate) survey: sinks::survey::SurveyCache,
+    pub(crate) inventories: inventory::InventoryCache,
     overview: overview::OverviewCache,
     zone_uptimes: metrics::UptimeCache,
     streams: Arc<Semaphore>,
@@ -90,6 +93,7 @@ impl AppState {
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             searches: Arc::new(Semaphore::new(2)),
             survey: sinks::survey::SurveyCache::default(),
+            inventories: inventory::InventoryCache::default(),
             overview: overview::OverviewCache::default(),
             zone_uptimes: metrics::UptimeCache::default(),
             streams: Arc::new(Semaphore::new(streams)),

@@ -51,7 +51,8 @@ pub(super) async fn admit(
     if accepts_session && caller.token.is_none() {
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
     }
-    let viewer = Viewer { app, caller };
+    let path = request.uri().path().to_owned();
+    let viewer = Viewer { app, caller, path };
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
     let is_form = matches!(route, Route::Page(_)) && !is_read;

@@ -7,9 +7,12 @@
 mod access;
 mod actions;
 mod assets;
+mod banners;
+mod bulk;
 mod detail;
 mod document;
 mod editor;
+mod first_steps;
 mod form;
 mod format;
 mod found;
@@ -28,11 +31,9 @@ mod parts;
 mod picker;
 mod public;
 mod sign_in;
-mod sinks;
 mod timeline;
 mod viewer;
 mod wall;
-mod warnings;
 mod yaml;
 
 use axum::Extension;
@@ -57,8 +58,17 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
     frame-ancestors 'none'";
 
 pub(super) fn routes() -> Vec<Route> {
+    use bulk::Action;
     routes! {
         GET    "/"                             READ    overview::show,
+        POST   "/selection/pause"              OPERATE bulk::submit.layer(Extension(Action::Pause)),
+        POST   "/selection/resume"             OPERATE bulk::submit.layer(Extension(Action::Resume)),
+        POST   "/selection/silence"            OPERATE bulk::submit.layer(Extension(Action::Silence)),
+        POST   "/selection/acknowledge"        OPERATE bulk::submit.layer(Extension(Action::Acknowledge)),
+        POST   "/selection/delete"             ADMIN   bulk::submit.layer(Extension(Action::Delete)),
+        POST   "/hide-first-steps"             ADMIN   first_steps::hide,
+        GET    "/nodes"                        READ    nodes::show,
+        GET    "/pulse"                        READ    layout::pulse,
         GET    "/targets/{name}"               READ    detail::show,
         POST   "/targets/{name}/silence"       OPERATE actions::silence,
         POST   "/targets/{name}/acknowledge"   OPERATE actions::acknowledge,

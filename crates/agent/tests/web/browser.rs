@@ -131,6 +131,7 @@ fn nothing_scrolls_sideways_on_a_narrow_screen() {
     for path in [
         "/",
         "/?q=none-like-this",
+        "/nodes",
         "/targets/login-eu-0001",
         "/targets/shop-eu-0000?over=90d",
         "/targets/nobody",
@@ -173,9 +174,12 @@ fn months_are_shown_in_the_readers_own_time() {
     }
     assert_ne!(times[0], times[1]);
     browser.open(&format!("http://{address}/"));
-    browser.until("document.querySelectorAll('.beat .seen').length === 12");
+    let uptimes = "[...document.querySelectorAll('td.beats span')]";
+    browser.until(&format!("{uptimes}.length === 12"));
     // One outage is in history, and two more are known only from their targets' statuses.
-    browser.until("document.querySelectorAll('.beat .down').length === 3");
+    browser.until(&format!(
+        "{uptimes}.filter(it => !it.textContent.startsWith('100')).length === 3"
+    ));
     browser.open(&format!("http://{address}/status"));
     browser.until("document.querySelectorAll('.services li').length === 1");
     assert_eq!(browser.console_errors(), [""; 0]);

@@ -15,6 +15,7 @@ mod metrics;
 mod notices;
 mod notifications;
 mod openapi;
+mod overview;
 mod page;
 mod page_settings;
 mod probe;

@@ -174,7 +174,7 @@ fn nodes_with_unreachable_addresses_are_full_members_and_show_their_links() {
                 r#"link_info{peer="n2",transport="relay",via="n0"} 1"#,
             )
             && has("/metrics", r#"roundsman_link_rtt_seconds{peer="n2"}"#)
-            && has("/", "relay via n0")
+            && node.text("/nodes").matches("relay via n0").count() == 2
             && (members["items"][2]["version"].as_str())
                 .is_some_and(|it| it.contains(env!("CARGO_PKG_VERSION")))
             && cluster.alive()

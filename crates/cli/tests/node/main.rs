@@ -28,6 +28,7 @@ mod names;
 mod notices;
 mod outages;
 mod overload;
+mod overview;
 mod pauses;
 mod proxy;
 mod push;

@@ -131,6 +131,22 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<api::Warning> 
     all
 }
 
+/// Whether [`warnings`] returns any. This is cheap enough for a pass over all targets.
+pub(crate) fn has_warning(handle: &NodeHandle, row: &health::Row) -> bool {
+    !handle.warnings(row.name()).is_empty() || is_flapping(handle, row)
+}
+
+pub(crate) fn is_flapping(handle: &NodeHandle, row: &health::Row) -> bool {
+    use health::alerting::{FLAPS, FLAPS_FOR, flaps};
+    // Only a target that has changed its state often and lately is decoded.
+    if (row.transition() as usize) < FLAPS || row.state() == health::State::Paused {
+        return false;
+    }
+    let now = handle.clock.wall();
+    now.0.saturating_sub(row.since().0) < FLAPS_FOR.as_millis() as i64
+        && flaps(&row.status().recent, now).is_some()
+}
+
 /// Why a target's alerts are currently suppressed, if they are.
 pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Suppression> {
     let now = handle.clock.wall();

@@ -1,9 +1,10 @@
-//! Selects targets by state, group, labels and free text, for the API and the UI.
+//! Selects targets by state, warnings, group, labels and search terms, for the API and the UI.
 
 use base::Time;
 use health::{Flags, Row, State, View};
 
-use super::failure::error_of;
+use super::alerts::has_warning;
+use super::search::Search;
 use super::{Problem, Query};
 use crate::handle::NodeHandle;
 
@@ -14,32 +15,42 @@ pub(crate) struct Filter {
     pub(crate) states: Vec<State>,
     /// Only stale (or only fresh) ones.
     pub(crate) stale: Option<bool>,
+    /// Only those with (or without) a warning.
+    warning: Option<bool>,
     pub(crate) group: Option<String>,
     labels: Vec<(String, String)>,
-    text: Option<String>,
+    search: Option<Search>,
 }
 
 impl Filter {
-    pub(crate) const ONCE: [&'static str; 4] = ["state", "stale", "group", "q"];
+    pub(crate) const ONCE: [&'static str; 5] = ["state", "stale", "warning", "group", "q"];
     pub(crate) const REPEATED: [&'static str; 1] = ["label"];
 
     /// Reads the filter's part of `query`.
     pub(crate) fn read(query: &Query) -> Result<Self, Problem> {
         let states = query.get("state").unwrap_or_default();
         let states = states.split(',').filter(|name| !name.is_empty());
-        let stale = query.get("stale").is_some();
+        let flag = |key| query.get(key).map(|_| query.flag(key, true)).transpose();
         Ok(Self {
             states: states.map(state).collect::<Result<_, _>>()?,
-            stale: stale.then(|| query.flag("stale", true)).transpose()?,
+            stale: flag("stale")?,
+            warning: flag("warning")?,
             group: query.get("group").map(str::to_owned),
             labels: query.all("label").map(label).collect::<Result<_, _>>()?,
-            text: query.get("q").map(str::to_lowercase),
+            search: query.get("q").map(Search::parse),
         })
     }
 
     /// Whether [`Self::admits`] alone decides.
     pub(crate) const fn is_by_state_only(&self) -> bool {
-        self.group.is_none() && self.labels.is_empty() && self.text.is_none()
+        self.group.is_none()
+            && self.labels.is_empty()
+            && self.warning.is_none()
+            && !self.has_search()
+    }
+
+    pub(crate) const fn has_search(&self) -> bool {
+        self.search.is_some()
     }
 
     /// Whether it looks for stale targets, which the stored states do not reveal.
@@ -75,19 +86,23 @@ impl Filter {
             && self
                 .stale
                 .is_none_or(|stale| handle.is_stale(row, now) == stale)
-            && self.describes(handle, row)
+            && self.describes(handle, row, now, &[])
     }
 
-    /// Whether `row` meets the conditions `group`, `label` and `q`.
-    pub(crate) fn describes(&self, handle: &NodeHandle, row: &Row) -> bool {
+    /// Whether `row` meets the conditions `group`, `label`, `warning` and `q`. `addresses` are by slot, and may be empty.
+    pub(crate) fn describes(
+        &self,
+        handle: &NodeHandle,
+        row: &Row,
+        now: Time,
+        addresses: &[Box<str>],
+    ) -> bool {
         self.group
             .as_deref()
             .is_none_or(|group| row.group() == Some(group))
             && self.labels.iter().all(|wanted| has_label(row, wanted))
-            && self
-                .text
-                .as_deref()
-                .is_none_or(|text| mentions(handle, row, text))
+            && (self.warning).is_none_or(|wanted| has_warning(handle, row) == wanted)
+            && (self.search.as_ref()).is_none_or(|it| it.matches(handle, row, now, addresses))
     }
 
     fn has_state(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
@@ -120,61 +135,4 @@ fn label(text: &str) -> Result<(String, String), Problem> {
 
 fn has_label(row: &Row, (key, value): &(String, String)) -> bool {
     row.labels().any(|(k, v)| k == key && v == value)
-}
-
-fn mentions(handle: &NodeHandle, row: &Row, text: &str) -> bool {
-    let definition = row.definition();
-    contains(&definition.name, text)
-        || contains(&probes::safe_address(&definition.probe), text)
-        || definition
-            .group
-            .as_deref()
-            .is_some_and(|g| contains(g, text))
-        || definition
-            .labels
-            .iter()
-            .any(|(key, value)| is_in_label(key, value, text))
-        || error_of(row, &handle.statistics.read(row.slot)).is_some_and(|e| contains(&e, text))
-}
-
-/// Whether `lower` occurs in a label as it is shown: "team=web".
-fn is_in_label(key: &str, value: &str, lower: &str) -> bool {
-    match lower.contains('=') {
-        true => contains(&format!("{key}={value}"), lower),
-        false => contains(key, lower) || contains(value, lower),
-    }
-}
-
-/// Whether `lower`, already in lower case, occurs in `text` in any case.
-fn contains(text: &str, lower: &str) -> bool {
-    if !text.is_ascii() {
-        return text.to_lowercase().contains(lower);
-    }
-    text.as_bytes()
-        .windows(lower.len().max(1))
-        .any(|part| part.eq_ignore_ascii_case(lower.as_bytes()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn text_is_found_in_any_case_and_script() {
-        assert!(contains("Shop-EU", "shop"));
-        assert!(contains("Läden", "läd"));
-        assert!(contains("LÄDEN", "läd"));
-        assert!(!contains("shop", "shopping"));
-        assert!(!contains("", "a"));
-    }
-
-    #[test]
-    fn a_label_is_found_as_it_is_shown() {
-        for text in ["team", "web", "team=web", "am=we", "=web", "team="] {
-            assert!(is_in_label("Team", "Web", text), "{text}");
-        }
-        for text in ["web=team", "team=web=", "teamweb"] {
-            assert!(!is_in_label("Team", "Web", text), "{text}");
-        }
-    }
 }

@@ -9,8 +9,8 @@ use health::{Flags, MemberView};
 
 use super::zones::owned;
 use super::{App, Freshness, JsonResult, NoQuery, OPENAPI, strings};
+use crate::handle::links::MemberLink;
 use crate::telemetry::meters::Lag;
-use crate::web::link::MemberLink;
 
 /// `GET /v1/summary`.
 pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult<Summary> {

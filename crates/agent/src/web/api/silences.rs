@@ -170,6 +170,53 @@ pub(crate) async fn silence_target(
     store(handle, silence(handle, posted)?).await.map(drop)
 }
 
+/// How many of `names`, from the first, fit in one call of [`silence_targets`].
+pub(crate) fn names_per_silence(names: &[String]) -> usize {
+    let mut size = 0;
+    let fitting = names.iter().take_while(|name| {
+        size += literal(name).len() + 1;
+        size <= TEXT_MAX
+    });
+    fitting.count().max(1)
+}
+
+/// Silences several targets from now on with one silence, so that they can be ended together.
+pub(crate) async fn silence_targets(
+    handle: &NodeHandle,
+    names: &[String],
+    until: Wall,
+    by: &str,
+) -> Result<(), Problem> {
+    let matcher = match names {
+        [name] => Matcher::equal("target", name),
+        _ => Matcher {
+            is_regex: true,
+            ..Matcher::equal(
+                "target",
+                &Vec::from_iter(names.iter().map(|it| literal(it))).join("|"),
+            )
+        },
+    };
+    let posted = PostedSilence {
+        id: None,
+        matchers: vec![api::Matcher::from(&matcher)],
+        starts_at: time(handle.clock.wall()),
+        ends_at: time(until),
+        created_by: by.to_owned(),
+        comment: String::new(),
+    };
+    store(handle, silence(handle, posted)?).await.map(drop)
+}
+
+/// A regular expression that matches exactly `text`.
+fn literal(text: &str) -> String {
+    let escape = |letter| r"\.+*?()|[]{}^$".contains(letter).then_some('\\');
+    let letters = text.chars();
+    letters
+        .flat_map(|it| escape(it).into_iter().chain([it]))
+        .collect()
+}
+
 /// The number of targets that the silence currently matches.
 fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
     let view = handle.view.load();

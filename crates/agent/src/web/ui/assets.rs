@@ -22,6 +22,7 @@ pub(super) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
         "text/css; charset=utf-8",
         concat!(
             include_str!("static/app.css"),
+            include_str!("static/overview.css"),
             include_str!("static/access.css"),
             include_str!("static/notifications.css"),
             include_str!("static/maintenance.css"),
@@ -30,7 +31,15 @@ pub(super) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
         ),
     )
 });
-pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| script(include_str!("static/app.js")));
+pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
+    script(concat!(
+        include_str!("static/app.js"),
+        include_str!("static/list.js")
+    ))
+});
+/// Idiomorph 0.8.0, unchanged.
+pub(super) static IDIOMORPH: LazyLock<Asset> =
+    LazyLock::new(|| script(include_str!("static/vendor/idiomorph.min.js")));
 /// The script that every page loads.
 pub(super) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
     script(concat!(
@@ -58,10 +67,13 @@ pub(super) static CHART_STYLE: LazyLock<Asset> = LazyLock::new(|| {
 });
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("static/icon.svg")));
+pub(super) static ICON_DOWN: LazyLock<Asset> =
+    LazyLock::new(|| Asset::new("svg", "image/svg+xml", include_str!("static/icon-down.svg")));
 
 static ALL: &[&LazyLock<Asset>] = &[
     &STYLE,
     &SCRIPT,
+    &IDIOMORPH,
     &CLOCK,
     &PUBLIC,
     &ICON,
@@ -69,6 +81,7 @@ static ALL: &[&LazyLock<Asset>] = &[
     &MAINTENANCE,
     &TARGET,
     &CHART_STYLE,
+    &ICON_DOWN,
 ];
 
 fn script(text: &'static str) -> Asset {

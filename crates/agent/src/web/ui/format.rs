@@ -29,6 +29,11 @@ pub(super) fn exact(span: Duration) -> String {
     text
 }
 
+/// "1 target", "2 targets".
+pub(super) fn count(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// Capitalizes an error message and ends it with a period.
 pub(super) fn sentence(message: &str) -> String {
     let mut rest = message.chars();

@@ -1,50 +1,46 @@
 //! The table of targets, a hundred to a page.
 
+use std::fmt::Write as _;
+
 use base::{Duration, Time, Wall};
+use config::Role;
 use config_reader::text::{self, encode_target};
+use health::alerting::Warning;
 use health::history::TargetHistory;
-use health::{CheckResult, OpenRow, Row};
+use health::{CheckResult, OpenRow, Row, State};
 use maud::{Markup, html};
 
-use super::found::Found;
-use super::options::ListOptions;
-use super::{parts, timeline};
+use super::found::{self, Found};
+use super::options::{Column, ListOptions, Order};
+use super::{Viewer, bulk, format, parts};
 use crate::handle::NodeHandle;
-use crate::handle::latency::last_known;
+use crate::handle::latency::{last_known, recent};
+use crate::handle::recent::{Mark, Recent};
 use crate::storage::history::Uptime;
+use crate::web::api::alerts::is_flapping;
 use crate::web::api::zones::zone_title;
-use crate::web::api::{error_of, suppression, suppression_label};
+use crate::web::api::{Filter, error_of, suppression, suppression_label};
 
 const ROWS: usize = 100;
 
-const FIRST_STEPS: &str = "\
-targets:
-  - name: shop
-    http: https://shop.example/healthz
-    interval: 10s
-  - name: database
-    tcp: 10.0.0.9:5432
-";
-
-/// The window of each row's uptime bar.
+/// The window of each row's uptime.
 pub(super) const WINDOW: Duration = Duration::from_hours(24);
 
 #[derive(Debug)]
-pub(super) struct Shown<'a> {
-    pub(super) rows: Vec<&'a Row>,
+pub(super) struct Shown {
+    pub(super) rows: Vec<Row>,
     found: usize,
     page: usize,
     pages: usize,
 }
 
-impl<'a> Shown<'a> {
-    pub(super) fn of(matches: &Found<'a>, page: usize) -> Self {
+impl Shown {
+    pub(super) fn of(matches: &Found<'_>, order: Order, page: usize) -> Self {
         let found = matches.count();
         let pages = found.div_ceil(ROWS).max(1);
         let page = page.min(pages);
-        let rows = matches.worst_first().skip((page - 1) * ROWS).take(ROWS);
         Self {
-            rows: rows.collect(),
+            rows: matches.page(order, (page - 1) * ROWS..found.min(page * ROWS)),
             found,
             page,
             pages,
@@ -52,38 +48,64 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// Renders the table with uptime bars and pagination links.
+/// Renders the table with its pagination links and the actions on selected rows.
 pub(super) fn show(
-    handle: &NodeHandle,
-    shown: &Shown<'_>,
+    viewer: &Viewer,
+    shown: &Shown,
     histories: &[TargetHistory],
     options: &ListOptions,
-    has_none: bool,
 ) -> Markup {
-    let (now, wall) = (handle.clock.now(), handle.clock.wall());
+    let handle = &*viewer.app.handle;
+    let times = (handle.clock.now(), handle.clock.wall());
+    let may_select = viewer.may(Role::Operate);
     html! {
-        div data-live="list" {
-            @if has_none {
-                (no_targets())
-            } @else if shown.found == 0 {
-                section.empty {
-                    h1 { "Nothing matches" }
-                    p { a href="/" { "Show all targets" } }
-                }
-            } @else {
-                table {
-                    caption.unseen { "Targets, worst first" }
-                    thead { tr {
-                        th scope="col" { "State" } th scope="col" { "Target" } th.since scope="col" { "For" }
-                        th.beats scope="col" { "24 hours" }
-                        th.latency scope="col" { "Latency" } th.error scope="col" { "Error" }
-                    } }
-                    tbody { @for (row, periods) in shown.rows.iter().zip(histories) {
-                        (line(handle, &row.open(), periods, (now, wall)))
-                    } }
-                }
-                (paging(options, shown))
+        @if shown.found == 0 {
+            section.empty {
+                h2 { "Nothing matches" }
+                p { a href="/" { "Show all targets" } }
             }
+        } @else {
+            table.targets {
+                caption.unseen { "Targets" }
+                thead { tr {
+                    @if may_select { td.pick { (bulk::all_checkbox(shown.found, options)) } }
+                    (heading(Column::State, "state-cell", "State", options))
+                    (heading(Column::Name, "name", "Target", options))
+                    (heading(Column::Since, "since", "For", options))
+                    th.beats scope="col" { "Recent checks" }
+                    (heading(Column::Latency, "latency", "Latency", options))
+                    th.error scope="col" { "Problem" }
+                } }
+                tbody { @for (row, periods) in shown.rows.iter().zip(histories) {
+                    (line(handle, &row.open(), periods, times, may_select))
+                } }
+            }
+            (paging(options, shown))
+            @if may_select { (bulk::bar(viewer, shown.found, options)) }
+        }
+    }
+}
+
+/// A column's heading, which sorts by it or reverses its order.
+fn heading(column: Column, class: &str, label: &str, options: &ListOptions) -> Markup {
+    let current = Some(options.order).filter(|order| order.column == column);
+    // The slowest targets are the interesting ones.
+    let is_reversed = current.map_or(column == Column::Latency, |order| !order.is_reversed);
+    let next = Order {
+        column,
+        is_reversed,
+    };
+    let next = (next != Order::default()).then(|| next.text());
+    let direction = current.map(|_| {
+        if is_reversed {
+            "ascending"
+        } else {
+            "descending"
+        }
+    });
+    html! {
+        th class=(class) scope="col" aria-sort=[direction] {
+            a href=(options.address(&[("sort", next.as_deref())])) { (label) }
         }
     }
 }
@@ -93,6 +115,7 @@ fn line(
     row: &OpenRow,
     periods: &TargetHistory,
     (now, wall): (Time, Wall),
+    may_select: bool,
 ) -> Markup {
     let reading = handle.reading(row);
     let name = row.name();
@@ -101,8 +124,10 @@ fn line(
         _ => None,
     };
     let status = handle.status(row, now);
+    let has_checks = status.state != State::Paused && !row.awaits_first_heartbeat();
     html! {
         tr data-key=(name) class=(parts::look(&status)) {
+            @if may_select { td.pick { (bulk::checkbox(name)) } }
             td.state-cell {
                 (parts::status(&status))
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
@@ -118,13 +143,53 @@ fn line(
             td.since { (parts::ago(row.status.since, wall)) }
             @let uptime = Uptime::of(periods, WINDOW, wall);
             td.beats {
-                (timeline::bar(periods, &uptime))
-                @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) } }
+                (checks(if has_checks { recent(handle, row) } else { Recent::default() }))
+                @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) " in 24 h" } }
             }
-            td.latency { @if let Some(latency) = last_known(handle, row) { (text::latency(latency)) } }
+            td.latency { @if let Some(latency) = found::latency(handle, row).filter(|_| has_checks) { (text::latency(latency)) } }
             td.error {
-                @if let Some(error) = error_of(row, &reading) { (error) }
-                @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } }
+                @if let Some(error) = error_of(row, &reading) { (error) " " }
+                @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } " " }
+                @for text in warnings(handle, row, wall) { span.badge.warning { (parts::shape("warning")) (text) } " " }
+            }
+        }
+    }
+}
+
+/// Short forms of a target's warnings.
+fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String> {
+    let text = |warning: &Warning| match *warning {
+        Warning::Certificate(ends, _) if ends <= now => "certificate has expired".to_owned(),
+        Warning::Certificate(ends, _) => {
+            let left = format::span(format::between(now, ends));
+            format!("certificate expires in {left}")
+        }
+        Warning::Slow(_, _, limit) => format!("slower than {}", format::exact(limit)),
+        Warning::Partial(_) => "down from some zones".to_owned(),
+    };
+    let flapping = is_flapping(handle, row).then(|| "flapping".to_owned());
+    let stored = handle.warnings(row.name());
+    stored.iter().map(text).chain(flapping).collect()
+}
+
+/// One stroke per check, the newest on the right. The stylesheet dashes each run into strokes.
+fn checks(recent: Recent) -> Markup {
+    const STEP: usize = 6;
+    const CLASSES: [&str; 4] = ["missing", "passed", "failed", "doubtful"];
+    let (marks, mut paths, mut x) = (recent.marks(), [const { String::new() }; 4], 0);
+    for run in marks.chunk_by(PartialEq::eq) {
+        let _ = write!(paths[run[0] as usize], "M{x} 9h{}", run.len() * STEP);
+        x += run.len() * STEP;
+    }
+    let count = |wanted| marks.iter().filter(|mark| **mark == wanted).count();
+    let label = match marks.len() - count(Mark::Missing) {
+        0 => "No recent checks".to_owned(),
+        known => format!("{} of {known} checks passed", count(Mark::Passed)),
+    };
+    html! {
+        svg.checks viewBox={ "0 0 " (x) " 18" } preserveAspectRatio="none" role="img" aria-label=(label) {
+            @for (class, path) in CLASSES.iter().zip(&paths) {
+                @if !path.is_empty() { path class=(class) d=(path) {} }
             }
         }
     }
@@ -145,29 +210,16 @@ fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
     }
 }
 
-fn paging(options: &ListOptions, shown: &Shown<'_>) -> Markup {
+fn paging(options: &ListOptions, shown: &Shown) -> Markup {
     let (page, pages, found) = (shown.page, shown.pages, shown.found);
-    let to = |page: usize| options.address("page", Some(&page.to_string()));
+    let to = |page: usize| options.address(&[("page", Some(&page.to_string()))]);
     let (first, last) = ((page - 1) * ROWS + 1, (page * ROWS).min(found));
     html! {
         nav.paging aria-label="Pages" {
             span { (first) "–" (last) " of " (found) }
             @if page > 1 { a rel="prev" href=(to(page - 1)) { "← Previous" } }
             @if page < pages { a rel="next" href=(to(page + 1)) { "Next →" } }
-        }
-    }
-}
-
-fn no_targets() -> Markup {
-    html! {
-        section.empty {
-            h1 { "No targets yet" }
-            p { a.button.primary href="/new-target" { "Add a target" } }
-            p { "Or list your targets in a config file and start the node with it:" }
-            pre { code { (FIRST_STEPS) } }
-            pre { code { "roundsman run targets.yaml" } }
-            p { "You can also create targets through the API with " code { "PUT /v1/targets/NAME" }
-                "; see " a href="/openapi.json" { "/openapi.json" } "." }
+            @if options.filter != Filter::default() { a href="/" { "Show all targets" } }
         }
     }
 }

@@ -1,89 +1,135 @@
-//! The list of cluster members with their state, target count and link.
+//! `/nodes`: the links between the sites, and each site with its nodes.
 
-use health::{MemberView, Overview};
+mod matrix;
+
+use std::collections::BTreeMap;
+
+use axum::response::Response;
+use health::{ClusterView, MemberView, Overview};
 use maud::{Markup, html};
 
-use super::parts;
-use crate::handle::NodeHandle;
+use super::{Viewer, bad_request, format, parts};
+use crate::handle::{NodeHandle, links};
 use crate::web::api::zones::owned;
-use crate::web::link::MemberLink;
+use crate::web::api::{Freshness, Query};
 
-/// The most nodes to show, unhealthy ones first. `roundsman members` lists all.
-const SHOWN: usize = 24;
+const FAILURES_MAX: usize = 24;
 
-const ANOTHER_FILE: &str = "This node's config file is not in effect: deploy the same file to all nodes, or run \
-     `roundsman reload --force` on this node";
+const CLUSTER: &str = "\
+cluster:
+  listen: \"0.0.0.0:7718\"
+  join: [\"first.example.org:7718\", \"second.example.org:7718\"]
+  key_file: cluster.key";
 
-/// Renders the members, or an empty placeholder for a standalone node.
-pub(super) fn strip(handle: &NodeHandle, overview: &Overview) -> Markup {
-    let joining = handle.joining.load();
-    let Some(cluster_view) = overview.view.cluster_view() else {
-        return html! { section.groups data-live="nodes" aria-label="Nodes" {} };
+/// The members of each zone.
+type Sites<'a> = BTreeMap<&'a str, Vec<&'a MemberView>>;
+
+/// `GET /nodes`.
+pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
+    if let Err(why) = query.allow(&["fragment"], &[]) {
+        return bad_request(&viewer, "Invalid query", &why);
+    }
+    let handle = &*viewer.app.handle;
+    let overview = viewer.app.overview(Freshness::ThisView);
+    let content = match overview.view.cluster_view() {
+        Some(cluster) => clustered(handle, &overview, cluster).await,
+        None => standalone(handle, &overview),
     };
-    let mut member_views: Vec<&MemberView> = cluster_view
-        .members
-        .iter()
-        .filter(|s| s.state != "left")
-        .collect();
-    member_views.sort_by_key(|member_view| (shape(member_view) == "up", &member_view.name));
-    let hidden = member_views.len().saturating_sub(SHOWN);
-    let (seen, known) = cluster_view.seen_of_known();
+    let content = html! { div data-live="nodes" { (content) } };
+    viewer.live_page("Nodes", &content, query.get("fragment").is_some())
+}
+
+async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterView) -> Markup {
+    let mut sites = Sites::new();
+    for member in cluster.members.iter().filter(|it| it.state != "left") {
+        sites.entry(&member.zone).or_default().push(member);
+    }
+    let reports = links::all(handle, cluster).await;
+    let ((seen, known), joining) = (cluster.seen_of_known(), handle.joining.load_full());
     html! {
-        section.groups data-live="nodes" aria-label="Nodes" {
-            h2 { "Nodes " small {
-                @if joining.is_alone { "this node has not joined its cluster" }
-                @else { (seen) " of " (known) " reachable" }
-            } }
-            ul {
-                @for member_view in member_views.iter().take(SHOWN) { li { (one(member_view, &cluster_view.me, MemberLink::of(handle, cluster_view, member_view), owned(member_view, overview))) } }
+        header.page {
+            h1 { "Nodes" }
+            p.quiet { (seen) " of " (known) " reachable" @if sites.len() > 1 { ", in " (sites.len()) " sites" } "." }
+        }
+        @if !joining.failures.is_empty() {
+            section #join-failures.card {
+                h2 { "Join addresses that lead to no member" }
+                ul.rows { @for failure in joining.failures.iter().take(FAILURES_MAX) { li { span { "Cannot join " (failure) } } } }
             }
-            @if hidden > 0 { p.more { "and " (hidden) " more" } }
-            @for failure in joining.failures.iter().take(SHOWN) {
-                p.more { (parts::shape("down")) " Cannot join " (failure) }
+        }
+        div.sites {
+            @for (zone, members) in &sites {
+                section.card {
+                    @let alive = members.iter().filter(|it| it.state == "alive").count();
+                    h2 { (site_name(zone)) " " small { (alive) " of " (members.len()) " reachable" } }
+                    ul.rows { @for member in members { (node(member, &cluster.me, overview, members.len())) } }
+                }
+            }
+        }
+        (matrix::show(&sites, &reports))
+    }
+}
+
+const fn site_name(zone: &str) -> &str {
+    if zone.is_empty() { "No zone" } else { zone }
+}
+
+fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -> Markup {
+    let (targets, zone_checks) = owned(member, overview);
+    let (look, state) = match member.state {
+        "alive" if member.is_draining => ("paused", "draining"),
+        "alive" => ("up", "alive"),
+        "suspect" => ("unknown", "suspect"),
+        other => ("down", other),
+    };
+    let is_alive = member.state == "alive";
+    html! {
+        li.brief[neighbours > matrix::NODES_MAX] data-key=(member.name) {
+            div {
+                b { (member.name) } " "
+                @if *member.name == *me { span.badge { "this node" } }
+                p.quiet.facts {
+                    @if is_alive { span {
+                        (format::count(targets as usize, "target"))
+                        @if zone_checks > 0 { ", " (zone_checks) " per-zone" }
+                    } }
+                    @if !member.release.is_empty() { span { (member.release) } }
+                    span.where-at { (member.address) }
+                }
+            }
+            span class={ "state " (look) } { (parts::shape(look)) (state) }
+            @if is_alive && member.file == Some(false) {
+                p.differs {
+                    span.badge.warning { (parts::shape("warning")) "different config file" }
+                    " Deploy the same file to all nodes, or run " code { "roundsman reload --force" } " on this one."
+                }
             }
         }
     }
 }
 
-fn one(
-    member_view: &MemberView,
-    me: &str,
-    link: Option<MemberLink>,
-    (targets, zone_checks): (u32, u32),
-) -> Markup {
+fn standalone(handle: &NodeHandle, overview: &Overview) -> Markup {
     html! {
-        span.group title=(member_view.address) {
-            span.name { (parts::shape(shape(member_view))) " " (member_view.name)
-                @if *member_view.name == *me { small { " (this one)" } }
-            } " "
-            span.tally {
-                @if member_view.state == "alive" { span {
-                    (targets) @if targets == 1 { " target" } @else { " targets" }
-                    @if zone_checks > 0 { ", " (zone_checks) " per-zone" }
-                } }
-                @else { span class=(shape(member_view)) { (member_view.state) } }
-                @if let Some(link) = link {
-                    " " span title="The link from this node, and its round-trip time" {
-                        (link.transport)
-                        @if let Some(via) = link.via { " via " (via) }
-                        @if let Some(rtt) = link.rtt { (format!(" {:.1} ms", rtt.as_secs_f64() * 1e3)) }
-                    }
-                }
-                @if member_view.is_draining && member_view.state == "alive" { " " span { "draining" } }
-                @if member_view.file == Some(false) && member_view.state == "alive" {
-                    " " span title=(ANOTHER_FILE) { "different config file" }
-                }
+        header.page {
+            h1 { "Nodes" }
+            p.quiet {
+                "The node " b { (handle.identity.name) } " runs alone and checks "
+                (format::count(overview.view.len(), "target")) "."
             }
         }
-    }
-}
-
-/// The target state whose icon represents this member's state.
-fn shape(member_view: &MemberView) -> &'static str {
-    match member_view.state {
-        "alive" if member_view.is_draining => "paused",
-        "alive" => "up",
-        "suspect" => "unknown",
-        _ => "down",
+        section.card.second-node {
+            h2 { "Add a second node" }
+            p { "Nodes share the checks, confirm outages from another site, and take over when one of them fails. Three are best." }
+            ol.steps {
+                li { "Create a key, and copy the file to every machine." (parts::copyable("Copy", "roundsman keygen > cluster.key")) }
+                li { "Open port 7718 between the machines, for TCP and preferably for UDP." }
+                li {
+                    "Add this section to each node's config file, with your own addresses. Set " code { "node.zone" }
+                    " to the name of the node's site."
+                    (parts::copyable("Copy as YAML", CLUSTER))
+                }
+                li { "Restart this node and start the new one." (parts::copyable("Copy", "roundsman run roundsman.yaml")) }
+            }
+        }
     }
 }

@@ -32,7 +32,7 @@ pub(super) fn look(status: &Status) -> &'static str {
     }
 }
 
-/// The icon of a state (or of "stale"), so that colour is not the only indicator.
+/// The icon of a state (or of "stale", "warning", "open" or "done"), so that colour is not the only indicator.
 pub(super) fn shape(name: &str) -> Markup {
     html! { svg class={ "shape " (name) } aria-hidden="true" { use href={ "#s-" (name) }; } }
 }
@@ -45,6 +45,13 @@ pub(super) fn shapes() -> Markup {
             symbol id="s-unknown" viewBox="0 0 12 12" { path d="M6 .2 11.8 6 6 11.8.2 6z"; }
             symbol id="s-up" viewBox="0 0 12 12" { circle cx="6" cy="6" r="5"; }
             symbol id="s-paused" viewBox="0 0 12 12" { path d="M2 1.2h3v9.6H2zM7 1.2h3v9.6H7z"; }
+            symbol id="s-warning" viewBox="0 0 12 12" {
+                path d="M6 .4 12 11.2H0zM5.3 4v3.7h1.4V4zM5.3 8.5v1.4h1.4V8.5z" fill-rule="evenodd";
+            }
+            symbol id="s-open" viewBox="0 0 12 12" { circle cx="6" cy="6" r="5.4" fill="none" stroke="currentColor"; }
+            symbol id="s-done" viewBox="0 0 12 12" {
+                path d="M6 0a6 6 0 1 0 0 12A6 6 0 0 0 6 0zM2.7 6.3l.9-.9 1.5 1.5 3.3-3.3.9.9-4.2 4.2z" fill-rule="evenodd";
+            }
             symbol id="s-stale" viewBox="0 0 12 12" {
                 path d="M6 .8a5.2 5.2 0 1 0 0 10.4A5.2 5.2 0 0 0 6 .8zM5.2 2.8h1.5v3l2.2 1.7-.9 1.2-2.8-2.2z"
                     fill-rule="evenodd";

@@ -19,6 +19,8 @@ use crate::web::api::{AppState, Problem};
 pub(crate) struct Viewer {
     pub(crate) app: Arc<AppState>,
     pub(crate) caller: Caller,
+    /// The path of the request, without the external prefix.
+    pub(crate) path: String,
 }
 
 impl FromRequestParts<Arc<AppState>> for Viewer {
@@ -29,8 +31,8 @@ impl FromRequestParts<Arc<AppState>> for Viewer {
         app: &Arc<AppState>,
     ) -> Result<Self, Self::Rejection> {
         let caller = parts.extensions.get().cloned().unwrap_or_default();
-        let app = Arc::clone(app);
-        Ok(Self { app, caller })
+        let (app, path) = (Arc::clone(app), parts.uri.path().to_owned());
+        Ok(Self { app, caller, path })
     }
 }
 

@@ -4,14 +4,14 @@
 //! a square has changed.
 
 use config_reader::text::encode_target;
-use health::{Row, View};
+use health::Row;
 use maud::{Markup, html};
 
 use super::found::{Found, RANKS, rank};
 
 /// With fewer targets, the table is enough.
 const FROM: usize = 200;
-/// The class of each rank: down, unknown, stale, up and paused.
+/// The class of each rank: down, unknown, stale, up and paused. A target that is up with a warning has `w`.
 const LETTERS: [&str; RANKS] = ["d", "q", "s", "u", "p"];
 const SQUARES: usize = 5_000;
 const BYTES: usize = 900_000;
@@ -19,14 +19,17 @@ const BYTES: usize = 900_000;
 const SQUARE_BYTES: usize = 80;
 
 /// Renders the wall, or an empty placeholder. `seen` is the version that the browser already has.
-pub(super) fn show(view: &View, found: &Found<'_>, seen: Option<&str>) -> Markup {
+pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
     let (count, placeholder) = (found.count(), html! { section.wall data-live="wall" {} });
-    if view.len() <= FROM || !(1..=SQUARES).contains(&count) {
+    if found.fleet.overview.view.len() <= FROM || !(1..=SQUARES).contains(&count) {
         return placeholder;
     }
     let letters = found
         .by_name()
-        .map(|(row, flags)| (row, LETTERS[rank(flags)]));
+        .map(|(row, flags)| match LETTERS[rank(flags)] {
+            "u" if found.fleet.inventory.warned.contains(row.name()) => (row, "w"),
+            letter => (row, letter),
+        });
     let letters: Vec<(&Row, &str)> = letters.collect();
     let sizes = letters
         .iter()
@@ -35,7 +38,7 @@ pub(super) fn show(view: &View, found: &Found<'_>, seen: Option<&str>) -> Markup
         return placeholder;
     }
     let version = version(&letters);
-    if seen == Some(&version) {
+    if seen == version {
         return html! { section.wall data-live="wall" data-same {} };
     }
     let size = match count {
@@ -57,6 +60,7 @@ fn square(row: &Row, letter: &str) -> Markup {
     let name = row.name();
     let label = match letter {
         "s" => "unknown, stale",
+        "w" => "up, with a warning",
         _ if row.awaits_first_heartbeat() => health::FIRST_HEARTBEAT,
         "d" if row.state() != health::State::Down => "failing, unconfirmed",
         _ => row.state().name(),

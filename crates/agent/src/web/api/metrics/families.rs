@@ -9,10 +9,10 @@ use health::{CheckResult, Flags, Overview, Phase, Row, State, View};
 use transport::Reason;
 
 use super::writer::{Seconds, Writer};
+use crate::handle::links::MemberLink;
 use crate::handle::{NodeHandle, latency};
 use crate::telemetry::meters::{ALERTED, IGNORED, Meters};
 use crate::telemetry::statistics::Statistics;
-use crate::web::link::MemberLink;
 
 /// The labels of `roundsman_target_state` that `metrics.labels` cannot replace.
 const STATE_LABELS: [&str; 3] = ["target", "group", "state"];

@@ -1,15 +1,16 @@
-// Keeps the page current by fetching its URL as a fragment and patching the differences, which
-// preserves focus, scroll position and input. The page also works without this script.
+// Keeps the page current by fetching its URL as a fragment and patching each `data-live` region.
+//
+// An update keeps focus, input, ticked boxes and open `details`. It matches list items by `id` or
+// `data-key`, leaves the children of a `data-keep` element alone, and then dispatches `refreshed` on
+// `document`. The page also works without this script.
 "use strict";
 
 const DEBOUNCE = 250; // ms from an event to the fetch that it causes
-const REFRESH = 5000; // ms between fetches when nothing happens
+const REFRESH = 5000; // ms between fetches when nothing happens; in a hidden tab, browsers may wait a minute
 const LATE = 15000; // ms after which the page is marked stale
 
 const pulse = document.getElementById("pulse");
 const said = document.getElementById("said");
-const search = document.getElementById("search");
-const box = document.getElementById("q");
 const root = document.querySelector(".brand").getAttribute("href"); // "/", or the proxy's prefix
 
 let skew = Date.parse(pulse.dataset.now) - Date.now();
@@ -22,109 +23,96 @@ let asking = null;
 
 // ---- Patching ----
 
-const keyOf = (node) => (node.nodeType === 1 ? node.dataset.key : undefined);
+const MORPHING = {
+  beforeNodeMorphed(from, to) {
+    if (from.isEqualNode(to)) return false;
+    if (!from.hasAttribute?.("data-keep") || !to.hasAttribute("data-keep")) return true;
+    for (const { name, value } of to.attributes) from.setAttribute(name, value);
+    return false;
+  },
+  beforeAttributeUpdated(name, element) {
+    if (name === "value") return !element.matches("textarea, input:not([type=hidden], [type=checkbox], [type=radio])");
+    return !["open", "checked", "selected", "data-copy"].includes(name);
+  },
+};
 
-function morph(from, to) {
-  if (from.isEqualNode(to)) return;
-  if (from.nodeType !== to.nodeType || from.nodeName !== to.nodeName || keyOf(from) !== keyOf(to)) {
-    from.replaceWith(to);
-    return;
+function patch(region, next) {
+  if ("same" in next.dataset) return;
+  // Idiomorph takes quadratic time for the thousands of squares of the wall, which have no state.
+  if ("version" in next.dataset) return region.replaceWith(next);
+  // Idiomorph identifies elements only by their ids.
+  for (const item of [region, next].flatMap((it) => [...it.querySelectorAll("[data-key]:not([id])")])) {
+    item.id = `${region.dataset.live}:${encodeURIComponent(item.dataset.key)}`;
   }
-  if (from.nodeType !== 1) {
-    from.nodeValue = to.nodeValue;
-    return;
-  }
-  for (const { name } of [...from.attributes]) if (!to.hasAttribute(name)) from.removeAttribute(name);
-  for (const { name, value } of [...to.attributes]) {
-    if (from.getAttribute(name) !== value) from.setAttribute(name, value);
-  }
-  morphChildren(from, to);
+  Idiomorph.morph(region, next, { callbacks: MORPHING });
 }
 
-function morphChildren(from, to) {
-  const keyed = new Map();
-  for (const child of from.children) if (keyOf(child)) keyed.set(keyOf(child), child);
-  const wanted = new Set([...to.children].map(keyOf).filter(Boolean));
-  let at = from.firstChild;
-  for (const next of [...to.childNodes]) {
-    // Remove a deleted row instead of patching it into the next one.
-    while (at && keyOf(at) && !wanted.has(keyOf(at))) {
-      const gone = at;
-      at = at.nextSibling;
-      gone.remove();
-    }
-    const same = keyOf(next) ? keyed.get(keyOf(next)) : at && !keyOf(at) ? at : null;
-    if (!same) {
-      from.insertBefore(next, at);
-      continue;
-    }
-    if (same === at) at = at.nextSibling;
-    else from.insertBefore(same, at);
-    morph(same, next);
-  }
-  while (at) {
-    const gone = at;
-    at = at.nextSibling;
-    gone.remove();
-  }
-}
-
-function apply(text) {
-  const fresh = new DOMParser().parseFromString(text, "text/html");
-  const stamp = fresh.getElementById("pulse");
-  // A proxy may respond with its login page.
-  if (!stamp) throw new Error("the response is another page");
+function apply(fresh) {
   const focused = document.activeElement;
-  const place = focused && focused.closest("[data-key]");
-  const key = place && keyOf(place);
   for (const next of fresh.querySelectorAll("[data-live]")) {
-    const now = document.querySelector(`[data-live="${next.dataset.live}"]`);
-    if (now && !("same" in next.dataset)) morph(now, document.adoptNode(next));
+    const region = document.querySelector(`[data-live="${next.dataset.live}"]`);
+    if (region) patch(region, next);
   }
   localize();
   document.title = fresh.title;
-  skew = Date.parse(stamp.dataset.now) - Date.now();
-  if (key && document.activeElement !== focused) {
-    const row = document.querySelector(`[data-key="${CSS.escape(key)}"] a`);
-    if (row) row.focus({ preventScroll: true });
-  }
+  // Some browsers take the focus from an element that moves.
+  if (focused?.isConnected && document.activeElement !== focused) focused.focus({ preventScroll: true });
+  document.dispatchEvent(new Event("refreshed"));
+}
+
+function markTitle(mark) {
+  document.title = mark + document.title.replace(/^\((\d+ down|offline)\) /, "");
 }
 
 // ---- Fetching ----
 
-async function refresh() {
-  clearTimeout(timer);
-  timer = setTimeout(refresh, REFRESH);
-  if (document.hidden) return;
-  if (asking) asking.abort();
-  const mine = (asking = new AbortController());
+function fragmentUrl() {
   const url = new URL(location.href);
   url.searchParams.set("fragment", "1");
-  const wall = document.querySelector("[data-live=wall]");
-  if (wall && wall.dataset.version) url.searchParams.set("wall", wall.dataset.version);
+  const version = document.querySelector("[data-live=wall]")?.dataset.version;
+  if (version) url.searchParams.set("wall", version);
+  return url;
+}
+
+// A hidden tab only polls for its title and icon. It has no event stream, because a browser allows
+// only six connections to a host for all of its tabs.
+async function refresh() {
+  const isHidden = document.hidden;
+  soon(REFRESH);
+  asking?.abort();
+  const mine = new AbortController();
+  asking = mine;
   try {
-    const limit = AbortSignal.any([mine.signal, AbortSignal.timeout(10000)]);
-    const answer = await fetch(url, { signal: limit, cache: "no-store" });
+    const signal = AbortSignal.any([mine.signal, AbortSignal.timeout(8000)]);
+    const answer = await fetch(isHidden ? `${root}pulse` : fragmentUrl(), { signal, cache: "no-store" });
     // The target was deleted or the session has ended, so show the whole error page.
-    if (answer.status === 404 || answer.status === 401) return location.reload();
-    if (!answer.ok) throw new Error(`status ${answer.status}`);
-    apply(await answer.text());
+    if (!isHidden && [401, 404].includes(answer.status)) return location.reload();
+    const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
+    const stamp = fresh.getElementById("pulse");
+    // A proxy may respond with its login page.
+    if (!answer.ok || !stamp) throw new Error("the response is another page");
+    const [icon, next] = [document, fresh].map((page) => page.querySelector("link[rel=icon]"));
+    if (!icon.isEqualNode(next)) icon.replaceWith(next);
+    skew = Date.parse(stamp.dataset.now) - Date.now();
+    if (isHidden) markTitle(Number(stamp.dataset.down) ? `(${stamp.dataset.down} down) ` : "");
+    else apply(fresh);
     [fetched, hasFailed] = [Date.now(), false];
   } catch {
-    // The status indicator shows the failure, and the next fetch is already scheduled.
-    if (!mine.signal.aborted) hasFailed = true;
+    if (mine.signal.aborted) return;
+    // The next fetch is already scheduled. One failure may be a restart.
+    if (hasFailed) markTitle("(offline) ");
+    hasFailed = true;
   } finally {
-    if (asking === mine) asking = null;
     tick();
   }
 }
 
-function soon(wait = DEBOUNCE) {
+function soon(wait) {
   clearTimeout(timer);
   timer = setTimeout(refresh, wait);
 }
 
-function open() {
+function subscribe() {
   if (source || document.hidden) return;
   source = new EventSource(`${root}v1/events`);
   source.addEventListener("open", () => {
@@ -141,16 +129,16 @@ function open() {
   source.addEventListener("error", () => {
     isOpen = false;
     // The browser does not reconnect after some responses, such as a 503.
-    if (source && source.readyState === EventSource.CLOSED) {
-      close();
-      setTimeout(open, REFRESH);
+    if (source?.readyState === EventSource.CLOSED) {
+      unsubscribe();
+      setTimeout(subscribe, REFRESH);
     }
     tick();
   });
 }
 
-function close() {
-  if (source) source.close();
+function unsubscribe() {
+  source?.close();
   source = null;
   isOpen = false;
 }
@@ -167,11 +155,9 @@ function burst() {
 }
 
 document.addEventListener("visibilitychange", () => {
-  if (document.hidden) close();
-  else {
-    open();
-    soon(0);
-  }
+  if (document.hidden) return unsubscribe();
+  subscribe();
+  soon(0);
 });
 
 // ---- Time ----
@@ -185,88 +171,17 @@ function span(seconds) {
 }
 
 function tick() {
+  if (document.hidden) return;
   const now = Date.now();
   for (const time of document.querySelectorAll("time[data-span]")) {
-    const seconds = Math.max(0, Math.floor((now + skew - Date.parse(time.dateTime)) / 1000));
-    const text = span(seconds);
-    if (time.textContent !== text) time.textContent = text;
+    write(time, span(Math.max(0, Math.floor((now + skew - Date.parse(time.dateTime)) / 1000))));
   }
-  let [state, text] = ["live", "live"];
-  if (now - fetched > LATE) {
-    const at = new Date(fetched + skew).toISOString().slice(11, 19);
-    [state, text] = ["stale", `stale since ${at} UTC`];
-  } else if (!isOpen || hasFailed) [state, text] = ["reconnecting", "reconnecting"];
-  if (pulse.dataset.state !== state || pulse.textContent !== text) {
-    pulse.dataset.state = state;
-    pulse.textContent = text;
-  }
+  let state = isOpen && !hasFailed ? "live" : "reconnecting";
+  if (now - fetched > LATE) state = "stale";
+  if (pulse.dataset.state !== state) pulse.dataset.state = state;
+  write(pulse, state === "stale" ? `stale since ${new Date(fetched + skew).toTimeString().slice(0, 8)}` : state);
 }
 
-// ---- Search and keys ----
-
-let typing = 0;
-function narrow() {
-  const wanted = new URLSearchParams();
-  for (const [name, value] of new FormData(search)) if (value) wanted.append(name, value);
-  const text = wanted.toString();
-  history.replaceState(null, "", text ? `${root}?${text}` : root);
-  refresh();
-}
-
-if (search) {
-  search.addEventListener("submit", (event) => {
-    event.preventDefault();
-    narrow();
-  });
-  search.addEventListener("input", () => {
-    clearTimeout(typing);
-    typing = setTimeout(narrow, 150);
-  });
-}
-
-function step(by) {
-  const rows = [...document.querySelectorAll("[data-row]")];
-  if (!rows.length) return;
-  const at = rows.indexOf(document.activeElement);
-  const next = rows[Math.min(rows.length - 1, Math.max(0, at < 0 ? (by > 0 ? 0 : rows.length - 1) : at + by))];
-  next.focus();
-  next.scrollIntoView({ block: "nearest" });
-}
-
-document.addEventListener("keydown", (event) => {
-  if (event.ctrlKey || event.metaKey || event.altKey || event.isComposing) return;
-  const field = event.target.closest("input, select, textarea");
-  const isBox = box && field === box;
-  if (field && !field.closest("#search")) return;
-  if (event.key === "Escape") {
-    if (isBox && box.value) {
-      box.value = "";
-      narrow();
-    } else if (isBox) box.blur();
-    else if (box && location.search) location.assign(root);
-    else if (!box) document.querySelector("[data-back]").click();
-    else return;
-  } else if (event.key === "ArrowDown" && (!field || isBox)) step(1);
-  else if (event.key === "ArrowUp" && !field) step(-1);
-  else if (field) return;
-  else if (event.key === "/" && box) {
-    box.focus();
-    box.select();
-  } else if (event.key === "j") step(1);
-  else if (event.key === "k") step(-1);
-  else return;
-  event.preventDefault();
-});
-
-// Return to the list with its previous filters.
-document.addEventListener("click", (event) => {
-  if (!event.target.closest("[data-back]") || history.length < 2) return;
-  if (document.referrer.split("?")[0] === location.origin + root) {
-    event.preventDefault();
-    history.back();
-  }
-});
-
-open();
-timer = setTimeout(refresh, REFRESH);
+subscribe();
+soon(REFRESH);
 setInterval(tick, 1000);
