@@ -12,16 +12,8 @@ use crate::web::api::Freshness;
 const PAGES: [(&str, &str, &[&str]); 6] = [
     ("/", "Targets", &["/targets/", "/new-target", "/selection/"]),
     ("/incidents", "Incidents", &["/incidents/"]),
-    (
-        "/notifications",
-        "Notifications",
-        &["/notifications/", "/new-notification"],
-    ),
-    (
-        "/maintenance",
-        "Maintenance",
-        &["/maintenance/", "/new-maintenance"],
-    ),
+    ("/notifications", "Notifications", &["/notifications/"]),
+    ("/maintenance", "Maintenance", &["/maintenance/"]),
     ("/page", "Status page", &["/page/", "/notices"]),
     ("/nodes", "Nodes", &[]),
 ];
