@@ -8,7 +8,8 @@ use maud::{Markup, html};
 
 use super::{Viewer, parts};
 use crate::handle::{NodeHandle, SELF_CHECK};
-use crate::web::api::access::tokens;
+use crate::web::api::access::named::OWNER;
+use crate::web::api::access::tokens::Tokens;
 use crate::web::api::published::public_name;
 
 /// A node with more targets is not new, and looking for a public target would take too long.
@@ -44,11 +45,13 @@ const STEPS: [(&str, &str, &str); 4] = [
 
 /// Which of [`STEPS`] are done.
 fn progress(handle: &NodeHandle, view: &View) -> [bool; 4] {
+    let (page, tokens) = (handle.status_page.load(), Tokens::of(handle));
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),
         !handle.board.load().sinks.is_empty(),
-        view.rows(None).any(|row| public_name(row).is_some()),
-        tokens(&handle.settings.load()).count() > 1,
+        view.rows(None).any(|row| public_name(&page, row).is_some()),
+        // The owner is the user of the generated token.
+        tokens.all().filter(|it| *it.name != *OWNER).count() > 1,
     ]
 }
 
