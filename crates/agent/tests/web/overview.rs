@@ -169,8 +169,8 @@ async fn search_terms_are_combined_and_phrases_still_match() {
         ("group:\"\"", &["cdn-eu-0007"]),
         ("10.0.0.5: infra", &["db-eu-0005"]),
         ("\"after 2 s\"", &["queue-eu-0006"]),
-        ("\"2 after\"", &[]),
-        ("2 after", &["queue-eu-0006"]),
+        ("\"s after\"", &[]),
+        ("s after", &["queue-eu-0006"]),
         ("kind:odd \"one\" out", &["cdn-us-0015"]),
         ("hunter2", &[]),
     ] {

@@ -44,7 +44,7 @@ fn a_failing_sink_and_a_config_warning_are_banners_on_other_pages_too() {
     targets.set(0, Mode::Status503);
     let config = targets.config(1, "interval: 200ms, timeout: 150ms, fall: 1");
     let node = Node::start(&format!(
-        "{config}  - {{ name: job, push: 1h, timeout: 5s }}\n\
+        "{config}  - {{ name: job, push: 1h, interval: 10s, timeout: 5s }}\n\
          alerts: [{{ name: chat, webhook: 'http://{closed}/' }}]\n"
     ));
     node.wait_shows(
