@@ -103,7 +103,7 @@ impl Search {
 /// Like [`error_of`], but cheap for the many targets that pass their checks.
 fn error(handle: &NodeHandle, row: &Row) -> Option<String> {
     let last = handle.statistics.last(row.slot);
-    let is_well = row.state() == State::Up
+    let is_well = matches!(row.state(), State::Up | State::Paused)
         && !last.is_some_and(|last| matches!(last.result, CheckResult::Failed(_)))
         && !row.is_overall()
         && row.probe_tag() != Push::TAG;

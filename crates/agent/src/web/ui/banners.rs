@@ -76,7 +76,7 @@ fn sinks(board: &AlertStatus) -> Markup {
     html! {
         @for (sink, failure) in failing.iter().take(NAMED) {
             (banner("down", &html! {
-                b { "Notifications to " (sink.name) " are failing" } " since " (parts::moment(failure.since)) ": " (failure.why)
+                b { "Notifications to " (sink.name) " are failing" } " since " (parts::moment(failure.since)) ": " (failure.why.trim_end_matches('.')) "."
             }, link))
         }
         @if failing.len() > NAMED {

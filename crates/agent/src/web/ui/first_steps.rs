@@ -16,8 +16,8 @@ use crate::web::api::published::public_name;
 const TARGETS_MAX: usize = 1_000;
 const COOKIE: &str = "roundsman_first_steps=hidden";
 const IMPORTS: &str = "\
-roundsman import kuma /opt/uptime-kuma/data > roundsman.yaml
-roundsman import gatus config.yaml > roundsman.yaml";
+roundsman import kuma /opt/uptime-kuma/data > imported.yaml
+roundsman import gatus config.yaml > imported.yaml";
 
 /// The path, title and explanation of each step.
 const STEPS: [(&str, &str, &str); 4] = [
@@ -97,7 +97,7 @@ fn steps(done: [bool; 4]) -> Markup {
                     summary { "Import from Uptime Kuma or Gatus" }
                     p { "Convert your checks and notifications with one of these commands:" }
                     pre tabindex="0" { code { (IMPORTS) } }
-                    p { "Then restart the node with " code { "roundsman run roundsman.yaml" } "." }
+                    p { "Then restart the node with " code { "roundsman run imported.yaml" } ", or merge that file into your config." }
                 }
             }
         }

@@ -66,7 +66,7 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
                 }
             }
         }
-        (matrix::show(&sites, &reports))
+        div.links { (matrix::show(&sites, &reports)) }
     }
 }
 
@@ -119,9 +119,9 @@ fn standalone(handle: &NodeHandle, overview: &Overview) -> Markup {
         }
         section.card.second-node {
             h2 { "Add a second node" }
-            p { "Nodes share the checks, confirm outages from another site, and take over when one of them fails. Three are best." }
+            p { "Nodes share the checks, confirm outages from another site, and take over when one of them fails. Use three if you can." }
             ol.steps {
-                li { "Create a key, and copy the file to every machine." (parts::copyable("Copy", "roundsman keygen > cluster.key")) }
+                li { "Create a key, copy the file to every machine, and make it readable only by the user that runs the node." (parts::copyable("Copy", "roundsman keygen > cluster.key")) }
                 li { "Open port 7718 between the machines, for TCP and preferably for UDP." }
                 li {
                     "Add this section to each node's config file, with your own addresses. Set " code { "node.zone" }

@@ -157,7 +157,7 @@ fn search(fleet: &Fleet, options: &ListOptions) -> Markup {
         form #search role="search" method="get" action="/" {
             input #q type="search" name="q" value=(options.given("q")) list="terms" autocomplete="off"
                 autocapitalize="none" spellcheck="false" maxlength="200" aria-label="Search targets"
-                aria-keyshortcuts="/" placeholder="Search: shop team=pay kind:http";
+                aria-keyshortcuts="/" placeholder="Search, such as: shop team=pay kind:http";
             datalist #terms {
                 @for term in fleet.inventory.terms.iter() { option value=(term) {} }
                 @for state in State::ALL.map(State::name).iter().chain(&["warning", "stale"]) {
