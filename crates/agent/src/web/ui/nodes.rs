@@ -57,6 +57,7 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
                 ul.rows { @for failure in joining.failures.iter().take(FAILURES_MAX) { li { span { "Cannot join " (failure) } } } }
             }
         }
+        div.links { (matrix::show(&sites, &reports)) }
         div.sites {
             @for (zone, members) in &sites {
                 section.card {
@@ -66,7 +67,6 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
                 }
             }
         }
-        div.links { (matrix::show(&sites, &reports)) }
     }
 }
 

@@ -146,7 +146,8 @@ fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Markup {
     let unknown = live().count() * live().count().saturating_sub(1) - direct - found.len();
     html! {
         section #node-links.card {
-            h2 { "Links between nodes " small { (direct) " use UDP, " (found.len()) " do not, " (unknown) " are unknown" } }
+            h2 { "Links between live nodes" }
+            p { (direct) " use UDP, " (found.len()) " do not, and " (unknown) " are unknown." }
             ul.rows { @for (from, to, link) in found.iter().take(LISTED_MAX) {
                 li {
                     span { (from.name) " → " (to.name) }
