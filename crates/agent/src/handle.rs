@@ -105,8 +105,8 @@ pub struct NodeHandle {
     pub status_page: ArcSwap<StatusPage>,
     /// The sinks, windows, tokens and other config items that were created through the API.
     pub items: ArcSwap<items::ApiItems>,
-    /// What happened during each outage.
-    journal: Mutex<Journal>,
+    /// What happened during each outage, and how often that has changed.
+    journal: Mutex<(Journal, u64)>,
     /// The uptime history.
     pub history: HistoryHandle,
     pub(crate) heartbeats: Arc<Inbox>,
@@ -305,13 +305,20 @@ impl NodeHandle {
     /// Adds a record to the journal, or deletes it.
     pub fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
         let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.set(id, record);
+        journal.0.set(id, record);
+        journal.1 += 1;
+    }
+
+    /// A number that changes with the journal.
+    pub(crate) fn journal_version(&self) -> u64 {
+        let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        journal.1
     }
 
     /// Returns a copy of the journal, so that a search does not block the driver.
     pub fn journal(&self) -> Journal {
         let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.clone()
+        journal.0.clone()
     }
 
     /// Creates the handle of an empty node.

@@ -60,7 +60,7 @@ const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
 pub(super) fn routes() -> Vec<Route> {
     use bulk::Action;
     routes! {
-        GET    "/"                             READ    overview::show,
+        GET    "/"                             READ    overview::show.layer(Extension(incidents::recent::Cache::default())),
         POST   "/selection/pause"              OPERATE bulk::submit.layer(Extension(Action::Pause)),
         POST   "/selection/resume"             OPERATE bulk::submit.layer(Extension(Action::Resume)),
         POST   "/selection/silence"            OPERATE bulk::submit.layer(Extension(Action::Silence)),

@@ -1,6 +1,7 @@
 //! `/incidents`: ongoing incidents, then past ones. `incidents/entry.rs` shows each of them.
 
 mod entry;
+pub(super) mod recent;
 
 use std::sync::Arc;
 

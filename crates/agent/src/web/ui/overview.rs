@@ -1,11 +1,13 @@
 //! `/`: counts, groups, the search, the list of targets and the wall.
 
+use axum::Extension;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Role;
 use health::{Overview, Row, State};
 use maud::{Markup, html};
 
+use super::incidents::recent;
 use super::found::{Fleet, Found};
 use super::list::Shown;
 use super::options::{Column, ListOptions, Order};
@@ -21,7 +23,7 @@ const LATENCIES_MAX: usize = 1_000;
 const GROUPS_MAX: usize = 500;
 
 /// `GET /`.
-pub(super) async fn show(viewer: Viewer, query: Query, headers: HeaderMap) -> Response {
+pub(super) async fn show(viewer: Viewer, Extension(cache): Extension<recent::Cache>, query: Query, headers: HeaderMap) -> Response {
     let mut options = match ListOptions::read(query) {
         Ok(options) => options,
         Err(why) => return bad_request(&viewer, "Invalid query", &why),
@@ -44,7 +46,8 @@ pub(super) async fn show(viewer: Viewer, query: Query, headers: HeaderMap) -> Re
     let (shown, wall) = fleet.find(&options.filter, reads_all, read).await;
     let rows: Vec<&Row> = shown.rows.iter().collect();
     let slices = vec![slice(list::WINDOW, handle.clock.wall())];
-    let ((), history) = tokio::join!(
+    let (incidents, (), history) = tokio::join!(
+        recent::show(&viewer, &cache),
         latency::refresh(handle, view, &rows, latency::TIMEOUT),
         handle.recall((view, &rows), slices)
     );
@@ -77,6 +80,7 @@ pub(super) async fn show(viewer: Viewer, query: Query, headers: HeaderMap) -> Re
             }
             (wall)
         }
+        (incidents)
     };
     viewer.live_page("", &content, options.is_fragment)
 }

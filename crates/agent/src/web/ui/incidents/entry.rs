@@ -22,7 +22,7 @@ pub(in crate::web::ui) fn list(incidents: &[Incident], now: Wall, has_names: boo
     }
 }
 
-fn wall(at: &Time) -> Wall {
+pub(super) fn wall(at: &Time) -> Wall {
     parse_rfc3339(at).unwrap_or(Wall(0))
 }
 

@@ -1,0 +1,65 @@
+//! The latest incidents that have ended, on the overview page.
+
+use std::sync::Arc;
+
+use api::Incident;
+use base::{Duration, Time};
+use health::journal::Selection;
+use maud::{Markup, html};
+use tokio::sync::Mutex;
+
+use super::entry::wall;
+use crate::web::api::access::Caller;
+use crate::web::api::incidents::{Part, find};
+use crate::web::api::zones::zone_title;
+use crate::web::ui::{Viewer, actions, format, parts};
+
+const SHOWN: usize = 5;
+/// A result is reused for at least this many times as long as its search took.
+const REUSE: u32 = 50;
+
+/// The result of the last search, with the journal's version and the earliest time for another search.
+#[derive(Clone, Debug, Default)]
+pub(in crate::web::ui) struct Cache(Arc<Mutex<Found>>);
+
+type Found = (Arc<[Incident]>, u64, Time);
+
+async fn load(viewer: &Viewer, cache: &Cache) -> Arc<[Incident]> {
+    let (app, handle) = (&viewer.app, &viewer.app.handle);
+    let mut cached = cache.0.lock().await;
+    let (version, start) = (handle.journal_version(), handle.clock.now());
+    let selection = Selection { limit: SHOWN, ..Selection::default() };
+    // All viewers share the result, so it is that of a visitor, without excerpts.
+    if version != cached.1
+        && start >= cached.2
+        && let Ok(found) = find(app, &Caller::default(), selection, Part::Past).await
+    {
+        let next = start + handle.clock.now().since(start) * REUSE;
+        *cached = (found.items.into(), version, next);
+    }
+    Arc::clone(&cached.0)
+}
+
+pub(in crate::web::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
+    let (incidents, now) = (load(viewer, cache).await, viewer.app.handle.clock.wall());
+    html! {
+        div #recent-incidents data-live="recent-incidents" {
+            @if !incidents.is_empty() {
+                section.card aria-label="Recent incidents" {
+                    h2 { "Recent incidents " small { a href="/incidents" { "Show all" } } }
+                    ul { @for it in incidents.iter() {
+                        li {
+                            a href={ (actions::path(&it.target)) "#incidents" } { (it.target) }
+                            span.quiet {
+                                (parts::ago(wall(&it.began_at), now)) " ago, for "
+                                (format::span(Duration::from_millis(it.duration_ms)))
+                                @if let Some(zone) = &it.zone { ", from " (zone_title(zone)) }
+                            }
+                            span { (it.error.lines().next().unwrap_or_default()) }
+                        }
+                    } }
+                }
+            }
+        }
+    }
+}
