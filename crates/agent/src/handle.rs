@@ -10,6 +10,8 @@ mod inbox;
 pub mod items;
 pub(crate) mod joining;
 pub(crate) mod latency;
+pub(crate) mod links;
+pub(crate) mod recent;
 pub(crate) mod running;
 
 use std::collections::HashMap;
@@ -61,6 +63,9 @@ const RELOAD_TIMEOUT: Duration = Duration::from_mins(2);
 /// The capacity of the driver's queue, in messages.
 pub(crate) const QUEUE_CAPACITY: usize = 8_192;
 
+/// The name of the only target of a node without a config file.
+pub(crate) const SELF_CHECK: &str = "roundsman itself";
+
 /// The state that the driver publishes, and the queue for requests to it.
 #[derive(Debug)]
 pub struct NodeHandle {
@@ -102,12 +107,13 @@ pub struct NodeHandle {
     pub status_page: ArcSwap<StatusPage>,
     /// The sinks, windows, tokens and other config items that were created through the API.
     pub items: ArcSwap<items::ApiItems>,
-    /// What happened during each outage.
-    journal: Mutex<Journal>,
+    /// What happened during each outage, and how often that has changed.
+    journal: Mutex<(Journal, u64)>,
     /// The uptime history.
     pub history: HistoryHandle,
     pub(crate) heartbeats: Arc<Inbox>,
     pub(crate) latencies: Latencies,
+    pub(crate) peer_links: links::PeerLinks,
     pub(crate) applied: Applied,
     pub(crate) joining: ArcSwap<joining::Joining>,
     /// Only readers update it, so a node without readers does not count its targets.
@@ -301,13 +307,20 @@ impl NodeHandle {
     /// Adds a record to the journal, or deletes it.
     pub fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
         let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.set(id, record);
+        journal.0.set(id, record);
+        journal.1 += 1;
+    }
+
+    /// A number that changes with the journal.
+    pub(crate) fn journal_version(&self) -> u64 {
+        let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
+        journal.1
     }
 
     /// Returns a copy of the journal, so that a search does not block the driver.
     pub fn journal(&self) -> Journal {
         let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.clone()
+        journal.0.clone()
     }
 
     /// Creates the handle of an empty node.
@@ -341,6 +354,7 @@ impl NodeHandle {
             history: HistoryHandle::default(),
             heartbeats: Arc::default(),
             latencies: Latencies::default(),
+            peer_links: links::PeerLinks::default(),
             applied: Applied::default(),
             joining: ArcSwap::default(),
             census: Mutex::default(),

@@ -60,7 +60,8 @@ pub(super) async fn admit(
         }
         caller = caller.with(None);
     }
-    let viewer = Viewer { app, caller };
+    let path = request.uri().path().to_owned();
+    let viewer = Viewer { app, caller, path };
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
     let is_form = matches!(route, Route::Page(_)) && !is_read;
