@@ -2,7 +2,7 @@
 //!
 //! A *job* is the program, such as a cron job, that sends the heartbeats. `record.rs` is its replicated
 //! state, `job.rs` decides whether it is late, and `push_targets.rs` connects both to the node. The rules are
-//! in docs/guides/heartbeats.md. HTTP, cron syntax and time zones are outside this module.
+//! in docs/reference/heartbeats.md. HTTP, cron syntax and time zones are outside this module.
 
 mod job;
 mod record;

@@ -206,8 +206,12 @@ impl Node {
             Input::RecentResults(query, results) => {
                 let stats = (*results, self.explain(query.slot));
                 let cx = &mut self.shared.context();
-                self.outputs
-                    .extend(stats_requests::complete(cx, &self.verdicts, query, stats));
+                self.outputs.extend(stats_requests::complete(
+                    cx,
+                    (&self.verdicts, &self.push_targets),
+                    query,
+                    stats,
+                ));
             }
             Input::Post(to, bytes) => {
                 if let Some(peer) = cx.cluster.living(&to) {

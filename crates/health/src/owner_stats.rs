@@ -82,6 +82,8 @@ pub struct OwnerStats {
     /// Up to 64 nodes that are unable to own the target for now, because they cannot probe the target or
     /// other nodes have voted against their result.
     pub unable: Vec<Arc<str>>,
+    /// For a `push` target whose job has reported: the time since its last heartbeat.
+    pub heartbeat_age: Option<Duration>,
 }
 
 /// Why a target's owner statistics are unavailable.
@@ -135,6 +137,9 @@ impl OwnerStats {
         if let Some(tls) = tls_fallback {
             crate::codec::put_pair(&mut w, 15, &tls.version, &tls.cipher);
         }
+        if let Some(age) = self.heartbeat_age {
+            w.field_number(16, crate::clock::micros(age));
+        }
         w.finish()
     }
 
@@ -144,7 +149,7 @@ impl OwnerStats {
         let mut by: Option<Arc<str>> = None;
         let mut explanation = Explanation::default();
         let mut results = RecentResults::default();
-        let mut unable = Vec::new();
+        let (mut unable, mut heartbeat_age) = (Vec::new(), None);
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => by = Some(field.rest_text()?.into()),
@@ -170,6 +175,7 @@ impl OwnerStats {
                     results.tls_fallback = Some(Arc::new(TlsFallback { version, cipher }));
                 }
                 14 if unable.len() < UNABLE_MAX => unable.push(field.rest_text()?.into()),
+                16 => heartbeat_age = Some(Duration::from_micros(field.number()?)),
                 _ => {}
             }
         }
@@ -178,6 +184,7 @@ impl OwnerStats {
             explanation,
             results,
             unable,
+            heartbeat_age,
         })
     }
 }
@@ -320,6 +327,7 @@ pub(crate) mod tests {
                 })),
             },
             unable: vec!["n1".into(), "n7".into()],
+            heartbeat_age: Some(Duration::from_hours(30)),
         }
     }
 
@@ -341,6 +349,7 @@ pub(crate) mod tests {
             explanation: Explanation::default(),
             results: RecentResults::default(),
             unable: Vec::new(),
+            heartbeat_age: None,
         };
         assert_eq!(OwnerStats::decode(&sent.encode(Time(5)), Time(5)), Ok(sent));
     }

@@ -97,6 +97,12 @@ impl PushTargets {
         self.jobs.contains_key(target)
     }
 
+    /// The time since a target's last heartbeat, if there was one.
+    pub(crate) fn heartbeat_age(&self, cx: &Context<'_>, target: &str) -> Option<Duration> {
+        let job = self.jobs.get(target).filter(|it| it.record.last.is_some());
+        job.map(|job| job.age(self.clocks(cx)))
+    }
+
     pub(crate) fn is_push(&self, slot: Slot) -> bool {
         self.slots.contains(&slot)
     }

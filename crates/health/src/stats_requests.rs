@@ -14,6 +14,7 @@ use crate::cluster::{Cluster, Section, StatsRequest, StatsResponse};
 use crate::context::Context;
 use crate::input::{Output, Request, Requester, StatsQuery};
 use crate::owner_stats::{Explanation, Missing, OwnerStats, RecentResults};
+use crate::push_targets::PushTargets;
 use crate::verdicts::Verdicts;
 
 /// How long the owner has to respond.
@@ -201,7 +202,7 @@ impl StatsRequests {
 /// counters, and is `None` if the target is gone.
 pub(crate) fn complete(
     cx: &mut Context<'_>,
-    verdicts: &Verdicts,
+    (verdicts, jobs): (&Verdicts, &PushTargets),
     query: StatsQuery,
     (results, explanation): (RecentResults, Option<Explanation>),
 ) -> Option<Output> {
@@ -214,6 +215,7 @@ pub(crate) fn complete(
             .nodes(cx.row(query.slot).name())
             .cloned()
             .collect(),
+        heartbeat_age: jobs.heartbeat_age(cx, cx.row(query.slot).name()),
     });
     match query.requester {
         Requester::Here(request) => Some(Output::StatsResponse(

@@ -6,8 +6,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use base::Wall;
-use health::{Answer, Heartbeat, View};
+use health::{Answer, Heartbeat};
 use tokio::sync::oneshot::Sender;
 
 /// The heartbeats of each target in the order of their arrival.
@@ -17,8 +16,6 @@ type Waiting = HashMap<Arc<str>, Vec<(Heartbeat, Sender<Answer>)>>;
 #[derive(Debug, Default)]
 pub struct Inbox {
     waiting: Mutex<Waiting>,
-    /// When this process last accepted a heartbeat of each target. The node does not publish that time.
-    accepted: Mutex<HashMap<Arc<str>, Wall>>,
 }
 
 impl Inbox {
@@ -27,19 +24,6 @@ impl Inbox {
         let waiting = all.entry(target.into()).or_default();
         waiting.retain(|(old, reply)| old.is_well != heartbeat.is_well || !reply.is_closed());
         waiting.push((heartbeat, reply));
-    }
-
-    pub(crate) fn note_accepted(&self, view: &View, target: &str, at: Wall) {
-        let mut all = self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
-        all.insert(target.into(), at);
-        if all.len() > 2 * view.len() {
-            all.retain(|name, _| view.get(name).is_some());
-        }
-    }
-
-    pub(crate) fn last_accepted(&self, target: &str) -> Option<Wall> {
-        let all = self.accepted.lock().unwrap_or_else(PoisonError::into_inner);
-        all.get(target).copied()
     }
 
     /// Removes and returns all heartbeats.

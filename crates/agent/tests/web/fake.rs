@@ -385,6 +385,7 @@ impl Driver {
             explanation,
             results: handle.statistics.results(slot),
             unable: Vec::new(),
+            heartbeat_age: None,
         }))
     }
 }

@@ -45,7 +45,10 @@ impl Browser {
     }
 
     fn text(&mut self, selector: &str) -> String {
-        let text = self.eval(&format!("document.querySelector({}).innerText", json!(selector)));
+        let text = self.eval(&format!(
+            "document.querySelector({}).innerText",
+            json!(selector)
+        ));
         text.as_str().expect("text").to_owned()
     }
 
@@ -77,7 +80,9 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
 
     first.wait_log("/sign-in?code=");
     let log = first.log();
-    let link = log.split([' ', '"', '\n']).find(|it| it.contains("/sign-in?code="));
+    let link = log
+        .split([' ', '"', '\n'])
+        .find(|it| it.contains("/sign-in?code="));
     let link = link.expect("a link");
     browser.visit(&link[link.find("http").expect("a URL")..]);
     browser.until_text("header", "owner");
@@ -134,19 +139,29 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     second.wait("the node is dead", || second.members_in("dead").len() == 1);
     browser.open(&format!("{url}/incidents"));
     for text in [CAUSE, "503", "webhook"] {
-        browser.until(&format!("document.querySelector('#past').textContent.includes('{text}')"));
+        browser.until(&format!(
+            "document.querySelector('#past').textContent.includes('{text}')"
+        ));
     }
     assert_eq!(browser.eval(&send_heartbeat), true);
     is_up.store(false, Relaxed);
     second.wait("another node notifies", || hook.outages("shop").0 > 1);
     browser.go_to("/notifications");
-    assert!(!browser.eval("document.body.innerHTML").to_string().contains("secret-path"));
+    assert!(
+        !browser
+            .eval("document.body.innerHTML")
+            .to_string()
+            .contains("secret-path")
+    );
     assert_eq!(audit(&mut browser, &url), [""; 0]);
 
     browser.call("Network.clearBrowserCookies", json!({}));
     browser.open(&format!("{url}/status"));
     browser.until_text("main", "We are replacing a disk.");
-    assert!(!browser.text("main").contains("heartbeat"), "only the shop is public");
+    assert!(
+        !browser.text("main").contains("heartbeat"),
+        "only the shop is public"
+    );
     browser.open(&invitation);
     browser.follow("#accept");
     browser.until_text("header", "colleague");

@@ -9,6 +9,7 @@ use super::entry::RawEntry;
 use super::incident::assemble;
 use super::{Entry, Fact, Incident, RecordId};
 use crate::definition::split_zone;
+use crate::row::Row;
 use crate::status::State;
 use crate::view::View;
 
@@ -26,6 +27,8 @@ pub struct Selection {
     pub until: Option<Wall>,
     /// Only those that are listed after this one.
     pub after: Option<Cursor>,
+    /// Only those that have ended.
+    pub has_ended: bool,
     /// The most incidents to return.
     pub limit: usize,
 }
@@ -114,11 +117,21 @@ impl Journal {
                 end.or_insert(Wall(i64::MAX));
             }
         }
-        // An older release may have declared an outage, and written no entry.
-        let outages = view.rows(None).take_while(|_| view.counts().down > 0);
-        for row in outages.filter(|row| row.state() == State::Down) {
-            ends.entry((row.since(), row.name()))
-                .or_insert(Wall(i64::MAX));
+        let is_down = |row: &&Row| row.state() == State::Down;
+        if selection.has_ended {
+            // This saves assembling the ongoing incidents of a mass outage.
+            let since = |name| view.get(name).filter(is_down).map(Row::since);
+            ends.retain(|(began, name), end| end.0 < i64::MAX || since(*name) != Some(*began));
+        } else {
+            // An older release may have declared an outage, and written no entry.
+            for row in view
+                .rows(None)
+                .take_while(|_| view.counts().down > 0)
+                .filter(is_down)
+            {
+                ends.entry((row.since(), row.name()))
+                    .or_insert(Wall(i64::MAX));
+            }
         }
         let all = ends.into_iter().rev();
         let all = all.map(|((began, name), end)| ((began, split_zone(name).0), end));
@@ -148,6 +161,7 @@ impl Journal {
             let statuses = Vec::from_iter(rows.map(|row| (row.title(), row.status())));
             found.extend(assemble(entries, &statuses).into_iter().filter(|it| {
                 selection.includes((it.began, name), it.until())
+                    && (!selection.has_ended || it.ended.is_some())
                     && (selection.after.as_ref()).is_none_or(|after| it.cursor() < *after)
             }));
         }

@@ -218,6 +218,8 @@ pub(crate) struct TargetDetails {
     pub(crate) by: Result<String, Missing>,
     /// Nodes that are temporarily excluded from the ownership order.
     unable: Vec<Arc<str>>,
+    /// For a `push` target: the time since its last heartbeat.
+    pub(crate) heartbeat_age: Option<base::Duration>,
     /// Why the target is paused, if it is.
     paused_by: String,
     /// Reports of unresponsive members that may affect this target.
@@ -242,6 +244,7 @@ impl TargetDetails {
             recent: results.map_or_else(Vec::new, |results| results.recent.clone()),
             counters: owner_stats.map(|owner_stats| owner_stats.explanation),
             unable: owner_stats.map_or_else(Vec::new, |owner_stats| owner_stats.unable.clone()),
+            heartbeat_age: owner_stats.and_then(|owner_stats| owner_stats.heartbeat_age),
             paused_by: super::pauses::cause(&view, row),
             accusations: accusations(handle, row),
             by: match &result {

@@ -13,7 +13,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config_reader::text::parse_rfc3339;
 use health::journal::{Cursor, Incident, Journal, Observation, Selection};
-use health::{Overview, Reason, View, Vote};
+use health::{Reason, View, Vote};
 
 use super::access::Caller;
 use super::failure::failure;
@@ -42,6 +42,7 @@ fn selection(query: &Query) -> Result<Selection, Problem> {
         since: query.parse("since", expected, parse_rfc3339)?,
         until: query.parse("until", expected, parse_rfc3339)?,
         after: query.parse("after", "the value of 'next' in a response", parse_cursor)?,
+        has_ended: false,
         limit: (query.parse("limit", "a number from 1 to 1000", limit)?).unwrap_or(LIMIT),
     })
 }
@@ -67,7 +68,7 @@ pub(crate) async fn find(
     let overview = app.overview(Freshness::ThisView);
     let run = move || {
         let _permit = permit;
-        let (found, next) = search(&handle.journal(), &overview, selection, part);
+        let (found, next) = search(&handle.journal(), &overview.view, selection, part);
         let (view, now) = (&overview.view, handle.clock.wall());
         Incidents {
             next,
@@ -81,7 +82,7 @@ pub(crate) async fn find(
 /// Also returns the cursor of the next page.
 fn search(
     journal: &Journal,
-    overview: &Overview,
+    view: &View,
     mut selection: Selection,
     part: Part,
 ) -> (Vec<Incident>, Option<String>) {
@@ -89,21 +90,13 @@ fn search(
     match part {
         Part::All => {}
         Part::Ongoing => selection.since = Some(Wall(i64::MAX)),
-        // The journal cannot leave out ongoing incidents, so make room for them.
-        Part::Past => selection.limit += overview.outages().min(LIMIT_MAX),
+        Part::Past => selection.has_ended = true,
     }
     selection.limit += 1;
-    let mut found = journal.incidents(&overview.view, &selection);
-    let mut next = None;
-    if found.len() == selection.limit {
-        found.pop();
-        next = found.last().map(format_cursor);
-    }
-    found.retain(|it| part != Part::Past || it.ended.is_some());
-    if found.len() > limit {
-        found.truncate(limit);
-        next = found.last().map(format_cursor);
-    }
+    let mut found = journal.incidents(view, &selection);
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let next = found.last().filter(|_| has_more).map(format_cursor);
     (found, next)
 }
 

@@ -56,14 +56,10 @@ pub(super) async fn push(
     }
     match handle.heartbeat(&name, heartbeat).await {
         Ok(Answer::NotFound) => Err(Problem::no_target(&name)),
-        Ok(_) => {
-            let (view, now) = (handle.view.load(), handle.clock.wall());
-            handle.heartbeats.note_accepted(&view, &name, now);
-            Ok(Json(HeartbeatAccepted {
-                status: "heard".into(),
-                warnings,
-            }))
-        }
+        Ok(_) => Ok(Json(HeartbeatAccepted {
+            status: "heard".into(),
+            warnings,
+        })),
         Err(RequestError::Disk) => {
             let detail = "the heartbeat was accepted, but the store file cannot be written (disk full?), so a restart may lose it";
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))

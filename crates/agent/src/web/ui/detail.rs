@@ -114,7 +114,7 @@ pub(super) async fn show(
         @if let Some(push) = &push {
             div.columns {
                 (heartbeat::address(&viewer, &details.row, push, &headers))
-                div data-live="run" { (heartbeat::last_run(handle, details, push)) }
+                div data-live="run" { (heartbeat::last_run(details, push)) }
             }
         }
         div data-live="target" {

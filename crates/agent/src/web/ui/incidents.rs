@@ -97,6 +97,7 @@ fn read(query: &Query) -> Result<(Selection, Option<Part>), Problem> {
         // The field has no seconds, so it includes its whole minute.
         until: time("to")?.map(|at| Wall(at.0 + 59_999)),
         after: query.parse("after", "taken from a link of this page", parse_cursor)?,
+        has_ended: false,
         limit: PAGE,
     };
     Ok((selection, only))

@@ -7,8 +7,8 @@ use config::Role;
 use health::{Overview, Row, State};
 use maud::{Markup, html};
 
-use super::incidents::recent;
 use super::found::{Fleet, Found};
+use super::incidents::recent;
 use super::list::Shown;
 use super::options::{Column, ListOptions, Order};
 use super::{Viewer, bad_request, bulk, first_steps, groups, list, parts, wall};
@@ -23,7 +23,12 @@ const LATENCIES_MAX: usize = 1_000;
 const GROUPS_MAX: usize = 500;
 
 /// `GET /`.
-pub(super) async fn show(viewer: Viewer, Extension(cache): Extension<recent::Cache>, query: Query, headers: HeaderMap) -> Response {
+pub(super) async fn show(
+    viewer: Viewer,
+    Extension(cache): Extension<recent::Cache>,
+    query: Query,
+    headers: HeaderMap,
+) -> Response {
     let mut options = match ListOptions::read(query) {
         Ok(options) => options,
         Err(why) => return bad_request(&viewer, "Invalid query", &why),

@@ -8,7 +8,6 @@ use config_reader::text::{self, encode_segment, encode_target};
 use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
 use maud::{Markup, html};
 
-use crate::handle::NodeHandle;
 use crate::web::api::{TargetDetails, missing};
 use crate::web::ui::{Viewer, editor, format, parts};
 
@@ -56,7 +55,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
     }
 }
 
-pub(super) fn last_run(handle: &NodeHandle, details: &TargetDetails, push: &Push) -> Markup {
+pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
     let (row, reading, now) = (&details.row, &details.reading, details.wall);
     let is_waiting = row.awaits_first_heartbeat();
     let calendar = Calendar(config_reader::cron::runs_around);
@@ -64,8 +63,8 @@ pub(super) fn last_run(handle: &NodeHandle, details: &TargetDetails, push: &Push
         let wait = calendar.due_after(push, from)?.checked_add(push.grace)?;
         Some(Wall(from.0.checked_add(wait.as_millis().try_into().ok()?)?))
     };
-    let received = handle.heartbeats.last_accepted(row.name());
-    let received = received.filter(|_| !is_waiting);
+    let age = details.heartbeat_age.filter(|_| !is_waiting);
+    let received = age.and_then(|age| Some(Wall(now.0 - i64::try_from(age.as_millis()).ok()?)));
     let from = if is_waiting {
         Some(row.status.since)
     } else {
@@ -73,9 +72,6 @@ pub(super) fn last_run(handle: &NodeHandle, details: &TargetDetails, push: &Push
     };
     let due = from.and_then(deadline);
     let due = due.filter(|due| *due > now && row.state() != State::Paused);
-    // Another node may have received a later heartbeat.
-    let view = handle.view.load();
-    let is_shared = view.cluster_view().is_some_and(|it| it.members.len() > 1);
     let (result, took) = (reading.last.map(|it| it.result), reading.phases.total());
     let message = reading.detail.as_deref().filter(|_| !is_waiting);
     html! {
@@ -94,13 +90,13 @@ pub(super) fn last_run(handle: &NodeHandle, details: &TargetDetails, push: &Push
             dl {
                 @if let Some(message) = message { dt { "Message" } dd.lines { (message) } }
                 @if let Some(at) = received {
-                    dt { @if is_shared { "Received by this node" } @else { "Received" } }
+                    dt { "Received" }
                     dd { (parts::moment(at)) " " span.quiet { "(" (parts::ago(at, now)) " ago)" } }
                 }
                 @if took > Duration::ZERO { dt { "Duration" } dd { @if took < Duration::from_mins(1) { (text::latency(took)) } @else { (format::span(took)) } } }
                 @if let Some(due) = due {
                     dt { "Next deadline" }
-                    dd { (parts::moment(due)) " " span data-zone { "UTC" } @if is_shared && !is_waiting { " or later" } }
+                    dd { (parts::moment(due)) " " span data-zone { "UTC" } }
                 }
             }
         }

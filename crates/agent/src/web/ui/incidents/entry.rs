@@ -83,7 +83,8 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
                     (facts("Later", later))
                     (facts("Notified", notified))
                     // The outage of one zone is notified as a warning, which the journal does not record.
-                    @if it.notifications.is_empty() && it.zone.is_none() {
+                    // Nor did it record the notifications of an incident that is known only from a status.
+                    @if it.notifications.is_empty() && it.zone.is_none() && it.observations.iter().any(|seen| seen.node.is_some()) {
                         dt { "Notified" } dd { @if is_ongoing { "Nobody so far" } @else { "Nobody" } }
                     }
                     (facts("Acknowledged", acknowledged))

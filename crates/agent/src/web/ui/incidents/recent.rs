@@ -28,7 +28,10 @@ async fn load(viewer: &Viewer, cache: &Cache) -> Arc<[Incident]> {
     let (app, handle) = (&viewer.app, &viewer.app.handle);
     let mut cached = cache.0.lock().await;
     let (version, start) = (handle.journal_version(), handle.clock.now());
-    let selection = Selection { limit: SHOWN, ..Selection::default() };
+    let selection = Selection {
+        limit: SHOWN,
+        ..Selection::default()
+    };
     // All viewers share the result, so it is that of a visitor, without excerpts.
     if version != cached.1
         && start >= cached.2
