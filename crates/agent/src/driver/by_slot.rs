@@ -14,10 +14,6 @@ impl<T> Default for BySlot<T> {
 }
 
 impl<T> BySlot<T> {
-    pub(super) fn get(&self, slot: Slot) -> Option<&T> {
-        self.0.get(slot.index())?.as_deref()
-    }
-
     pub(super) fn get_mut(&mut self, slot: Slot) -> Option<&mut T> {
         self.0.get_mut(slot.index())?.as_deref_mut()
     }
