@@ -192,7 +192,7 @@ fn act_as_a_new_user(access: Access) {
     browser.set_screen(1100, 900, "light");
     browser.open(&format!("{url}/"));
     browser.until_text("main", "No targets yet");
-    browser.follow("main a.primary");
+    browser.follow("#first-steps a");
     browser.until_text("main", "roundsman sign-in");
     browser.screenshot(&artifacts().join("new-user-token.png"));
 
