@@ -248,7 +248,8 @@ fn act_as_a_new_user(access: Access) {
     browser.until_text(".notes", "Silenced by ann until ");
     browser.screenshot(&artifacts().join("new-user-silence.png"));
 
-    browser.follow("header a[href$='/notices']");
+    browser.follow(".bar a[href$='/page']");
+    browser.follow("main a[href$='/notices']");
     browser.fill("#title", "Checkout is <b>unavailable");
     browser.fill("#text", "We are replacing a disk.");
     browser.click("input[name='service:Web shop']");
