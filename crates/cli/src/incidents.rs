@@ -140,7 +140,9 @@ fn details(it: &Incident) -> Vec<String> {
         let times = std::iter::once(at).chain(std::iter::repeat(""));
         lines.extend((times.zip(texts)).map(|(at, text)| format!("  {at:24}  {text}")));
     }
-    if it.notifications.is_empty() && it.zone.is_none() {
+    // The notifications of one zone, or of an incident that is known only from a status, are not recorded.
+    let is_recorded = it.zone.is_none() && it.observations.iter().any(|seen| seen.node.is_some());
+    if it.notifications.is_empty() && is_recorded {
         lines.push("  nobody was notified".to_owned());
     }
     if let Some(excerpt) = &it.excerpt {

@@ -711,7 +711,7 @@ impl Cluster {
             release: self.release_of(m.id),
             file: self.is_file_in_effect(m.id, sections),
         });
-        let remembered = self.peers.remembered().map(|other| MemberView {
+        let remembered = self.peers.remembered().map(|(id, other)| MemberView {
             id: NodeId(0),
             name: Arc::clone(&other.name),
             address: other.address,
@@ -722,7 +722,7 @@ impl Cluster {
             is_draining: false,
             owned: 0,
             wire: 0,
-            release: "".into(),
+            release: self.release_of(*id),
             file: None,
         });
         let mut member_views: Vec<MemberView> = members.chain(remembered).collect();

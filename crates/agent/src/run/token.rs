@@ -115,7 +115,16 @@ async fn announce(handle: &NodeHandle) {
         return;
     };
     wait_for_turn(handle).await;
-    let token = for_browsers(handle, token).await;
+    // A node that is alone may join a cluster later, and its `owner` would end that cluster's sessions.
+    let is_alive = |it: &&health::MemberView| it.state == "alive";
+    let view = handle.view.load_full();
+    let token = match view
+        .cluster_view()
+        .is_some_and(|it| it.members.iter().filter(is_alive).count() > 1)
+    {
+        true => for_browsers(handle, token).await,
+        false => owner(handle).unwrap_or(token),
+    };
     let url = links::issue(handle, &token, Kind::SignIn, &HeaderMap::new()).url;
     // The message is named so that it comes last, and the link has a line of its own.
     tracing::info!(

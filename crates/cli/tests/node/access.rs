@@ -234,6 +234,19 @@ fn a_logged_link_works_on_any_node_until_owner_is_revoked() {
 }
 
 #[test]
+fn a_token_can_be_created_after_a_restart_while_a_peer_is_dead() {
+    let [mut a, mut b] = pair();
+    logged_link(&a);
+    logged_link(&b);
+    create(&a, "ben");
+    b.kill();
+    a.kill();
+    a.boot();
+    let token = create(&a, "cy");
+    assert!(may_read(&a, &token));
+}
+
+#[test]
 fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
     let [a, b] = pair();
     let token = create(&a, "ben");

@@ -155,6 +155,34 @@ fn the_file_overrides_the_api_while_it_has_the_item() {
 }
 
 #[test]
+fn deleting_several_targets_at_once_removes_each_from_the_status_page() {
+    let (node, names) = (Node::start("targets: []"), ["a", "b", "c", "kept"]);
+    for name in names {
+        node.create(name, r#"{"push": "1h"}"#);
+    }
+    assert_eq!(
+        put(&node, "/v1/status-page", &json!({ "targets": names })),
+        201
+    );
+    let form = "target%3Aa=on&target%3Ab=on&target%3Ac=on";
+    let page = node.send("POST", "/selection/delete", form).text;
+    let digest = page
+        .split_once("name=\"confirmed\" value=\"")
+        .expect(&page)
+        .1;
+    let digest = digest.split('"').next().unwrap();
+    node.send(
+        "POST",
+        "/selection/delete",
+        &format!("{form}&confirmed={digest}"),
+    );
+    assert_eq!(
+        node.get("/v1/status-page")["settings"]["targets"],
+        json!(["kept"])
+    );
+}
+
+#[test]
 fn pauses_are_listed_and_can_be_resumed() {
     let node = Node::start(
         "targets: [{ name: a, push: 1h }, { name: b, push: 1h, labels: { team: db } }]",

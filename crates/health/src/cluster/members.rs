@@ -409,7 +409,7 @@ impl Cluster {
         let unseen = self
             .peers
             .remembered()
-            .map(|it| (&it.name, it.zone.as_ref()));
+            .map(|(_, it)| (&it.name, it.zone.as_ref()));
         dead.chain(unseen)
             .filter(|(name, _)| self.living(name).is_none())
     }
@@ -436,7 +436,7 @@ impl Cluster {
     /// Whether a member has this name, even one that is dead or has left.
     pub(crate) fn is_known(&self, name: &str) -> bool {
         self.membership.members().any(|it| *it.name == *name)
-            || self.peers.remembered().any(|it| *it.name == *name)
+            || self.peers.remembered().any(|(_, it)| *it.name == *name)
     }
 
     /// When a member's last packet arrived, or else when this node started.

@@ -428,8 +428,8 @@ impl Peers {
     }
 
     /// Names and addresses of the remembered members not seen since boot.
-    pub(super) fn remembered(&self) -> impl Iterator<Item = &StoredMember> {
-        self.remembered.values()
+    pub(super) fn remembered(&self) -> impl Iterator<Item = (&NodeId, &StoredMember)> {
+        self.remembered.iter()
     }
 
     pub(super) fn forget(&mut self, name: &str) -> Vec<NodeId> {

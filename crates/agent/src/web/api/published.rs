@@ -26,7 +26,7 @@ fn label<'a>(row: &'a Row, name: &str) -> Option<&'a str> {
 }
 
 /// The page's settings from the API, if they list `target`.
-pub(super) fn listing(handle: &NodeHandle, target: &str) -> Option<Arc<StatusPage>> {
+pub(crate) fn listing(handle: &NodeHandle, target: &str) -> Option<Arc<StatusPage>> {
     match &handle.items.load().get(STATUS_PAGE, PAGE)?.resolved {
         Some(Ok(Resolved::Page(page))) if page.targets.contains_key(target) => {
             Some(Arc::clone(page))

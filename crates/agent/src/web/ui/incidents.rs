@@ -34,9 +34,10 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         true => find(&viewer.app, &viewer.caller, selection.clone(), part).await,
         false => Ok(Incidents::default()),
     };
-    let (ongoing, past) = match tokio::try_join!(search(Part::Ongoing), search(Part::Past)) {
-        Ok(found) => found,
-        Err(why) => return viewer.error(&why),
+    // One after the other, so that this page leaves a permit for the searches of other pages.
+    let (ongoing, past) = match (search(Part::Ongoing).await, search(Part::Past).await) {
+        (Ok(ongoing), Ok(past)) => (ongoing, past),
+        (Err(why), _) | (_, Err(why)) => return viewer.error(&why),
     };
     let now = viewer.app.handle.clock.wall();
     let card = |id: &str, title: &str, found: &Incidents| {

@@ -107,13 +107,20 @@ impl Action {
     ) {
         // One action at a time, so that the writes cannot fill the driver's queue.
         let _editing = viewer.app.editing.lock().await;
-        let mut writes = JoinSet::new();
+        let (mut writes, mut results) = (JoinSet::new(), Vec::new());
         for batch in self.batches(&names) {
             let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
             let batch = batch.to_vec();
-            writes.spawn(async move { (self.write(&handle, &batch, duration, &by).await, batch) });
+            // Each of these rewrites the status page's settings, so they must not overlap.
+            let is_listed = self == Self::Delete
+                && crate::web::api::published::listing(&handle, &batch[0]).is_some();
+            let write = async move { (self.write(&handle, &batch, duration, &by).await, batch) };
+            match is_listed {
+                true => results.push(write.await),
+                false => drop(writes.spawn(write)),
+            }
         }
-        for (result, batch) in writes.join_all().await {
+        for (result, batch) in results.into_iter().chain(writes.join_all().await) {
             match result {
                 Ok(()) => report.done += batch.len(),
                 Err(why) => batch.iter().for_each(|it| report.skip(it, why.detail())),

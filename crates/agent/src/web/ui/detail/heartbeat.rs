@@ -70,7 +70,12 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
     } else {
         received
     };
-    let due = from.and_then(deadline);
+    let resumed = row
+        .status
+        .recent
+        .iter()
+        .rfind(|it| it.from == State::Paused);
+    let due = from.max(resumed.map(|it| it.at)).and_then(deadline);
     let due = due.filter(|due| *due > now && row.state() != State::Paused);
     let (result, took) = (reading.last.map(|it| it.result), reading.phases.total());
     let message = reading.detail.as_deref().filter(|_| !is_waiting);

@@ -9,6 +9,7 @@ use maud::{Markup, html};
 use tokio::sync::Mutex;
 
 use super::entry::wall;
+use crate::web::api::AppState;
 use crate::web::api::access::Caller;
 use crate::web::api::incidents::{Part, find};
 use crate::web::api::zones::zone_title;
@@ -24,8 +25,8 @@ pub(in crate::web::ui) struct Cache(Arc<Mutex<Found>>);
 
 type Found = (Arc<[Incident]>, u64, Time);
 
-async fn load(viewer: &Viewer, cache: &Cache) -> Arc<[Incident]> {
-    let (app, handle) = (&viewer.app, &viewer.app.handle);
+async fn load(app: Arc<AppState>, cache: Cache) -> Arc<[Incident]> {
+    let handle = &app.handle;
     let mut cached = cache.0.lock().await;
     let (version, start) = (handle.journal_version(), handle.clock.now());
     let selection = Selection {
@@ -35,7 +36,7 @@ async fn load(viewer: &Viewer, cache: &Cache) -> Arc<[Incident]> {
     // All viewers share the result, so it is that of a visitor, without excerpts.
     if version != cached.1
         && start >= cached.2
-        && let Ok(found) = find(app, &Caller::default(), selection, Part::Past).await
+        && let Ok(found) = find(&app, &Caller::default(), selection, Part::Past).await
     {
         let next = start + handle.clock.now().since(start) * REUSE;
         *cached = (found.items.into(), version, next);
@@ -44,7 +45,12 @@ async fn load(viewer: &Viewer, cache: &Cache) -> Arc<[Incident]> {
 }
 
 pub(in crate::web::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
-    let (incidents, now) = (load(viewer, cache).await, viewer.app.handle.clock.wall());
+    // The task fills the cache even if the browser abandons this request.
+    let incidents = tokio::spawn(load(Arc::clone(&viewer.app), cache.clone())).await;
+    let (incidents, now) = (
+        incidents.unwrap_or_default(),
+        viewer.app.handle.clock.wall(),
+    );
     html! {
         div #recent-incidents data-live="recent-incidents" {
             @if !incidents.is_empty() {

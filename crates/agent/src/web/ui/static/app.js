@@ -103,6 +103,7 @@ async function refresh() {
     if (hasFailed) markTitle("(offline) ");
     hasFailed = true;
   } finally {
+    if (asking === mine) asking = null;
     tick();
   }
 }
@@ -150,7 +151,9 @@ function burst() {
   isPlanned = true;
   setTimeout(() => {
     isPlanned = false;
-    refresh();
+    // During a mass outage, aborting each slow fetch would never let one finish.
+    if (asking) burst();
+    else refresh();
   }, DEBOUNCE);
 }
 
