@@ -149,6 +149,8 @@ pub(super) fn assemble(entries: Vec<Entry>, statuses: &[(Arc<str>, Status)]) -> 
 struct Run {
     incident: Incident,
     numbers: (u32, u32),
+    /// The start according to the latest entry. All entries with that start belong to the same incident.
+    outage: Wall,
 }
 
 impl Run {
@@ -165,14 +167,18 @@ impl Run {
             acknowledgements: Vec::new(),
         };
         let numbers = (entry.number, entry.number);
-        Self { incident, numbers }
+        Self {
+            incident,
+            numbers,
+            outage: entry.outage,
+        }
     }
 
     /// Writers may disagree about an outage's start: across a partition, or once a status has dropped it.
     /// Numbers alone do not suffice either, because a target that is created again restarts them.
     fn includes(&self, entry: &Entry) -> bool {
         let (first, last) = self.numbers;
-        entry.outage == self.incident.began
+        entry.outage == self.outage
             || match self.incident.ended {
                 None => (first..=last.saturating_add(1)).contains(&entry.number),
                 Some((end, _)) => (first..=last).contains(&entry.number) && entry.outage <= end,
@@ -181,7 +187,7 @@ impl Run {
 
     fn add(&mut self, entry: Entry) {
         let (incident, is_last) = (&mut self.incident, entry.number >= self.numbers.1);
-        self.numbers.1 = self.numbers.1.max(entry.number);
+        (self.numbers.1, self.outage) = (self.numbers.1.max(entry.number), entry.outage);
         match entry.fact {
             Fact::Failing(seen) => {
                 incident.ended.take_if(|_| is_last);
