@@ -8,6 +8,8 @@ mod alerts;
 mod config;
 mod faults;
 mod independence;
+mod items;
+mod journal;
 mod limits;
 mod links;
 mod pairing;
@@ -62,9 +64,12 @@ pub enum Invariant {
     Independence,
     /// Group F: targets appear and disappear only as the operator specified.
     OperatorOwnsConfig,
+    /// Group F: sinks, maintenance windows and other items from the API appear, change and disappear only as
+    /// the operator specified.
+    OperatorOwnsItems,
     /// Group G: the traffic between nodes is at most a fixed multiple of the size of the changed data.
     BoundedTraffic,
-    /// Group G: connected nodes soon show the same targets in the same states.
+    /// Group G: connected nodes soon show the same items, and the same targets in the same states.
     Convergence,
 
     /// A sink receives alerts only about targets that it matches and that are not silenced.
@@ -85,6 +90,10 @@ pub enum Invariant {
     HonestAge,
     /// The event stream and the state history lose no transition, even across a restart.
     CompleteHistory,
+    /// All nodes list the same incidents. Each outage in an event stream has one, with its start, end and reason.
+    CompleteIncidents,
+    /// An incident lists only an outage that occurred and notifications that arrived, and ends with its outage.
+    HonestIncidents,
     /// A read that passes the version token from a write's response never returns data older than that write.
     ReadYourWrites,
     /// The time between two checks of a target is at most its interval plus the time to detect a dead node.
@@ -142,7 +151,7 @@ fn seconds(at: Time) -> String {
 /// A function that checks some invariants on a finished run, and adds what it finds to `Violations`.
 type Checker = fn(&Truth<'_>, &mut Violations);
 
-const CHECKERS: [Checker; 22] = [
+const CHECKERS: [Checker; 25] = [
     alerts::no_silence,
     alerts::no_false_page,
     alerts::routing,
@@ -158,6 +167,9 @@ const CHECKERS: [Checker; 22] = [
     config::operator_owns_config,
     config::replication,
     config::read_your_writes,
+    items::items,
+    journal::complete_incidents,
+    journal::honest_incidents,
     streams::no_invented_transition,
     streams::complete_history,
     schedule::none_unchecked,

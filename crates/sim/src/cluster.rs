@@ -10,6 +10,8 @@ mod config;
 mod cost;
 mod defects;
 mod history;
+mod items;
+mod journal;
 mod machine;
 mod network;
 mod operator;
@@ -83,6 +85,7 @@ impl Cluster {
         };
         let node = NodeRecord {
             statuses: vec![Series::default(); polled],
+            items: vec![Series::default(); env.items.len()],
             ..NodeRecord::default()
         };
         let mut cluster = Self {
@@ -164,10 +167,13 @@ impl Cluster {
     #[must_use]
     pub fn run(mut self) -> Record {
         let end = self.env.end();
+        self.run_until(end - journal::READ_AGAIN_AFTER);
+        (0..self.machines.len()).for_each(|node| self.read_incidents(node));
         self.run_until(end - history::READ_TIME);
         (0..self.machines.len()).for_each(|node| self.read_uptime(node));
         self.run_until(end);
         (0..self.machines.len()).for_each(|node| self.read_final_state(node));
+        (0..self.machines.len()).for_each(|node| self.read_incidents(node));
         self.record
     }
 

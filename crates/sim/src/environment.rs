@@ -4,13 +4,15 @@
 //! know what really happened. Sites, nodes, targets and sinks are identified by their indexes. This module
 //! does not depend on the product's code.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use base::{Duration, Time};
 
-use crate::scenario::{Access, Action, Names, Node, Scenario, Site, Step, Subject, Target};
+use crate::scenario::{
+    Access, Action, ItemKind, Names, Node, Scenario, Site, Step, Subject, Target,
+};
 
 /// A scenario in which the names of sites, nodes, targets and sinks are resolved to indexes.
 #[derive(Debug)]
@@ -25,12 +27,14 @@ pub struct Environment {
     pub targets: Vec<Server>,
     /// The site of each sink.
     pub sink_sites: Vec<usize>,
+    /// The kind and the name of every config item that a step writes through the API, sorted.
+    pub items: Vec<(ItemKind, String)>,
     /// The steps, in the order in which they begin.
     pub effects: Vec<Effect>,
     by_name: BTreeMap<Arc<str>, usize>,
     /// The steps that affect each site, node, target or sink, as indexes in `effects`. Indexed first by the
     /// kind of [`Subject`], and then by the index of the site, node, target or sink.
-    effects_on: [Vec<Vec<usize>>; 4],
+    effects_on: [Vec<Vec<usize>>; 5],
 }
 
 /// The server or job behind a target's name, which stays the same when the target's definition changes.
@@ -96,6 +100,19 @@ fn positions<'a>(selected: &Names, names: impl Iterator<Item = &'a String>) -> V
     found.map(|(index, _)| index).collect()
 }
 
+/// A sink must be declared, because it has settings. Other items need only a step.
+fn items(scenario: &Scenario) -> Vec<(ItemKind, String)> {
+    let sinks = scenario.sinks.iter().filter(|it| it.api);
+    let mut all = BTreeSet::from_iter(sinks.map(|it| (ItemKind::Sink, it.name.clone())));
+    for step in &scenario.steps {
+        if let Some(kind @ (ItemKind::Window | ItemKind::Opaque)) = step.action.item_kind() {
+            let names = step.on.iter().filter(|name| !name.ends_with('*'));
+            all.extend(names.map(|name| (kind, name.to_owned())));
+        }
+    }
+    all.into_iter().collect()
+}
+
 impl Environment {
     /// Resolves a scenario. A step may name something that does not exist, and then does nothing.
     ///
@@ -140,6 +157,7 @@ impl Environment {
             scenario: scenario.clone(),
             nodes: nodes.collect(),
             sink_sites: scenario.sinks.iter().map(|it| site(&it.site)).collect(),
+            items: items(scenario),
             sites,
             targets,
             by_name,
@@ -152,7 +170,13 @@ impl Environment {
 
     fn resolve_steps(&mut self) {
         let (sites, sinks) = (self.sites.len(), self.sink_sites.len());
-        let counts = [sites, self.nodes.len(), self.targets.len(), sinks];
+        let counts = [
+            sites,
+            self.nodes.len(),
+            self.targets.len(),
+            sinks,
+            self.items.len(),
+        ];
         self.effects_on = counts.map(|count| vec![Vec::new(); count]);
         let mut steps = self.scenario.steps.clone();
         steps.sort_by_key(|step| step.at);
@@ -163,6 +187,11 @@ impl Environment {
                 Subject::Node => self.nodes_named(on),
                 Subject::Target => self.targets_named(on),
                 Subject::Sink => positions(on, self.scenario.sinks.iter().map(|it| &it.name)),
+                Subject::Item => {
+                    let mut named = positions(on, self.items.iter().map(|it| &it.1));
+                    named.retain(|&item| Some(self.items[item].0) == step.action.item_kind());
+                    named
+                }
             };
             for &index in &on {
                 self.effects_on[subject as usize][index].push(self.effects.len());
@@ -225,6 +254,14 @@ impl Environment {
     pub fn node(&self, name: &str) -> Option<usize> {
         let name = name.trim_end_matches('+');
         self.nodes.iter().position(|(node, _)| node.name == name)
+    }
+
+    /// The item that defines a sink; `None` if the sink is in the config file.
+    #[must_use]
+    pub fn item_of(&self, sink: usize) -> Option<usize> {
+        let name = &self.scenario.sinks[sink].name;
+        let mut items = self.items.iter();
+        items.position(|it| it.0 == ItemKind::Sink && it.1 == *name)
     }
 
     /// Every edition of a target, that is, every version of its definition.

@@ -6,6 +6,7 @@
 
 mod deployment;
 mod faults;
+mod items;
 
 use base::{Duration, Rng};
 
@@ -86,6 +87,7 @@ impl Draw {
     }
 
     fn finish(mut self) -> Scenario {
+        self.items();
         self.scenario.steps.sort_by_key(|step| step.at);
         self.scenario
     }

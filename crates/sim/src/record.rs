@@ -56,6 +56,11 @@ pub struct NodeRecord {
     pub failing_sinks: Series<BTreeSet<usize>>,
     /// The silences that `/v1/alerts` listed, as indexes in [`Record::writes`].
     pub silences: Series<BTreeSet<usize>>,
+    /// For each item in [`crate::Environment::items`], the version that the API showed. A version is
+    /// identified by the step that wrote it, as an index in [`crate::Environment::effects`].
+    pub items: Vec<Series<Option<usize>>>,
+    /// The incidents of each target in `/v1/incidents`, read shortly before the end and at the end.
+    pub incidents: Series<BTreeMap<usize, Vec<StoredIncident>>>,
     /// The times at which the node logged that its config file is not in effect.
     pub file_conflicts: Vec<Time>,
     /// The uptime of each target at the end of the run.
@@ -189,12 +194,29 @@ pub struct Event {
     pub to: Option<State>,
     /// Whether the previous state was `down`.
     pub was_down: bool,
+    /// A number that identifies the reason for the new state.
+    pub reason: u32,
     /// The number of the transition.
     pub number: u32,
     /// The transition's timestamp in milliseconds, which is the same on all nodes.
     pub stamp: i64,
     /// The event's position in the node's event stream.
     pub position: u64,
+}
+
+/// An entry of `/v1/incidents`. Its timestamps are in the unit of [`Event::stamp`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredIncident {
+    /// Set if only the checks from this zone failed.
+    pub zone: Option<Arc<str>>,
+    /// Its start.
+    pub began: i64,
+    /// Its end, with `recovered`, `paused`, `deleted` or `unknown`. It is `None` while the incident lasts.
+    pub ended: Option<(i64, &'static str)>,
+    /// The first reason and each later one, as in [`Event::reason`].
+    pub reasons: Vec<(i64, u32)>,
+    /// The notifications, each with its timestamp, its sink and whether it was a recovery.
+    pub notifications: Vec<(i64, usize, bool)>,
 }
 
 /// An API response that gives the age of a target's status, as the time of the target's last check.
@@ -277,7 +299,7 @@ pub struct Alert {
     pub end: Option<&'static str>,
 }
 
-/// A request that changes one target through the API.
+/// A request that changes one target or one item through the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
     /// When it was sent.
@@ -286,7 +308,7 @@ pub struct Write {
     pub node: usize,
     /// The scenario step that made the request, as an index in [`crate::Environment::effects`].
     pub effect: usize,
-    /// The target.
+    /// The target, or the item if that is the subject of the step.
     pub target: usize,
     /// The version of the target's definition that the request replaces, as the node showed it just before.
     pub replaced: Option<u32>,

@@ -8,7 +8,7 @@ mod text;
 use base::Duration;
 use serde::{Deserialize, Serialize};
 
-pub use action::{Action, Subject};
+pub use action::{Action, ItemKind, Subject};
 pub use text::{ParseError, parse_all};
 
 /// The end time (`Step::until`) of a step that never ends.
@@ -32,7 +32,7 @@ pub struct Scenario {
     pub nodes: Vec<Node>,
     /// The targets. Entries with the same name are successive versions (editions) of one target's definition.
     pub targets: Vec<Target>,
-    /// The sinks in every node's config.
+    /// The sinks in every node's config, and those that steps create through the API.
     pub sinks: Vec<Sink>,
     /// Faults, outages and operators' actions.
     pub steps: Vec<Step>,
@@ -312,6 +312,8 @@ pub enum DownIf {
 pub struct Sink {
     /// The sink's name.
     pub name: String,
+    /// If true, the sink is in no config file, and exists only after [`Action::PutSink`].
+    pub api: bool,
     /// The name of the sink's site.
     pub site: String,
     /// Whether only the nodes of the sink's site can reach the sink.
@@ -338,7 +340,7 @@ pub struct Step {
     pub until: Duration,
     /// What happens.
     pub action: Action,
-    /// The sites, nodes, targets or sinks that the step acts on; see [`Action::subject`].
+    /// The sites, nodes, targets, sinks or items that the step acts on; see [`Action::subject`].
     pub on: Names,
     /// The nodes involved besides `on`, such as those that a target refuses. Empty means all nodes.
     pub by: Names,

@@ -41,14 +41,14 @@ impl Truth<'_> {
         bridges.collect::<Spans>() | spans
     }
 
-    /// Returns the times when the node runs and the sink would accept a request from the node.
+    /// Returns the times when the node runs and has the sink, which would accept a request from the node.
     pub(super) fn reaches(&self, node: usize, sink: usize) -> Spans {
         let faults = [Action::SinkDown, Action::SinkHang, Action::Throttle];
         self.when(Some((Subject::Sink, sink)), |moment, at| {
             moment.sides[node].is_some()
                 && self.env.path_to_sink(node, sink, at) == Path::CLEAR
                 && self.env.meets(&faults, sink, node, at).is_none()
-        })
+        }) & &self.has_sink(node, sink)
     }
 
     /// Returns the times when all running nodes that may check the target lack file descriptors.
@@ -62,9 +62,10 @@ impl Truth<'_> {
         self.during(|it| it == Action::NoDescriptors) - &has_some
     }
 
+    /// Returns the times when the sink fails, or is not the same on all nodes.
     pub(super) fn sink_faults(&self, sink: usize) -> Spans {
         let effects = self.env.effects_on(Subject::Sink, sink);
-        effects.map(|it| (it.from, it.until)).collect()
+        Spans::from_iter(effects.map(|it| (it.from, it.until))) | &self.sink_changes(sink)
     }
 
     /// Returns the times when the sink rejects alerts about the target `name`. `action` is `RejectProblems`
@@ -200,7 +201,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
         {
             let settings = &truth.env.scenario.sinks[sink];
             let limit = truth.limit(target) + settings.after;
-            let silenced = truth.spans(Action::Silence, target);
+            let silenced = truth.muted(sink, target);
             let rejected = truth.rejects(Action::RejectProblems, sink, name);
             let covered = covered(truth, &incidents, sink, target);
             let zone = zone_is_notified(&incidents, sink, edition);
@@ -219,6 +220,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 // undefined. So require no alert in the last 250 ms in which the node lists the target.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &silenced - &removed;
+                let listed = listed & &truth.has_sink(node, sink);
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
                 let down = sees(Verdict::Down) | &can_pass.complement();
                 let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
@@ -336,7 +338,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
         let limit = target.map_or(LIMIT, |it| truth.limit(it))
             + truth.env.scenario.sinks[request.sink].after;
         let silenced = target
-            .map(|it| truth.spans(Action::Silence, it))
+            .map(|it| truth.muted(request.sink, it))
             .unwrap_or_default();
         let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
         // A warning, such as `TargetSlow`, ends only when a check passes. A node may therefore send an old
@@ -453,10 +455,21 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
             .env
             .editions(target)
             .any(|it| truth.matches(request.sink, target, it));
+        // The request may have been on its way for a moment.
+        let is_known = |times: Spans| {
+            let times = (times & &truth.runs[request.node]).held(SECOND);
+            times.contains(request.at)
+        };
+        let is_matched = is_matched
+            && !is_known(truth.has_sink(request.node, request.sink).complement())
+            && !is_known(truth.excludes(request.node, request.sink, target));
+        let is_in_window = is_known(
+            truth.in_window(request.node, target) - &truth.wrong_clocks().recently(SECOND * 2),
+        );
         let is_silenced = silences(truth).any(|(index, _, in_effect)| {
             truth.record.writes[index].target == target && in_effect.contains(request.at)
         });
-        if !is_matched || is_silenced {
+        if !is_matched || is_silenced || is_in_window {
             let why = if is_matched {
                 "it is silenced"
             } else {

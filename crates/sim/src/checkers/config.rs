@@ -189,8 +189,26 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Checks that each target matches the last acknowledged API write to it. Skips a write that was concurrent
-/// with an earlier one, because either may win.
+/// Returns each of the API writes to one target or item, with the times when all nodes must show it. Skips a
+/// write that was concurrent with an earlier one, because either may win.
+pub(super) fn binding<'a>(truth: &Truth<'_>, writes: &[&'a Write]) -> Vec<(&'a Write, Spans)> {
+    let synced = truth.whole.held(SECOND * 10 + truth.transfer_time());
+    let always = rolled_out(truth, &Spans::since(Time::ZERO));
+    let binding = |(nth, &write): (usize, &&'a Write)| {
+        let follows = |earlier: &&Write| {
+            synced.meets(earlier.at + SECOND * 10, write.at) && earlier.at + SECOND * 10 < write.at
+        };
+        let at = write
+            .acknowledged
+            .filter(|&at| writes[..nth].iter().all(follows) && truth.survives(at))?;
+        let until = writes.get(nth + 1).map_or(NEVER, |next| next.at);
+        let times = Spans::from_iter([(at, until)]).held(ROLLOUT + truth.transfer_time());
+        Some((write, times & &always))
+    };
+    writes.iter().enumerate().filter_map(binding).collect()
+}
+
+/// Checks that each target matches the last acknowledged API write to it.
 fn writes_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
     let step = |write: &Write| &truth.env.effects[write.effect].step;
     let mut by_target = vec![Vec::new(); truth.env.targets.len()];
@@ -200,23 +218,8 @@ fn writes_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
         .iter()
         .filter(|it| matches!(step(it).action, Action::Put | Action::Delete));
     writes.for_each(|write| by_target[write.target].push(write));
-    let synced = truth.whole.held(SECOND * 10 + truth.transfer_time());
-    let always = rolled_out(truth, &Spans::since(Time::ZERO));
-    for writes in by_target {
-        for (nth, write) in writes.iter().enumerate() {
-            let follows = |earlier: &&Write| {
-                synced.meets(earlier.at + SECOND * 10, write.at)
-                    && earlier.at + SECOND * 10 < write.at
-            };
-            let Some(at) = write
-                .acknowledged
-                .filter(|&at| writes[..nth].iter().all(follows) && truth.survives(at))
-            else {
-                continue;
-            };
-            let until = writes.get(nth + 1).map_or(NEVER, |next| next.at);
-            let times =
-                Spans::from_iter([(at, until)]).held(ROLLOUT + truth.transfer_time()) & &always;
+    for writes in by_target.iter().filter(|it| !it.is_empty()) {
+        for (write, times) in binding(truth, writes) {
             let edition = (step(write).action == Action::Put).then_some(step(write).edition);
             if !require_listed(truth, &times, (write.target, edition), violations) {
                 return;
@@ -278,7 +281,8 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
+/// Returns the times when the running nodes must agree, and how long a change may take to reach all of them.
+pub(super) fn calm(truth: &Truth<'_>) -> (Spans, Duration) {
     // The nodes must agree within `CONVERGENCE` after the last fault. Treat a reload like a fault, because
     // concurrent reloads take as long to reconcile as the effects of a fault.
     let reloads = truth.env.effects_of(&[Action::Reload]);
@@ -298,6 +302,11 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
     let commits = disks.max().unwrap_or_default() * 2;
     let spread =
         SPREAD + truth.env.poll_period() + truth.transfer_time() + truth.distance() * 8 + commits;
+    (calm, spread)
+}
+
+pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
+    let (calm, spread) = calm(truth);
     for target in 0..truth.env.targets.len() {
         let differs = (disagreement(truth, target) & &calm).held(spread);
         violations.forbid(

@@ -114,7 +114,13 @@ pub fn check_independence(
         let lost = with.iter().map(|it| it.0 - SECOND).find(is_lost);
         // While file descriptors are scarce, chance decides which checks run, so the two runs may differ.
         let scarce = target.map(|it| truths[0].lacks_descriptors(it).recently(limit));
+        // Chance decides which node receives the write of an item, and so when the write takes effect.
+        let of_run = |it: &Truth<'_>| {
+            it.sink_changes(sink) | &target.map(|target| it.windows(target)).unwrap_or_default()
+        };
+        let written = Spans::from_iter(truths.iter().map(of_run)).recently(limit + after);
         let differs = differs
+            - &written
             - &scarce.unwrap_or_default()
             - &congested
             - &lost.map(Spans::since).unwrap_or_default();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Time};
 
-use super::truth::{SECOND, Truth};
+use super::truth::{SECOND, Truth, verdict_time};
 use crate::record::{Probe, Response};
 use crate::scenario::{Action, Subject};
 use crate::spans::{NEVER, Spans};
@@ -30,7 +30,8 @@ impl Truth<'_> {
         };
         let is_remote = |it: &usize| env.targets[*it].site != home && !env.original(*it).is_job();
         let remote = Vec::from_iter((0..env.targets.len()).filter(is_remote));
-        if remote.len() < 2 || env.sink_sites.iter().any(|it| *it != home) {
+        let mut sinks = env.scenario.sinks.iter().zip(&env.sink_sites);
+        if remote.len() < 2 || sinks.any(|(sink, site)| !sink.api && *site != home) {
             return Spans::default();
         }
         let responds = |target| {
@@ -62,10 +63,15 @@ impl Truth<'_> {
             return Spans::default();
         }
         let original = self.env.original(target);
+        let anywhere = self.any_shows(target, |it| it.state.is_outage());
         let periods = Vec::from_iter(self.failing(target).iter());
         let ends = periods.iter().skip(1).map(|it| it.0).chain([NEVER]);
         let of = |(&(from, until), next): (&(Time, Time), Time)| {
-            let mut witnesses = self.saw_failure(target, (from - original.timeout, until));
+            // A failure from long before the outage was declared had no part in it.
+            let declared = (anywhere.clone() & &Spans::from_iter([(from, until)])).first();
+            let recent = declared.map_or(Time::ZERO, |at| at - self.longest(target, verdict_time));
+            let mut witnesses =
+                self.saw_failure(target, (recent.max(from - original.timeout), until));
             if original.confirm == 0 {
                 // With `confirm: 0`, no other node votes. The stored status then names only the target's last
                 // owner as having seen the failure, so keep only that node.

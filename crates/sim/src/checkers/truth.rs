@@ -6,6 +6,7 @@
 mod deadlines;
 mod disks;
 mod edits;
+mod items;
 mod jobs;
 mod observations;
 

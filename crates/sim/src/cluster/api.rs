@@ -271,6 +271,7 @@ impl Cluster {
             target,
             to,
             was_down: transition.from == health::State::Down,
+            reason: transition.reason.to_stored(),
             number: transition.number,
             stamp: transition.at.0,
             position: transition.seq,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use health::alerting::{self, Matcher, Plan, Subscriptions};
+use health::alerting::{self, Matcher, Subscriptions};
 use health::{
     Alerting, Calendar, Definition, DownIf, File, Locations, ProbeSpec, Push, Rule, Schedule,
 };
@@ -75,31 +75,27 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
     }
 }
 
-pub(super) fn alerts(sinks: &[Sink]) -> Plan {
-    let convert = |sink: &Sink| {
-        let team = (!sink.team.is_empty()).then(|| Matcher::equal("team", &sink.team));
-        let except = (!sink.except.is_empty()).then(|| Matcher {
-            is_equal: false,
-            ..Matcher::equal("target", &sink.except)
-        });
-        let wants = !sink.alive;
-        alerting::Sink {
-            subscriptions: Subscriptions {
-                down: wants,
-                unknown: wants,
-                up: wants,
-                warning: wants,
-            },
-            of: team.into_iter().chain(except).collect(),
-            after: sink.after,
-            is_keyed: sink.keyed,
-            servers: vec![sink.name.as_str().into()],
-            ..alerting::Sink::new(&sink.name)
-        }
-    };
-    Plan {
-        sinks: sinks.iter().map(convert).collect(),
-        ..Plan::default()
+/// Converts a sink, which also receives no alerts about the targets in `excluded`.
+pub(super) fn sink<'a>(sink: &'a Sink, excluded: impl Iterator<Item = &'a str>) -> alerting::Sink {
+    let team = (!sink.team.is_empty()).then(|| Matcher::equal("team", &sink.team));
+    let excluded = excluded.chain((!sink.except.is_empty()).then_some(&*sink.except));
+    let except = excluded.map(|name| Matcher {
+        is_equal: false,
+        ..Matcher::equal("target", name)
+    });
+    let wants = !sink.alive;
+    alerting::Sink {
+        subscriptions: Subscriptions {
+            down: wants,
+            unknown: wants,
+            up: wants,
+            warning: wants,
+        },
+        of: team.into_iter().chain(except).collect(),
+        after: sink.after,
+        is_keyed: sink.keyed,
+        servers: vec![sink.name.as_str().into()],
+        ..alerting::Sink::new(&sink.name)
     }
 }
 

@@ -9,7 +9,7 @@ use world::{Disk, EPOCH_MS, Host};
 
 use super::history::{HistoryFile, Uptimes};
 use super::process::{Message, Process};
-use super::{Cluster, Event, config, cost};
+use super::{Cluster, Event, config, cost, items};
 use crate::record::{Boot, Exit};
 use crate::scenario::{Action, Detail, Scenario};
 use crate::spans::NEVER;
@@ -188,7 +188,7 @@ impl Cluster {
             Input::WallClock(self.wall(node)),
             Input::Restored(stored.filter_map(health::Record::from_bytes).collect()),
             Input::Load(self.read_file(node)),
-            Input::Alerting(Arc::new(config::alerts(&self.env.scenario.sinks))),
+            items::replan(),
         ];
         inputs
             .into_iter()
@@ -223,6 +223,10 @@ impl Cluster {
         (boot.until, boot.exit) = (self.now, exit);
         record
             .statuses
+            .iter_mut()
+            .for_each(|it| it.set(self.now, None));
+        record
+            .items
             .iter_mut()
             .for_each(|it| it.set(self.now, None));
         self.log(Some(node), None, || format!("exits: {exit:?}"));

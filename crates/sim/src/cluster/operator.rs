@@ -28,7 +28,10 @@ impl Cluster {
         let effect = &env.effects[index];
         self.log(None, None, || effect.step.to_string());
         match effect.step.action {
-            Action::Put | Action::Delete | Action::Pause | Action::Silence => {
+            action
+                if (Action::Put..=Action::Silence).contains(&action)
+                    || action.subject() == Subject::Item =>
+            {
                 let node = self.receiver(effect);
                 node.into_iter()
                     .for_each(|it| self.send_at(self.now, it, Message::Requests(index)));
@@ -55,8 +58,12 @@ impl Cluster {
 
     /// Picks a random running node, among those that the step allows, to receive the step's request.
     fn receiver(&mut self, effect: &Effect) -> Option<usize> {
-        let runs =
-            |node: &usize| self.machines[*node].process.is_some() && effect.applies_to(*node);
+        let is_item = effect.step.action.subject() == Subject::Item;
+        let runs = |&node: &usize| {
+            self.machines[node].process.is_some()
+                && effect.applies_to(node)
+                && (!is_item || self.knows_items(node))
+        };
         let nodes: Vec<usize> = (0..self.machines.len()).filter(runs).collect();
         nodes
             .get(self.rng.below(nodes.len().max(1) as u64) as usize)
@@ -139,7 +146,11 @@ impl Cluster {
             if is_full || process.commits.is_hung {
                 continue;
             }
-            if let Some(input) = self.request(node, effect, target) {
+            let input = match self.env.effects[effect].step.action.subject() {
+                Subject::Item => Some(self.item_request(node, effect, target)),
+                _ => self.request(node, effect, target),
+            };
+            if let Some(input) = input {
                 self.process(node).requests.1 += 1;
                 self.submit(node, input);
             }
@@ -190,6 +201,16 @@ impl Cluster {
             }
         };
         let replaced = self.process(node).node.view().get(name).map(api::edition);
+        self.record_write(node, (effect, target), replaced);
+        Some(input)
+    }
+
+    pub(super) fn record_write(
+        &mut self,
+        node: usize,
+        (effect, target): (usize, usize),
+        replaced: Option<u32>,
+    ) {
         self.record.writes.push(Write {
             at: self.now,
             node,
@@ -199,7 +220,6 @@ impl Cluster {
             acknowledged: None,
             reads: Default::default(),
         });
-        Some(input)
     }
 
     pub(super) fn answered(&mut self, node: usize, request: Request, answer: Answer) {

@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use health::alerting::{self, AlertStatus, Answer, Fault};
+use health::alerting::{self, AlertStatus, Answer, Fault, Plan};
+use health::journal::Journal;
 use health::packet::{Responder, is_urgent};
 use health::{Cause, CheckResult, Definition, File, Input, Node, Output, Probed, split_zone};
 use links::Router;
@@ -83,6 +84,11 @@ pub(super) struct Process {
     pub(super) commits: Commits,
     pub(super) checks: BTreeMap<Slot, Check>,
     pub(super) alert_status: Arc<AlertStatus>,
+    /// The version of each item from the API, as in [`crate::NodeRecord::items`].
+    pub(super) items: BTreeMap<usize, usize>,
+    /// The alerting plan that the node was last given.
+    pub(super) plan: Option<Plan>,
+    pub(super) journal: Journal,
     /// When each target's host name was last resolved.
     pub(super) resolved: BTreeMap<usize, Time>,
     /// Maps the id of each notification in flight to the sink's response and the time of its arrival.
@@ -123,6 +129,9 @@ impl Process {
             commits: Commits::default(),
             checks: BTreeMap::new(),
             alert_status: Arc::default(),
+            items: BTreeMap::new(),
+            plan: None,
+            journal: Journal::default(),
             resolved: BTreeMap::new(),
             responses: BTreeMap::new(),
             faults: BTreeMap::new(),
@@ -213,7 +222,11 @@ impl Cluster {
     }
 
     fn feed(&mut self, node: usize, input: Input) {
-        let Some(input) = self.distort_input(node, input) else {
+        let input = match input {
+            Input::Alerting(_) => self.changed_plan(node).map(Input::Alerting),
+            other => Some(other),
+        };
+        let Some(input) = input.and_then(|input| self.distort_input(node, input)) else {
             return;
         };
         let (now, mut work) = (self.now, cost::of_input(&input));
@@ -343,12 +356,12 @@ impl Cluster {
             Output::Event(event) | Output::ZoneEvent(event) => self.read_event(node, &event),
             Output::AlertStatus(alert_status) => self.read_alert_status(node, alert_status),
             Output::Log(log_event) => self.read_log_event(node, &log_event),
+            Output::Item(id, item) => self.apply_item(node, &id, item.as_deref()),
+            Output::Journal(id, record) => process.journal.set(id, record),
             Output::Overall(..) | Output::Posted(..) => {}
             Output::Loaded(_)
             | Output::Section(..)
             | Output::StatsResponse(..)
-            | Output::Item(..)
-            | Output::Journal(..)
             | Output::Warned(..) => {}
         }
     }

@@ -389,11 +389,15 @@ fn shares(truth: &Truth<'_>) -> Vec<Share> {
 
 fn summarize(run: &Run) -> Vec<Summary> {
     let mut by_invariant = BTreeMap::new();
-    // Leave out the invariants on staleness and uptime. The report covers only states and notifications.
+    // Leave out the invariants on staleness, uptime and incidents. The report covers only states and alerts.
     let is_reported = |it: &&crate::Violation| {
         !matches!(
             it.invariant,
-            Invariant::NoFalseUp | Invariant::NoFalseStale | Invariant::HonestUptime
+            Invariant::NoFalseUp
+                | Invariant::NoFalseStale
+                | Invariant::HonestUptime
+                | Invariant::CompleteIncidents
+                | Invariant::HonestIncidents
         )
     };
     for violation in run.violations.iter().filter(is_reported) {

@@ -104,7 +104,7 @@ impl Draw {
     }
 
     /// Picks a target entry of the config file. Also returns a name that selects one or all of its targets.
-    fn target(&mut self) -> (Target, String) {
+    pub(super) fn target(&mut self) -> (Target, String) {
         let entries = self
             .scenario
             .targets

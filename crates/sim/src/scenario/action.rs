@@ -125,6 +125,33 @@ pub enum Action {
     RejectProblems,
     /// Like [`Self::RejectProblems`], for the recoveries of `targets`.
     RejectRecoveries,
+
+    /// A sink with `api=true` is created or replaced through the API of a node in `by`. This version of the
+    /// sink receives no alerts about `targets`.
+    PutSink,
+    /// A one-time maintenance window for `targets` is created or replaced through the API of a node in `by`.
+    /// It opens after `delay`, and closes at the end of the step.
+    PutWindow,
+    /// An item that does not affect alerts, such as a token, is created or replaced through the API of a node
+    /// in `by`.
+    PutItem,
+    /// A sink is deleted through the API of a node in `by`.
+    DeleteSink,
+    /// A maintenance window is deleted through the API of a node in `by`.
+    DeleteWindow,
+    /// An item of [`Self::PutItem`] is deleted through the API of a node in `by`.
+    DeleteItem,
+}
+
+/// The kind of a config item that operators write through the API.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ItemKind {
+    /// A sink.
+    Sink,
+    /// A one-time maintenance window.
+    Window,
+    /// An item that nodes only store, such as a token or the settings of the status page.
+    Opaque,
 }
 
 /// The kind of thing that a step happens to.
@@ -138,19 +165,42 @@ pub enum Subject {
     Target,
     /// A sink.
     Sink,
+    /// A config item of the API.
+    Item,
 }
 
 impl Action {
     /// Returns the kind of thing that this action applies to. The comparisons rely on the order of the
-    /// variants: first the actions on sites, then those on nodes, targets and sinks.
+    /// variants: first the actions on sites, then those on nodes, targets, sinks and items.
     #[must_use]
     pub fn subject(self) -> Subject {
         match self {
             _ if self < Self::Kill => Subject::Site,
             _ if self < Self::Refuse => Subject::Node,
             _ if self < Self::SinkDown => Subject::Target,
-            _ => Subject::Sink,
+            _ if self < Self::PutSink => Subject::Sink,
+            _ => Subject::Item,
         }
+    }
+
+    /// The kind of item that the action writes or deletes.
+    #[must_use]
+    pub const fn item_kind(self) -> Option<ItemKind> {
+        match self {
+            Self::PutSink | Self::DeleteSink => Some(ItemKind::Sink),
+            Self::PutWindow | Self::DeleteWindow => Some(ItemKind::Window),
+            Self::PutItem | Self::DeleteItem => Some(ItemKind::Opaque),
+            _ => None,
+        }
+    }
+
+    /// Whether the action deletes an item.
+    #[must_use]
+    pub const fn deletes_item(self) -> bool {
+        matches!(
+            self,
+            Self::DeleteSink | Self::DeleteWindow | Self::DeleteItem
+        )
     }
 
     /// Whether the action is a fault of the machines or the network that the nodes run on.

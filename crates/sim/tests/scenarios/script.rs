@@ -1,10 +1,11 @@
 //! Runs scenarios in tests, reads their results, and builds them step by step with [`Script`].
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use base::{Duration, Time};
 use sim::known::{self, KnownFailure};
-use sim::{Alert, Cluster, Record, Run, Scenario};
+use sim::{Alert, Cluster, Invariant, Record, Run, Scenario};
 
 pub(crate) static KNOWN: LazyLock<Vec<KnownFailure>> =
     LazyLock::new(|| known::parse(include_str!("../../known_failures.txt")));
@@ -30,6 +31,14 @@ pub(crate) fn holds(text: &str) -> Run {
     let run = simulate(text);
     assert_eq!(run.violations, [], "{text}");
     run
+}
+
+/// The invariants that a run would violate if its record were as after `change`.
+pub(crate) fn violated(run: &Run, change: impl FnOnce(&mut Record)) -> Vec<Invariant> {
+    let mut record = run.record.clone();
+    change(&mut record);
+    let violations = sim::checkers::check(&run.env, &record).into_iter();
+    Vec::from_iter(BTreeSet::from_iter(violations.map(|it| it.invariant)))
 }
 
 /// Runs a scenario in which only known failures may occur. Panics with a minimized scenario for any other

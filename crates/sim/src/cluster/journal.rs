@@ -1,0 +1,58 @@
+//! Reads a node's incidents from its copy of the journal, as `/v1/incidents` does.
+
+use std::collections::BTreeMap;
+
+use base::Duration;
+use health::journal::{Incident, Selection};
+
+use super::Cluster;
+use crate::environment::Environment;
+use crate::record::StoredIncident;
+use crate::scenario::Detail;
+
+/// Two reads tell a lasting difference between nodes from a write that is on its way.
+pub(super) const READ_AGAIN_AFTER: Duration = Duration::from_secs(5);
+
+fn stored(env: &Environment, incident: &Incident) -> StoredIncident {
+    let sink = |name: &str| {
+        let sink = env.scenario.sinks.iter().position(|it| it.name == name);
+        sink.expect("only the scenario defines sinks")
+    };
+    let (reasons, notifications) = (incident.observations.iter(), incident.notifications.iter());
+    StoredIncident {
+        zone: incident.zone.clone(),
+        began: incident.began.0,
+        ended: incident.ended.map(|(at, how)| (at.0, how.name())),
+        reasons: Vec::from_iter(reasons.map(|(at, it)| (at.0, it.reason.to_stored()))),
+        notifications: Vec::from_iter(
+            notifications.map(|(at, it)| (at.0, sink(&it.sink), it.is_recovery)),
+        ),
+    }
+}
+
+impl Cluster {
+    pub(super) fn read_incidents(&mut self, node: usize) {
+        let process = self.machines[node].process.as_ref();
+        let Some(process) = process.filter(|_| self.env.scenario.detail > Detail::Minimal) else {
+            return;
+        };
+        let all = Selection {
+            limit: usize::MAX,
+            ..Selection::default()
+        };
+        let mut by_target = BTreeMap::<usize, Vec<StoredIncident>>::new();
+        let incidents = process.journal.incidents(process.node.view(), &all);
+        for incident in incidents.iter().rev() {
+            let (name, stored) = (&*incident.target, stored(&self.env, incident));
+            self.log(Some(node), Some(name), || {
+                format!("lists for {name}: {stored:?}")
+            });
+            let target = self
+                .env
+                .target(name)
+                .expect("only the scenario defines targets");
+            by_target.entry(target).or_default().push(stored);
+        }
+        self.record.nodes[node].incidents.set(self.now, by_target);
+    }
+}
