@@ -75,7 +75,7 @@ mod tests {
     /// Simulates a long suspension since the process started.
     #[test]
     fn suspension_does_not_shift_later_instants() {
-        let sleep = Clock::start().start / 2;
+        let sleep = Clock::start().start / 3;
         let slept = Clock { start: sleep };
         assert!(slept.now().since(Time::ZERO) >= sleep);
         let (before, at, after) = (slept.now(), slept.at(Instant::now()), slept.now());

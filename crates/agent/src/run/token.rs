@@ -26,6 +26,8 @@ pub const TOKEN_FILE: &str = "token";
 const READY_WITHIN: Duration = Duration::from_secs(15);
 /// The time that a member has to create the token `owner` before the next one tries.
 const TURN: Duration = Duration::from_secs(2);
+/// How long the first node of a cluster delays its link, so that the link works on the other nodes too.
+const FIRST_PEER: Duration = Duration::from_secs(30);
 
 /// Reads the token, or creates it. The store must be open, because its lock also covers this file.
 pub(super) fn load_or_create(data_dir: &Path) -> Secret {
@@ -109,21 +111,28 @@ async fn wait_for_turn(handle: &NodeHandle) {
     }
 }
 
+fn has_peer(handle: &NodeHandle) -> bool {
+    let view = handle.view.load();
+    view.cluster_view().is_some_and(|cluster| {
+        let mut members = cluster.members.iter();
+        members.any(|it| it.state == "alive" && it.name != cluster.me)
+    })
+}
+
 async fn announce(handle: &NodeHandle) {
     let tokens = Tokens::of(handle);
     let Some(token) = tokens.unnamed().filter(|_| !tokens.settings.has_tokens()) else {
         return;
     };
-    wait_for_turn(handle).await;
-    // A node that is alone may join a cluster later, and its `owner` would end that cluster's sessions.
-    let is_alive = |it: &&health::MemberView| it.state == "alive";
-    let view = handle.view.load_full();
-    let token = match view
-        .cluster_view()
-        .is_some_and(|it| it.members.iter().filter(is_alive).count() > 1)
-    {
-        true => for_browsers(handle, token).await,
-        false => owner(handle).unwrap_or(token),
+    // A node that is alone may join a cluster later, and its `owner` could end that cluster's sessions.
+    if handle.view.load().cluster_view().is_some() {
+        wait(FIRST_PEER, || owner(handle).is_some() || has_peer(handle)).await;
+    }
+    let token = if has_peer(handle) {
+        wait_for_turn(handle).await;
+        for_browsers(handle, token).await
+    } else {
+        owner(handle).unwrap_or(token)
     };
     let url = links::issue(handle, &token, Kind::SignIn, &HeaderMap::new()).url;
     // The message is named so that it comes last, and the link has a line of its own.

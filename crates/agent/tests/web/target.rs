@@ -228,7 +228,7 @@ fn no_time_is_shown_in_utc() {
         let texts = "document.querySelector('main').innerText + [...document.querySelectorAll('main [title]')].map((it) => it.title)";
         browser.until(&format!("!/UTC|\\dT\\d/.test({texts})"));
     }
-    browser.until_text(".warning", "05:30:00");
+    browser.until_text(".notes .warning", "05:30:00");
     browser.open(&format!("http://{address}/incidents"));
     browser.until("/^Asia/.test(document.querySelector('[name=tz]').value)");
 }

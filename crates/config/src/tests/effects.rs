@@ -131,7 +131,7 @@ const RULES: &[(&str, &str)] = &[
     ("headers", "alerts: [{ name: s, webhook: { url: 'http://u:p@a', headers: { <X-Key~Authorization>: b } } }]"),
     ("alertmanager", "alerts: [{ name: s, alertmanager: 'http://a/api/v<2~1>/alerts' }]"),
     ("states", "alerts: [{ name: s, pagerduty: abc, states: [down<, up~>] }]"),
-    ("start end", "maintenance: [{ name: w, start: '1969-01-01T00:00', end: '<2099~1969>-01-02T00:00' }]"),
+    ("start end", "maintenance: [{ name: w, start: '2099-01-01T00:00', end: '<2099~2098>-01-02T00:00' }]"),
     ("target", "status_page: { targets: [a, { target: <b~c>, name: B }] }\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
     ("target", "status_page: { targets: [a] }\ntargets: [{ name: a, tcp: 'a:1', labels: { <status_page_group~status_page>: b } }]"),
     ("for", "maintenance: [{ name: w, cron: '0 3 * * *', for: 30<m~ms> }]"),
