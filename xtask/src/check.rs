@@ -55,6 +55,8 @@ fn scripts(strict: bool) -> Result<()> {
     let scripts = files.filter(|file| file.extension().is_some_and(|it| it == "js"));
     run(Command::new(biome)
         .args(["lint", "--error-on-warnings"])
+        // The files are classic scripts, not modules, so they need the directive.
+        .arg("--skip=suspicious/noRedundantUseStrict")
         .args(scripts)
         .current_dir(root()))
 }
