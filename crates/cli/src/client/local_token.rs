@@ -1,6 +1,6 @@
 //! Finds the token that a node on this machine has generated, so that the CLI needs no option.
 //!
-//! The kernel tells which process listens at the address, and the token is beside the store file
+//! The kernel reports which process listens at the address, and the token is beside the store file
 //! that this process has open. The listener will receive the token, and may be another user's
 //! program. It therefore has no say in which file is read, and the file must be its own.
 

@@ -18,8 +18,8 @@ const NO_GROUP: &str = "group:\"\"";
 pub(super) fn strip(overview: &Overview, options: &ListOptions) -> Markup {
     let mut groups: Vec<&Group> = overview.groups.iter().collect();
     groups.sort_by_key(|it| {
-        let trouble = (it.counts.down + it.unconfirmed, it.counts.unknown);
-        Reverse((is_chosen(it, options), trouble))
+        let problems = (it.counts.down + it.unconfirmed, it.counts.unknown);
+        Reverse((is_chosen(it, options), problems))
     });
     let hidden = groups.len().saturating_sub(SHOWN);
     html! {

@@ -37,7 +37,7 @@ const YAML: Field = Field::new(
 );
 /// The hidden field with the name of the window that is being edited.
 const ORIGINAL: &str = "original";
-/// Set once the user has been told that no target matches.
+/// Set once the user has been warned that no target matches.
 const ANYWAY: Field = Field::new(
     "anyway",
     "Save anyway, for targets that will be added later",
