@@ -117,9 +117,13 @@ impl JournalWriter {
         let entries = self.sending.remove(&id).unwrap_or_default();
         let is_partial = matches!(answer, Answer::Partial(reached, _) if !reached.is_empty());
         if *answer == Answer::Delivered || is_partial {
-            let at = cx.wall();
+            let (at, is_batch) = (cx.wall(), entries.len() > 1);
             for entry in entries {
                 self.append(cx, Entry { at, ..entry });
+            }
+            // After a crash, nobody would send this message again, so its entries must not wait.
+            if is_batch {
+                self.flush(cx);
             }
         }
     }

@@ -134,6 +134,23 @@ fn a_mass_outage_records_every_target_in_few_records() {
 }
 
 #[test]
+fn a_delivered_message_about_many_targets_is_recorded_at_once() {
+    let mut cluster = new_cluster(1, 100);
+    (0..100).for_each(|at| cluster.all_see(&format!("t{at}"), REFUSED));
+    let sent = |cluster: &TestCluster| -> usize {
+        let messages = cluster.hosts[0].alerts.iter();
+        messages.map(|it| it.items.len()).filter(|it| *it > 1).sum()
+    };
+    for _ in 0..200 {
+        let before = sent(&cluster);
+        cluster.run_ms(100);
+        let incidents = recorded(&cluster, 0);
+        assert!(incidents.iter().flat_map(|it| &it.notifications).count() >= before);
+    }
+    assert!(sent(&cluster) > 50);
+}
+
+#[test]
 fn an_incident_keeps_the_excerpt_of_the_first_failure_since_the_last_pass() {
     let mut cluster = new_cluster(1, 1);
     for (result, excerpt, ms) in [
