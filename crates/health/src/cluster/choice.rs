@@ -2,7 +2,7 @@
 //!
 //! The revision in effect stays as long as any live node's file matches it. If a new file is rolled out by
 //! restarting the nodes one by one, it therefore takes effect when the last node has it. A single stray or
-//! outdated file changes nothing. `docs/guides/cluster.md` has a table of cases.
+//! outdated file changes nothing. `docs/reference/cluster-config.md` has a table of cases.
 
 use super::file_checksums::PartChecksums;
 use super::revision::Manifest;

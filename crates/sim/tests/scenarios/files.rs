@@ -1,5 +1,5 @@
 //! Which config file is in effect after reloads, rollouts and replacements of nodes. The table in
-//! `docs/guides/cluster.md` has the same situations.
+//! `docs/reference/cluster-config.md` has the same situations.
 
 use crate::script::Script;
 
