@@ -162,7 +162,7 @@ pub(crate) struct Cluster {
     outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
     /// [`Effect::Suspect`]s that are held back until all ownership changes have been emitted. A standby
-    /// checks an owner's targets while the owner is suspected. If the owner dies, the standby must be told
+    /// checks an owner's targets while the owner is suspected. If the owner dies, the standby must be notified
     /// that it is the new owner before the suspicion ends, or it would briefly stop checking.
     suspicions: VecDeque<Effect>,
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.

@@ -464,7 +464,7 @@ fn the_recovery_is_sent_if_the_response_to_the_alert_was_lost() {
     harness.answer = Answer::Lost("no answer".into());
     harness.set_state("web", State::Down);
     harness.run_minutes(1);
-    // Delete the stored record, as another node would after sending the recovery. This node is not told.
+    // Delete the stored record, as another node would after sending the recovery. This node is not notified.
     let key = Key::Delivery("oncall".into(), "web".into());
     harness.entries.remove(&key);
     harness.subjects.remove("web");

@@ -71,7 +71,7 @@ pub enum EdgeDefect {
     LogTwice,
     /// An inconclusive check counts as a recent result.
     InconclusiveIsResult,
-    /// The uptime history is not told when a node takes over a target.
+    /// The uptime history is not notified when a node takes over a target.
     ForgetDowntime,
     /// The node does not learn of its own faults.
     HideFault,

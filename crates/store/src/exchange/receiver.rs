@@ -54,7 +54,7 @@ struct Running {
     exchange: u32,
     next: u32,
     advanced_at: Time,
-    /// Whether no part has arrived for [`STALL`], and the sender has been told about the stall.
+    /// Whether no part has arrived for [`STALL`], and the sender has been notified of the stall.
     is_stalled: bool,
     /// The entries of a reset (full resync), which are merged only when the last part arrives.
     buffered: Entries,

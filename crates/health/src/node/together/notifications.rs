@@ -48,7 +48,7 @@ fn a_sink_that_is_added_on_all_nodes_during_an_outage_is_notified_once() {
     let mut cluster = new_cluster(3, 6, &[]);
     cluster.all_see("t1", REFUSED);
     cluster.run(20);
-    // Partition the nodes briefly, so that each node adds the sink before it hears of its peers' sinks.
+    // Partition the nodes briefly, so that each node adds the sink before it receives its peers' sinks.
     (0..3).for_each(|at| cluster.partition(at, (at + 1) % 3));
     (0..3).for_each(|at| cluster.add_sink(at));
     cluster.run_ms(600);
