@@ -293,7 +293,7 @@ pub(crate) struct Run {
     /// In a shell script, use "$REBALANSER_RESOURCE" instead, because the shell would interpret a substituted name.
     /// The environment contains REBALANSER_RESOURCE, REBALANSER_TOKEN, REBALANSER_GROUP and REBALANSER_MEMBER.
     /// The command gets SIGTERM when it must stop, and SIGKILL if it misses its deadline. If it exits, it is restarted;
-    /// if it keeps exiting, the resource moves to another member.
+    /// if it keeps exiting with a status other than 0, the resource moves to another member.
     #[arg(trailing_var_arg = true, required = true, value_name = "COMMAND")]
     pub(crate) command: Vec<OsString>,
 }

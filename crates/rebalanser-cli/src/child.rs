@@ -1,17 +1,13 @@
 //! The default mode of `run`: one process for each resource.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use rebalanser::{Event, Events, Work};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tracing::{error, info, warn};
 
 use crate::guarded::{KILLED, RENEW_INTERVAL, Report, Template};
 use crate::observe::Counters;
-
-/// An earlier exit is a failure even with code 0, as from a wrapper script that hides an error or a program that daemonizes.
-const SHORTEST_JOB: Duration = Duration::from_secs(1);
 
 /// Runs the command for each resource, until the member has ended.
 pub(crate) async fn supervise(template: Template, mut events: Events, counters: Arc<Counters>) {
@@ -37,7 +33,6 @@ async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
             return error!(event = "command_start_failed", resource, %error, "cannot start the command");
         }
     };
-    let started = Instant::now();
     let mut is_stopping = false;
     let code = loop {
         child.set_deadline(work.ends_by()).await;
@@ -62,7 +57,7 @@ async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
     child.finish(code).await;
     match code {
         _ if is_stopping => {}
-        Some(0) if started.elapsed() >= SHORTEST_JOB => work.mark_completed(),
+        Some(0) => work.mark_completed(),
         _ => work.mark_failed(),
     }
     log_exit(&work, is_stopping, code, &counters);

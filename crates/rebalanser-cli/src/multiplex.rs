@@ -229,6 +229,7 @@ impl Supervisor {
             resource,
             token,
             error,
+            completed,
         } = match line {
             Some(Ok(response)) => response,
             Some(Err(reason)) => return self.ignore(&reason),
@@ -246,6 +247,12 @@ impl Supervisor {
             info!(
                 event = "resource_stopped",
                 resource, token, error, "stopped"
+            );
+        } else if completed == true {
+            work.mark_completed();
+            info!(
+                event = "resource_completed",
+                resource, token, error, "the work completed and will be restarted"
             );
         } else {
             work.mark_failed();

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 /// Longer lines from the child are discarded. A name of 1,024 bytes takes at most 6 KiB in JSON.
@@ -35,7 +36,10 @@ pub(super) enum Response {
         resource: String,
         token: u64,
         /// Only logged, so any JSON value will do.
-        error: Option<serde_json::Value>,
+        error: Option<Value>,
+        /// Only `true` has an effect. Other values are valid, so that they cannot delay a release.
+        #[serde(default)]
+        completed: Value,
     },
 }
 

@@ -141,15 +141,35 @@ fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
     assert_eq!(group.status()["resources"][0]["served"], true);
 }
 
+/// Responds to each `start` with `stopped` and the fields in `$0`.
+const JOB: &str = r#"while read -r line; do
+    echo "$REBALANSER_MEMBER" >> "$TEST_DIR/runs"
+    echo "$line" | sed "s/\"start\"/\"stopped\"$0/"
+done"#;
+
 #[test]
-fn a_job_that_succeeds_is_restarted_and_is_not_failing() {
-    let group = TestGroup::with_resources(&["a"]);
-    let http = testkit::free_address().to_string();
-    let _ann = group.shell(
-        "ann",
-        &["--http", &http],
-        "echo >> $TEST_DIR/runs; sleep 1.1",
-    );
-    group.wait("it runs again", || group.read("runs").len() >= 2);
-    assert_eq!(metric(&http, "work_failures_total"), 0.0);
+fn a_job_that_succeeds_at_once_is_served_and_never_moves() {
+    let process = ["sh", "-c", "echo $REBALANSER_MEMBER >> $TEST_DIR/runs"];
+    let multiplexed = ["sh", "-c", JOB, r#","completed":true"#];
+    for (flags, command) in [(&[][..], &process[..]), (&["--multiplex"], &multiplexed)] {
+        let group = TestGroup::with_resources(&["a"]);
+        let http = testkit::free_address().to_string();
+        let _ann = group.member("ann", &[flags, &["--http", &http]].concat(), command);
+        group.wait("it runs", || !group.read("runs").is_empty());
+        let _bob = group.member("bob", flags, command);
+        group.wait_for_members(2);
+        group.wait("it runs again", || group.read("runs").lines().count() >= 5);
+        group.wait_for_status("1 of them served");
+        assert!(!group.read("runs").contains("bob"), "{}", group.logs());
+        assert_eq!(metric(&http, "work_failures_total"), 0.0);
+    }
+}
+
+#[test]
+fn an_unrequested_stopped_is_a_failure_unless_completed_is_true() {
+    for fields in ["", r#","completed":false"#, r#","completed":12"#] {
+        let group = TestGroup::with_resources(&["a"]);
+        let _ann = group.member("ann", &["--multiplex"], &["sh", "-c", JOB, fields]);
+        group.wait_until_failing(0, "ann");
+    }
 }
