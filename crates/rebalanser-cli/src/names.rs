@@ -1,45 +1,202 @@
-//! Reads resource names from the command line or from a text file in UTF-8 or UTF-16.
+//! Reads resource names from the command line or from a list in UTF-8 or UTF-16.
+//!
+//! A line of a list is `NAME` or `name="JSON STRING"`, optionally followed by `weight=N` and by a
+//! `#` comment. The quoted form has a prefix so that a quoted cell of a CSV file is never valid.
 
+mod foreign;
+
+use std::collections::BTreeMap;
 use std::io::Read;
 
-use crate::Failure;
+use crate::{Failure, out};
 
+/// The maximum size of a list.
+pub(crate) const MAX_BYTES: usize = 64 << 20;
 /// The byte order mark; lists that were joined have it in their middle, too.
 const BOM: char = '\u{feff}';
 
-/// Returns the given names, with `-` replaced by the names on standard input.
-pub(crate) fn read(given: &[String]) -> Result<Vec<String>, Failure> {
+/// A resource's name, and its weight if the list states one.
+pub(crate) type Listed = (String, Option<u32>);
+
+struct Line<'a> {
+    number: usize,
+    text: &'a str,
+    name: String,
+    weight: Option<u32>,
+    /// Whether the name is known to be meant exactly as it is written.
+    is_exact: bool,
+}
+
+/// Parses a list of resources with their weights. `source` names the list in error messages.
+///
+/// Each name is returned once, in the order of the list.
+pub(crate) fn parse_list(bytes: &[u8], source: &str) -> Result<Vec<(String, u32)>, Failure> {
+    let text = decode(bytes, source)?;
+    let lines = lines(&text, source, |_| false)?;
+    foreign::check_file(&lines, source)?;
+    let first = first_mentions(&lines, source)?.into_iter();
+    let weighted = |line: &Line<'_>| (line.name.clone(), line.weight.unwrap_or(1));
+    Ok(first.map(weighted).collect())
+}
+
+/// Returns the given names, with `-` replaced by the list on standard input. An argument or a line
+/// for which `is_exact` holds is taken as it is.
+pub(crate) fn read(
+    given: &[String],
+    is_exact: impl Fn(&str) -> bool,
+) -> Result<Vec<Listed>, Failure> {
     let mut names = Vec::new();
     for name in given {
-        if name != "-" {
-            // `$(cat list)` and `xargs` pass on the byte order mark, carriage returns and empty
-            // lines of a Windows file.
-            let bare = name.trim_matches([BOM, '\r']);
-            if name.is_empty() || !bare.is_empty() {
-                names.push(bare.to_owned());
-            }
+        if name == "-" {
+            let mut bytes = Vec::new();
+            let mut input = std::io::stdin().take(MAX_BYTES as u64 + 1);
+            let failure = |error| Failure::other(format!("cannot read standard input: {error}"));
+            input.read_to_end(&mut bytes).map_err(failure)?;
+            names.extend(piped(&bytes, &is_exact)?);
             continue;
         }
-        let mut bytes = Vec::new();
-        std::io::stdin()
-            .read_to_end(&mut bytes)
-            .map_err(|error| Failure::other(format!("cannot read standard input: {error}")))?;
-        names.extend(list(&bytes)?);
+        // `$(cat list)` and `xargs` pass on the byte order mark, carriage returns and empty lines
+        // of a Windows file.
+        let bare = match is_exact(name) {
+            true => name,
+            false => name.trim_matches([BOM, '\r']),
+        };
+        if name.is_empty() || !bare.is_empty() {
+            check_name(bare).map_err(Failure::input)?;
+            names.push((bare.to_owned(), None));
+        }
     }
-    let long = names
-        .iter()
-        .find(|name| name.len() > 1024 || name.is_empty());
-    match long {
-        Some(bad) => Err(Failure::input(format!(
-            "invalid resource name: its length is {} bytes (allowed: 1 to 1024)",
-            bad.len()
-        ))),
-        None => Ok(names),
+    Ok(names)
+}
+
+fn piped(bytes: &[u8], is_exact: impl Fn(&str) -> bool) -> Result<Vec<Listed>, Failure> {
+    let source = "the list on standard input";
+    let text = decode(bytes, source)?;
+    let lines = lines(&text, source, is_exact)?;
+    foreign::check_piped(&lines, source)?;
+    first_mentions(&lines, source)?;
+    let listed = |line: Line<'_>| (line.name, line.weight);
+    Ok(lines.into_iter().map(listed).collect())
+}
+
+/// Returns the lines that name a resource.
+fn lines<'a>(
+    text: &'a str,
+    source: &str,
+    is_exact: impl Fn(&str) -> bool,
+) -> Result<Vec<Line<'a>>, Failure> {
+    let numbered = text.lines().flat_map(|line| line.split('\r')).zip(1..);
+    let parts = numbered.flat_map(|(line, at)| line.split(BOM).map(move |part| (part.trim(), at)));
+    let mut lines = Vec::new();
+    for (text, number) in parts {
+        let mut line = Line {
+            number,
+            text,
+            name: text.to_owned(),
+            weight: None,
+            is_exact: is_exact(text),
+        };
+        if !line.is_exact {
+            if text.is_empty() || text.starts_with('#') {
+                continue;
+            }
+            line.parse().map_err(|why| line.refuse(source, &why))?;
+        }
+        lines.push(line);
+    }
+    Ok(lines)
+}
+
+impl Line<'_> {
+    fn parse(&mut self) -> Result<(), String> {
+        let rest = if self.text.starts_with("name=\"") {
+            let quoted = &self.text["name=".len()..];
+            let mut strings = serde_json::Deserializer::from_str(quoted).into_iter();
+            let invalid =
+                r#"the quoted name is invalid; end it with ", and write \" and \\ for " and \"#;
+            self.name = strings.next().and_then(Result::ok).ok_or(invalid)?;
+            self.is_exact = true;
+            without_comment(&quoted[strings.byte_offset()..])
+        } else {
+            let text = without_comment(self.text);
+            let weight = word_starts(text).find(|&at| starts_with_weight(&text[at..]));
+            let (name, rest) = text.split_at(weight.unwrap_or(text.len()));
+            self.name = name.trim_end().to_owned();
+            rest
+        };
+        if !rest.is_empty() {
+            let weight = rest.strip_prefix("weight=").and_then(|n| n.parse().ok());
+            let max = u32::MAX;
+            let invalid = || format!("only weight=N may follow the name, with N from 1 to {max}");
+            self.weight = Some(weight.filter(|weight| *weight > 0).ok_or_else(invalid)?);
+        }
+        check_name(&self.name)
+    }
+
+    fn refuse(&self, source: &str, why: &str) -> Failure {
+        const SHOWN: usize = 60;
+        let start: String = self.text.chars().take(SHOWN).collect();
+        let more = if start == self.text { "" } else { "…" };
+        let (start, number) = (out::plain(&start.replace('\t', "\\t")), self.number);
+        Failure::input(format!("{source}, line {number} (`{start}{more}`): {why}"))
     }
 }
 
-/// Parses one name per line, without the extra characters that editors and spreadsheets add.
-fn list(bytes: &[u8]) -> Result<Vec<String>, Failure> {
+/// The offsets at which the words of `text` start.
+fn word_starts(text: &str) -> impl Iterator<Item = usize> {
+    let spaces = text.match_indices(char::is_whitespace);
+    std::iter::once(0).chain(spaces.map(|(at, space)| at + space.len()))
+}
+
+/// A `#` before a digit belongs to the name, as in `room #5`.
+fn without_comment(text: &str) -> &str {
+    let is_comment = |at: &usize| {
+        let comment = text[*at..].strip_prefix('#');
+        comment.is_some_and(|comment| !comment.starts_with(|c: char| c.is_ascii_digit()))
+    };
+    text[..word_starts(text).find(is_comment).unwrap_or(text.len())].trim()
+}
+
+/// Also matches misspelled forms, so that they are refused instead of becoming part of a name.
+fn starts_with_weight(text: &str) -> bool {
+    let (word, rest) = text.split_at_checked("weight".len()).unwrap_or_default();
+    word.eq_ignore_ascii_case("weight") && rest.trim_start().starts_with(['=', ':'])
+}
+
+fn check_name(name: &str) -> Result<(), String> {
+    match name.len() {
+        _ if name.contains('\0') => Err("invalid resource name: it contains NUL".to_owned()),
+        1..=1024 => Ok(()),
+        bytes => Err(format!(
+            "invalid resource name: its length is {bytes} bytes (allowed: 1 to 1024)"
+        )),
+    }
+}
+
+/// Returns the first line for each name. Fails if a later line gives the name another weight.
+fn first_mentions<'a>(lines: &'a [Line<'a>], source: &str) -> Result<Vec<&'a Line<'a>>, Failure> {
+    let (mut seen, mut mentions) = (BTreeMap::new(), Vec::new());
+    for line in lines {
+        let first = *seen.entry(&line.name).or_insert_with(|| {
+            mentions.push(line);
+            line
+        });
+        let (number, weight) = (first.number, first.weight.unwrap_or(1));
+        if weight != line.weight.unwrap_or(1) {
+            let why = format!("line {number} gives this resource weight {weight}; keep one line");
+            return Err(line.refuse(source, &why));
+        }
+    }
+    Ok(mentions)
+}
+
+fn decode(bytes: &[u8], source: &str) -> Result<String, Failure> {
+    if bytes.len() > MAX_BYTES {
+        return Err(Failure::input(format!(
+            "{source} is larger than {} MiB; divide the resources among several groups",
+            MAX_BYTES >> 20
+        )));
+    }
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
@@ -48,15 +205,11 @@ fn list(bytes: &[u8]) -> Result<Vec<String>, Failure> {
         all => String::from_utf8(all.to_vec()).ok(),
     };
     // No command could be given a name with a NUL in it.
-    let Some(text) = text.filter(|text| !text.contains('\0')) else {
-        let why = "the list on standard input is not UTF-8 or UTF-16 text; save it as UTF-8, with one name per line";
-        return Err(Failure::input(why));
-    };
-    let lines = text.split(['\n', '\r', BOM]).map(str::trim);
-    Ok(lines
-        .filter(|line| !line.is_empty())
-        .map(str::to_owned)
-        .collect())
+    text.filter(|text| !text.contains('\0')).ok_or_else(|| {
+        Failure::input(format!(
+            "{source} is not UTF-8 or UTF-16 text; save it as UTF-8, with one name per line"
+        ))
+    })
 }
 
 fn wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
@@ -66,32 +219,4 @@ fn wide(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_list_means_the_same_however_it_was_saved() {
-        let text = "queue 1\r\n\r\n  gr\u{fc}n\t\nlast";
-        let wide = |order: fn(u16) -> [u8; 2]| {
-            let units = std::iter::once(0xfeff).chain(text.encode_utf16());
-            units.flat_map(order).collect::<Vec<u8>>()
-        };
-        for saved in [
-            text.as_bytes().to_vec(),
-            [&[0xef, 0xbb, 0xbf], text.as_bytes()].concat(),
-            text.replace("\r\n", "\r").into_bytes(),
-            wide(u16::to_le_bytes),
-            wide(u16::to_be_bytes),
-            wide(u16::to_le_bytes).split_off(2),
-            wide(u16::to_be_bytes).split_off(2),
-            text.replace("last", "\u{feff}last").into_bytes(),
-        ] {
-            assert_eq!(list(&saved).unwrap(), ["queue 1", "gr\u{fc}n", "last"]);
-        }
-        let passed_on = ["\u{feff}a\r", "\r", "b\r"].map(str::to_owned);
-        assert_eq!(read(&passed_on).unwrap(), ["a", "b"]);
-        assert!(list(b"one\0two\0").is_err());
-        let latin = list(b"gr\xfcn").unwrap_err();
-        assert!(latin.text.contains("save it as UTF-8"), "{}", latin.text);
-    }
-}
+mod tests;

@@ -56,35 +56,45 @@ async fn add(
     resources: &[String],
     weight: Option<u32>,
 ) -> Result<Done, Failure> {
-    let names = names::read(resources)?;
-    let (group, given) = (group(location)?, names.len());
-    let Some(weight) = weight else {
-        let added = group.add(&names).await.map_err(explain)?;
-        let note = if added < given {
-            "; the others already exist"
-        } else {
-            ""
+    let listed = names::read(resources, |_| false)?;
+    let (group, given) = (group(location)?, listed.len());
+    let (mut plain, mut weighted) = (Vec::new(), Vec::new());
+    for (name, stated) in &listed {
+        match stated.or(weight) {
+            Some(weight) => weighted.push((name, weight)),
+            None => plain.push(name),
+        }
+    }
+    let set = group.upsert(weighted).await.map_err(explain)?;
+    if let Some(weight) = weight {
+        let is_uniform = listed.iter().all(|(_, stated)| stated.is_none());
+        let text = match is_uniform {
+            true => format!("set the weight of {set} resources to {weight}"),
+            false => format!("set the weight of {set} resources"),
         };
-        let text = format!("added {added} of {given}{note}");
-        return Ok((text, json!({ "added": added, "given": given })));
-    };
-    let set = group.set(names.iter().map(|name| (name, weight))).await;
-    let set = set.map_err(explain)?;
-    let document = json!({ "set": set, "given": given, "weight": weight });
-    Ok((
-        format!("set the weight of {set} resources to {weight}"),
-        document,
-    ))
+        let document = json!({ "set": set, "given": given, "weight": weight });
+        return Ok((text, document));
+    }
+    let added = group.add(&plain).await.map_err(explain)?;
+    let mut text = format!("added {added} of {}", plain.len());
+    if added < plain.len() {
+        text += "; the others already exist";
+    }
+    let mut document = json!({ "added": added, "given": given });
+    if set > 0 {
+        text += &format!("; added or changed {set} resources with a weight");
+        document["set"] = json!(set);
+    }
+    Ok((text, document))
 }
 
 async fn remove(location: &Location, resources: &[String]) -> Result<Done, Failure> {
     let group = group(location)?;
     let known = group.view().await.map_err(explain)?.resources;
-    // The library takes any text for a name, also one that `names` would clean.
-    let is_exact = |name: &String| name != "-" && known.contains_key(name.as_str());
-    let (mut names, others): (Vec<_>, Vec<_>) = resources.iter().cloned().partition(is_exact);
-    names.extend(names::read(&others)?);
-    let (removed, given) = (group.remove(&names).await.map_err(explain)?, names.len());
+    // The library takes any text for a name, also one that `names` would clean or refuse.
+    let listed = names::read(resources, |name| known.contains_key(name))?;
+    let removed = group.remove(listed.iter().map(|(name, _)| name)).await;
+    let (removed, given) = (removed.map_err(explain)?, listed.len());
     let text = format!("removed {removed} of {given}");
     Ok((text, json!({ "removed": removed, "given": given })))
 }
