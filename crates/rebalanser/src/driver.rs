@@ -19,6 +19,8 @@ const IDLE_TURN: Duration = Duration::from_millis(500);
 /// How often the registry's warnings are fetched, and how soon after an error.
 const WARNINGS_INTERVAL: Duration = Duration::from_secs(60);
 const WARNINGS_RETRY: Duration = Duration::from_secs(5);
+const WATCH_STALLED: &str = "the watch on the registry is stalled or refused, so this member polls, and \
+    handovers are slower; check that proxies and permissions allow watches";
 
 /// An input for the state machine.
 #[derive(Debug)]
@@ -50,7 +52,7 @@ pub(crate) struct Driver {
     responses: JoinSet<(Ticket, Result<Reply, Error>)>,
     watch: Option<Watch>,
     warnings: WarningLimiter,
-    /// When the unserved resources were last counted.
+    /// When the values for the whole group were last computed.
     counted: Duration,
 }
 
@@ -223,17 +225,45 @@ impl Driver {
 
     fn publish(&mut self) {
         let now = self.lease.now().long;
-        let is_due = now >= self.counted + IDLE_TURN / 2;
-        let unserved = is_due.then(|| self.core.view().unserved());
-        if is_due {
+        if now >= self.counted + IDLE_TURN / 2 {
             self.counted = now;
+            self.publish_group();
         }
         self.published.send_if_modified(|published| {
             published.update(&self.core, now);
             let statistics = &mut published.statistics;
-            statistics.unserved = unserved.unwrap_or(statistics.unserved);
             let ready = self.core.may_work();
             std::mem::replace(&mut statistics.ready, ready) != ready
+        });
+    }
+
+    /// Publishes the values that are too expensive to compute in each turn, and logs new warnings.
+    fn publish_group(&self) {
+        let (view, is_stalled) = (self.core.view(), self.core.is_polling());
+        let (unserved, lost, mut warnings) =
+            (view.unserved(), view.lost().count(), view.warnings());
+        let (before, was_stalled) = {
+            let published = self.published.borrow();
+            (
+                published.warnings.clone(),
+                published.statistics.watch_stalled,
+            )
+        };
+        let member = self.core.name();
+        for warning in warnings.iter().filter(|it| !before.contains(it)) {
+            tracing::warn!(event = "group_warning", %member, "{warning}");
+        }
+        if is_stalled && !was_stalled {
+            tracing::warn!(event = "watch_stalled", %member, "{WATCH_STALLED}");
+        } else if was_stalled && !is_stalled && self.core.has_joined() {
+            tracing::info!(event = "watch_restored", %member, "the watch delivers events again");
+        }
+        warnings.extend(is_stalled.then(|| WATCH_STALLED.to_owned()));
+        self.published.send_if_modified(|published| {
+            let statistics = &mut published.statistics;
+            (statistics.unserved, statistics.lost) = (unserved, lost);
+            (statistics.watch_stalled, published.warnings) = (is_stalled, warnings);
+            false
         });
     }
 

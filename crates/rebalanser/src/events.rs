@@ -40,12 +40,23 @@ pub enum Event {
 pub struct Events {
     pub(crate) queue: mpsc::UnboundedReceiver<Event>,
     pub(crate) lease: Arc<Lease>,
+    pub(crate) acknowledges: bool,
 }
 
 impl Events {
     /// Waits for the next event. Returns `None` once the member has left its group.
     pub async fn next(&mut self) -> Option<Event> {
-        self.queue.recv().await
+        let event = self.queue.recv().await?;
+        if let (Event::Start(work), true) = (&event, self.acknowledges) {
+            work.mark_started();
+        }
+        Some(event)
+    }
+
+    /// Makes each resource count as served only once [`Work::mark_started`] is called. By default, it does
+    /// as soon as [`Self::next`] returns its [`Event::Start`].
+    pub const fn defer_acknowledgements(&mut self) {
+        self.acknowledges = false;
     }
 }
 

@@ -11,10 +11,10 @@ use tokio::task::JoinSet;
 use crate::driver::Driver;
 use crate::lease::Lease;
 use crate::protocol::{
-    self, BootInfo, Ending, Input, Name, OTHER_GROUP, Request, SessionId, Timing,
+    self, BootInfo, Ending, Input, Name, OTHER_GROUP, Options, Request, SessionId, Timing,
 };
 use crate::statistics::{Monitor, Published, Statistics};
-use crate::{Config, ConfigError, Event, Events, Work};
+use crate::{Config, ConfigError, Event, Events, ResourceList, Work};
 
 /// A named set of resources in a registry, and the members that share them.
 #[derive(Clone)]
@@ -22,14 +22,19 @@ pub struct Group {
     pub(crate) registry: Arc<dyn Registry>,
     pub(crate) name: Name,
     startup_delay: bool,
-    failover: Duration,
+    options: Options,
 }
 
 impl Group {
     /// Returns a handle for the group with this name in `registry`.
     pub fn new(registry: impl Registry, name: &str) -> Self {
-        Self {
+        let options = Options {
             failover: registry.failover(),
+            acknowledges_starts: true,
+            ..Options::default()
+        };
+        Self {
+            options,
             registry: Arc::new(registry),
             name: name.into(),
             startup_delay: true,
@@ -48,7 +53,40 @@ impl Group {
     /// by default.
     #[must_use]
     pub const fn with_failover(mut self, failover: Duration) -> Self {
-        self.failover = failover;
+        self.options.failover = failover;
+        self
+    }
+
+    /// Makes members that join through this handle declare the group's resources.
+    ///
+    /// A resource is added as soon as one member declares it, also after the registry was wiped. Resources are
+    /// removed, and weights changed, only while all members declare the same list. [`Self::add`] and
+    /// [`Self::remove`] fail in such a group; use [`Member::declare`] or restart the members with another list.
+    #[must_use]
+    pub fn with_resources(mut self, list: ResourceList) -> Self {
+        self.options.resources = Some(list);
+        self
+    }
+
+    /// Makes members that join through this handle stop work that has not called [`Work::report_progress`]
+    /// for `deadline`.
+    ///
+    /// Such work no longer counts as served, and is restarted. After three failures in a row, the resource
+    /// moves to another member.
+    #[must_use]
+    pub const fn with_progress_deadline(mut self, deadline: Duration) -> Self {
+        self.options.progress_deadline = Some(deadline);
+        self
+    }
+
+    /// Delays rebalancing until no member has joined or left for `delay`, but by at most ten times that.
+    /// Resources without an owner are still assigned at once, and [`Self::rebalance`] ends the delay.
+    ///
+    /// If `delay` exceeds the time between two steps of a rolling deploy that starts each new member first,
+    /// each resource moves once. The coordinator's setting applies, so use the same on all members.
+    #[must_use]
+    pub const fn with_rebalance_delay(mut self, delay: Duration) -> Self {
+        self.options.rebalance_delay = delay;
         self
     }
 
@@ -58,7 +96,7 @@ impl Group {
     /// ZooKeeper.
     #[must_use]
     pub fn config(&self) -> Config {
-        let ttl = Timing::shortest_ttl(self.failover, Duration::from_secs(10));
+        let ttl = Timing::shortest_ttl(self.options.failover, Duration::from_secs(10));
         let mut config = Config::new(&self.name).with_ttl(ttl);
         config.wary = self.startup_delay;
         config
@@ -117,8 +155,9 @@ impl Group {
 
     /// Joins the group, and reports changes to this member's resources as a stream of events.
     pub fn events(&self, config: Config) -> Result<(Member, Events), ConfigError> {
-        let (ttl, failover) = (config.ttl, self.failover);
-        let core = protocol::Member::with_failover(config.clone(), boot_info(), failover)?;
+        let (ttl, failover) = (config.ttl, self.options.failover);
+        let core =
+            protocol::Member::with_options(config.clone(), boot_info(), self.options.clone())?;
         if config.group != self.name {
             let (what, bytes) = (OTHER_GROUP, config.group.len());
             return Err(ConfigError::Name { what, bytes });
@@ -135,12 +174,13 @@ impl Group {
         let (to_driver, messages) = mpsc::unbounded_channel();
         let (events, queue) = mpsc::unbounded_channel();
         let (publisher, published) = watch::channel(first);
-        let lease = Lease::new(&config, name.clone(), to_driver);
+        let lease = Lease::new(&config, &self.options, name.clone(), to_driver);
         let registry = self.registry.clone();
         tokio::spawn(Driver::new(core, registry, lease.clone(), messages, events, publisher).run());
         let events = Events {
             queue,
             lease: lease.clone(),
+            acknowledges: true,
         };
         let monitor = Monitor { published, lease };
         Ok((Member { name, monitor }, events))
@@ -242,6 +282,11 @@ impl Member {
     /// started.
     pub fn replace(&self, session: SessionId) {
         self.monitor.lease.notify(Request::Replace(session).into());
+    }
+
+    /// Replaces the list of resources that this member declares; see [`Group::with_resources`].
+    pub fn declare(&self, list: ResourceList) {
+        self.monitor.lease.notify(Request::Declare(list).into());
     }
 
     /// Waits until the member has joined. Returns the reason if it ends instead.

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::driver::Message;
-use crate::protocol::{Config, Name, Now, Request, Silence};
+use crate::protocol::{Config, Name, Now, Options, Request, Silence};
 
 /// The exit status of a process that works past its deadline: `EX_TEMPFAIL` of `sysexits.h`.
 const EXIT: i32 = 75;
@@ -40,6 +40,8 @@ pub(crate) struct Lease {
     stop_timeout: Duration,
     exits: bool,
     poll: Duration,
+    /// The least time between two progress reports of one run, if there is a progress deadline.
+    pub(crate) progress_interval: Option<Duration>,
     driver: mpsc::UnboundedSender<Message>,
     state: Mutex<State>,
 }
@@ -68,6 +70,7 @@ struct State {
 impl Lease {
     pub(crate) fn new(
         config: &Config,
+        options: &Options,
         member: Name,
         driver: mpsc::UnboundedSender<Message>,
     ) -> Arc<Self> {
@@ -77,6 +80,7 @@ impl Lease {
             stop_timeout: config.stop_timeout(),
             exits: config.silence == Silence::Exit,
             poll: LONGEST_SLEEP.min(config.ttl / 10),
+            progress_interval: options.progress_interval(),
             driver,
             state: Mutex::new(State {
                 clock: Clock::new(),

@@ -78,7 +78,7 @@ mod work;
 pub use events::{Event, Events};
 pub use group::{Group, Member};
 pub use operator::Forgotten;
-pub use protocol::{Config, ConfigError, Ending, Silence, Strategy};
+pub use protocol::{Config, ConfigError, Ending, ResourceList, Silence, Strategy};
 pub use registry;
 pub use statistics::{Monitor, Statistics};
 pub use work::{Preparation, Work};

@@ -109,6 +109,9 @@ fn why(core: &Member, resource: &str) -> String {
     if !core.may_work() {
         return "this member's lease has expired".to_owned();
     }
+    if core.is_hanging(resource) {
+        return "the work has missed its progress deadline".to_owned();
+    }
     if !view.resources.contains_key(resource) {
         return "the resource was removed".to_owned();
     }

@@ -1,7 +1,7 @@
 //! Administrative operations on a group: adding and removing resources, draining, pausing and
 //! removing members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use registry::{Change, Compare, Entry, Error, Key, Op, Refusal, Reply, Revision};
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::protocol::plan::Assignments;
 use crate::protocol::record::{self, GroupSettings, Heartbeat, Keys, RecordId, Resource};
-use crate::protocol::{Name, SessionId, View};
+use crate::protocol::{Name, SessionId, View, checked_name};
 use crate::{Ending, Group, Silence, Strategy};
 
 /// The number of attempts for a write that conflicts with concurrent writes.
@@ -157,15 +157,17 @@ impl Group {
     }
 
     /// Adds resources with the default weight. Existing resources are not changed.
+    ///
+    /// Like the other changes of the list, this fails while members [declare](Self::with_resources) it.
     pub async fn add<R: AsRef<str>>(
         &self,
         resources: impl IntoIterator<Item = R>,
     ) -> Result<usize, Error> {
-        let known = self.view().await?.resources;
+        let view = self.view().await?;
         let new = resources
             .into_iter()
-            .filter(|name| !known.contains_key(name.as_ref()));
-        self.set(new.map(|name| (name, 1))).await
+            .filter(|name| !view.resources.contains_key(name.as_ref()));
+        self.put(&view, new.map(|name| (name, 1))).await
     }
 
     /// Adds resources with their weights, or changes the weights of existing ones. Returns how many were written.
@@ -182,34 +184,49 @@ impl Group {
         &self,
         resources: impl IntoIterator<Item = (R, u32)>,
     ) -> Result<usize, Error> {
-        let keys = self.keys();
+        self.put(&self.view().await?, resources).await
+    }
+
+    async fn put<R: AsRef<str>>(
+        &self,
+        view: &View,
+        resources: impl IntoIterator<Item = (R, u32)>,
+    ) -> Result<usize, Error> {
+        let (keys, is_declared) = (self.keys(), view.is_declared());
         let put = |(name, weight): (R, u32)| {
-            let bytes = name.as_ref().len();
-            if !record::NAME.contains(&bytes) {
-                let why = format!(
-                    "invalid resource name: its length is {bytes} bytes (allowed: 1 to 1024)"
-                );
-                return Err(Refusal::Invalid(why));
+            let name = checked_name(name.as_ref())?;
+            if is_declared && view.resources.get(name).map(|it| it.value.weight) != Some(weight) {
+                return Err(declared(name));
             }
-            let key = keys.at(&RecordId::Resource(name.as_ref().into()));
+            let key = keys.at(&RecordId::Resource(name.into()));
             Ok(Change::Put(key, record::write(&Resource { weight })))
         };
         let changes: Result<Vec<Change>, Refusal> = resources.into_iter().map(put).collect();
         self.write(changes?).await
     }
 
-    /// Removes resources. Work on them is stopped.
+    /// Removes resources, and returns how many existed or were [lost](View::lost). Work on them is stopped.
     pub async fn remove<R: AsRef<str>>(
         &self,
         resources: impl IntoIterator<Item = R>,
     ) -> Result<usize, Error> {
-        let keys = self.keys();
-        let known = self.view().await?.resources;
-        let existing = resources
-            .into_iter()
-            .filter(|name| known.contains_key(name.as_ref()));
-        let delete = |name: R| Change::Delete(keys.at(&RecordId::Resource(name.as_ref().into())));
-        self.write(existing.map(delete).collect()).await
+        let (keys, view) = (self.keys(), self.view().await?);
+        let (mut changes, mut found) = (Vec::new(), BTreeSet::new());
+        let is_declared = view.is_declared();
+        for name in resources.into_iter().map(|it| Name::from(it.as_ref())) {
+            let exists = view.resources.contains_key(&name);
+            if exists && is_declared {
+                return Err(declared(&name).into());
+            }
+            let is_lost = view.lost.contains_key(&name);
+            let ids = [
+                exists.then(|| RecordId::Resource(name.clone())),
+                is_lost.then(|| RecordId::Lost(name.clone())),
+            ];
+            changes.extend(ids.iter().flatten().map(|id| Change::Delete(keys.at(id))));
+            found.extend((exists || is_lost).then_some(name));
+        }
+        self.write(changes).await.map(|_| found.len())
     }
 
     async fn write(&self, mut changes: Vec<Change>) -> Result<usize, Error> {
@@ -381,6 +398,13 @@ fn expires_within(
         Some(mark) if mark.value.beat == revision.0 => Duration::ZERO,
         _ => Duration::from_millis(heartbeat.ttl_ms),
     }
+}
+
+fn declared(resource: &str) -> Refusal {
+    Refusal::Invalid(format!(
+        "cannot change the resource {resource}, because the members declare the group's resources; \
+         change their list instead (`run --resources`, or `Group::with_resources`)"
+    ))
 }
 
 fn conflict() -> Error {

@@ -15,6 +15,8 @@
 //! | join | The name's record is unchanged. A session writes its first heartbeat before it joins. |
 //! | evict a member | That member's heartbeat is unchanged. |
 //! | acquire a resource | The lock is unchanged and its last holder is gone. For a new lock, the resource's record is unchanged. |
+//! | acknowledge a start | The lock is unchanged. |
+//! | add or remove a declared resource | The resource's record is unchanged. |
 //! | delete a lock | The lock is unchanged, its holder is gone, and its resource is absent. |
 //! | release a resource | The lock is unchanged since it was acquired. Sent only after the work has stopped. |
 //! | plan | The coordinator's epoch and the plan are unchanged. |
@@ -23,11 +25,14 @@ mod compat;
 mod config;
 mod divert;
 mod heartbeats;
+mod lists;
 mod log_event;
 mod member;
+mod options;
 pub mod plan;
 mod queries;
 pub mod record;
+mod resource_list;
 mod sequencer;
 mod timing;
 mod view;
@@ -42,7 +47,10 @@ pub(crate) use config::OTHER_GROUP;
 pub use config::{Config, ConfigError, Silence, Strategy};
 pub use log_event::{Ending, LogEvent};
 pub use member::Member;
+pub use options::Options;
 pub use record::{Name, SessionId};
+pub use resource_list::ResourceList;
+pub(crate) use resource_list::checked_name;
 pub(crate) use timing::Timing;
 pub use view::{Versioned, View};
 #[doc(hidden)]
@@ -118,6 +126,12 @@ pub enum Request {
     Expire(Name, u64),
     /// Confirms that this earlier session with the member's name has ended; see [`Config::replaces`].
     Replace(SessionId),
+    /// The work on this resource with this fencing token has started; see [`Options::acknowledges_starts`].
+    Started(Name, u64),
+    /// The work on this resource with this fencing token has made progress; see [`Options::progress_deadline`].
+    Progress(Name, u64),
+    /// Replaces [`Options::resources`].
+    Declare(ResourceList),
 }
 
 /// An action that the caller of [`Member::poll`] must perform.

@@ -33,10 +33,14 @@ pub struct Statistics {
     pub members: usize,
     /// The number of resources in the group.
     pub resources: usize,
-    /// The number of resources in the group that have no holder, that keep failing on their holder,
-    /// or whose holder uses [`Silence::Wait`](crate::Silence::Wait) and has been silent for its
-    /// TTL.
+    /// The number of resources in the group whose work has not started, hangs or keeps failing, or whose holder
+    /// uses [`Silence::Wait`](crate::Silence::Wait) and has been silent for its TTL.
     pub unserved: usize,
+    /// The number of resources that vanished when the registry was wiped or restored; see
+    /// [`View::lost`](protocol::View::lost).
+    pub lost: usize,
+    /// Whether the member polls the registry, because its watch delivers no events.
+    pub watch_stalled: bool,
     /// The number of resources that the plan assigns to this member.
     pub assigned: usize,
     /// The number of resources on which this member works, including work that is stopping.
@@ -47,6 +51,8 @@ pub struct Statistics {
     pub starts: u64,
     /// How often work failed.
     pub failures: u64,
+    /// How often work missed its progress deadline. Each time also counts as a failure.
+    pub hangs: u64,
     /// How often work did not end within the stop timeout, and its resource was released anyway.
     pub abandoned: u64,
     /// How often all work was stopped because the registry confirmed no write in time.
@@ -69,6 +75,8 @@ pub(crate) struct Published {
     pub(crate) statistics: Statistics,
     pub(crate) turned_at: Duration,
     pub(crate) stops_at: Duration,
+    /// The warnings that follow from the state machine, in addition to those in `statistics`.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Published {
@@ -84,6 +92,7 @@ impl Published {
         statistics.resources = view.resources.len();
         statistics.assigned = view.share_size(core.name());
         (statistics.failing, statistics.failures) = core.failures();
+        statistics.hangs = core.hangs();
     }
 }
 
@@ -101,6 +110,7 @@ impl Monitor {
         let published = self.published.borrow().clone();
         let now = self.lease.now().long;
         let mut statistics = published.statistics;
+        statistics.warnings.extend(published.warnings);
         if statistics.joined {
             statistics.lease_remaining = published.stops_at.saturating_sub(now);
         }

@@ -1,7 +1,9 @@
 //! The right to use a resource, and the signal to stop.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -27,6 +29,9 @@ struct Held {
     token: u64,
     lease: Arc<Lease>,
     succeeded: OnceLock<bool>,
+    is_started: AtomicBool,
+    /// The earliest time for the next progress report, in microseconds on the member's clock.
+    next_report: AtomicU64,
 }
 
 impl Drop for Held {
@@ -51,6 +56,8 @@ impl Work {
                 token,
                 lease: lease.clone(),
                 succeeded: OnceLock::new(),
+                is_started: AtomicBool::new(false),
+                next_report: AtomicU64::new(0),
             }),
         }
     }
@@ -86,6 +93,32 @@ impl Work {
     pub fn is_stopped(&self) -> bool {
         self.held.lease.check();
         self.stop.by.get().is_some()
+    }
+
+    /// Acknowledges the start, after which the resource counts as served. This is needed only after
+    /// [`Events::defer_acknowledgements`](crate::Events::defer_acknowledgements).
+    pub fn mark_started(&self) {
+        if !self.held.is_started.swap(true, Ordering::Relaxed) {
+            let request = Request::Started(self.held.resource.clone(), self.token);
+            self.held.lease.notify(request.into());
+        }
+    }
+
+    /// Reports that the work is not hanging; see
+    /// [`Group::with_progress_deadline`](crate::Group::with_progress_deadline). Call it for each message, and
+    /// also while the work is idle. It is cheap, and does nothing without a deadline.
+    pub fn report_progress(&self) {
+        let (held, order) = (&self.held, Ordering::Relaxed);
+        let Some(interval) = held.lease.progress_interval else {
+            return;
+        };
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        let now = held.lease.now().short;
+        if held.next_report.load(order) <= micros(now) {
+            held.next_report.store(micros(now + interval), order);
+            let request = Request::Progress(held.resource.clone(), self.token);
+            held.lease.notify(request.into());
+        }
     }
 
     /// Records that the work is about to end with an error. After three failures in a row the resource moves to another

@@ -162,6 +162,14 @@ pub enum Defect {
     FloorStays,
     /// A new process takes the name of an unresponsive member, although that member uses [`Silence::Wait`].
     TakesNameInUse,
+    /// A member does not notice that its watch has stalled.
+    TrustsWatch,
+    /// A resource counts as served before the application has acknowledged the start.
+    ServedEarly,
+    /// Work that misses its progress deadline is not stopped.
+    IgnoresHangs,
+    /// A member removes the resources that its list lacks, even if another member declares them.
+    EnforcesOwnList,
 }
 
 /// The reason why a [`Config`] is invalid.

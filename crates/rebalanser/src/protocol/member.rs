@@ -3,13 +3,18 @@
 mod barrier;
 mod collect;
 mod coordinator;
+mod declared;
+mod delay;
 mod failing;
 mod heartbeat_reader;
+mod loss;
 mod outcome;
 mod pending;
 mod reconcile;
 mod rejections;
+mod serving;
 mod silent;
+mod sync;
 #[cfg(test)]
 mod tests;
 mod writes;
@@ -17,29 +22,31 @@ mod writes;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use registry::{Event, Op, Reply, Revision};
-
 use super::heartbeats::Heartbeats;
 use super::record::{Keys, Name, SessionId};
 use super::sequencer::WriteSequencer;
-use super::view::{ReplanTrigger, View};
+use super::view::View;
 use super::{
-    BootInfo, Config, ConfigError, Ending, Input, LogEvent, Now, Output, Request, Response,
-    Silence, Strategy, Ticket, Timing,
+    BootInfo, Config, ConfigError, Ending, Input, LogEvent, Now, Options, Output, Request,
+    Response, Silence, Strategy, Ticket, Timing,
 };
 use barrier::Stage;
 use coordinator::Coordinator;
+use declared::Declared;
 use failing::Failures;
 use heartbeat_reader::HeartbeatReader;
-use pending::Pending;
+use loss::Loss;
 use reconcile::{End, Work};
 use rejections::Rejections;
+use serving::Serving;
+use sync::ViewSync;
 
 /// The state machine of one member: its resources, the heartbeats that it watches and, on the
 /// coordinator, the plan.
 #[derive(Debug)]
 pub struct Member {
     config: Config,
+    options: Options,
     timing: Timing,
     keys: Keys,
     name: Name,
@@ -58,7 +65,10 @@ pub struct Member {
     sequencer: WriteSequencer,
     heartbeats: Heartbeats,
     work: Work,
+    serving: Serving,
     failures: Failures,
+    declared: Declared,
+    loss: Loss,
     rejections: Rejections,
     stage: Stage,
     coordinator: Coordinator,
@@ -87,16 +97,6 @@ enum Phase {
     Gone,
 }
 
-/// The state of the reads and the watch that keep the [`View`] up to date.
-#[derive(Clone, Debug, Default)]
-struct ViewSync {
-    watching: bool,
-    /// The reads in flight, each with the latest registry revision that was known when the read was sent.
-    pending: Pending<Revision>,
-    not_before: Duration,
-    read: Duration,
-}
-
 impl Member {
     /// Creates a member that joins its group as soon as the registry responds.
     pub fn new(config: Config, boot_info: BootInfo) -> Result<Self, ConfigError> {
@@ -110,8 +110,21 @@ impl Member {
         boot_info: BootInfo,
         failover: Duration,
     ) -> Result<Self, ConfigError> {
+        let options = Options {
+            failover,
+            ..Options::default()
+        };
+        Self::with_options(config, boot_info, options)
+    }
+
+    /// Creates a member as [`Self::new`] does, with further settings.
+    pub fn with_options(
+        config: Config,
+        boot_info: BootInfo,
+        options: Options,
+    ) -> Result<Self, ConfigError> {
         let config = config.checked()?;
-        let timing = Timing::new(&config, failover);
+        let timing = Timing::new(&config, options.failover);
         let keys = Keys::new(&config.group);
         let mut boot_info = boot_info;
         let session = random_session_id(&mut boot_info);
@@ -129,6 +142,7 @@ impl Member {
         );
         let mut member = Self {
             config,
+            options,
             timing,
             keys,
             name,
@@ -145,7 +159,10 @@ impl Member {
             sequencer,
             heartbeats: Heartbeats::default(),
             work: Work::default(),
+            serving: Serving::default(),
             failures: Failures::default(),
+            declared: Declared::default(),
+            loss: Loss::default(),
             rejections: Rejections::default(),
             stage: Stage::default(),
             coordinator: Coordinator::default(),
@@ -171,7 +188,7 @@ impl Member {
             Input::Tick => {}
             Input::Answered(ticket, response) => self.handle_response(ticket, response),
             Input::Events(events) => self.apply_events(&events),
-            Input::Gap => self.sync.watching = false,
+            Input::Gap => self.watch_ended(),
             Input::Prepared(name) => self.prepared(&name),
             Input::Stopped(name, token) => self.stopped(&name, token, End::Unreported),
             Input::Leave => self.leaving = self.leaving.or(Some(self.now.long)),
@@ -190,6 +207,9 @@ impl Member {
             Request::Completed(name, token) => self.stopped(&name, token, End::Completed),
             Request::Expire(name, token) => self.expire(&name, token),
             Request::Replace(session) => self.config.replaces = Some(session),
+            Request::Started(name, token) => self.acknowledged(&name, token),
+            Request::Progress(name, token) => self.progressed(&name, token),
+            Request::Declare(list) => self.declare(list),
         }
         self.advance();
     }
@@ -207,7 +227,7 @@ impl Member {
         }
         let next = [
             self.sequencer.deadline(),
-            self.sync_due(),
+            Some(self.sync_due()),
             self.phase_due(),
             self.lease_due(),
             self.work.next(self.now.long),
@@ -254,6 +274,15 @@ impl Member {
         (self.failures.count(), self.failures.total)
     }
 
+    /// Returns how often work has missed its progress deadline.
+    pub(crate) const fn hangs(&self) -> u64 {
+        self.serving.hangs
+    }
+
+    pub(crate) fn is_hanging(&self, resource: &str) -> bool {
+        self.serving.is_hanging(resource)
+    }
+
     pub(crate) fn has_joined(&self) -> bool {
         self.phase == Phase::Present
     }
@@ -271,9 +300,6 @@ impl Member {
     fn advance(&mut self) {
         self.sequencer.tick(self.now.long);
         self.sync_view();
-        let oldest_read = self.sync.pending.oldest().copied();
-        self.view
-            .forget_deletions(oldest_read.unwrap_or(self.view.synced_revision()));
         self.enforce_lease();
         self.follow_round();
         self.reconcile();
@@ -325,7 +351,7 @@ impl Member {
             self.name = self.session.to_string().into();
         }
         self.begin_session(self.now.long + rests);
-        self.view = View::default();
+        (self.loss).session_ended(std::mem::take(&mut self.view), went_back);
         self.sync = ViewSync::default();
         self.mark_all_dirty();
         self.reconcile();
@@ -356,47 +382,6 @@ impl Member {
         self.phase = Phase::Joining { after };
     }
 
-    /// When to read all watched keys again. Periodic reads are needed because a watch may miss events after
-    /// the registry is restored from a backup. The interval differs between members, to spread the reads.
-    fn next_full_read(&self) -> Duration {
-        let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
-        self.sync.read + self.config.ttl * (6 + stagger)
-    }
-
-    /// Reads all watched keys when the watch has ended, the coordinator is silent, or the periodic
-    /// read is due.
-    fn sync_view(&mut self) {
-        let now = self.now.long;
-        if self.sync.pending.timeout().is_some_and(|at| now < at) {
-            return;
-        }
-        let alone = now >= self.sync.read + self.config.ttl * 2 && self.is_leaderless();
-        let overdue = alone || now >= self.next_full_read();
-        if (self.sync.watching && !overdue) || now < self.sync.not_before {
-            return;
-        }
-        let ticket = self.ticket();
-        let timeout = now + self.config.ttl / 5;
-        self.sync
-            .pending
-            .send(ticket, timeout, self.view.synced_revision());
-        let prefix = self.keys.shared();
-        self.outputs
-            .push_back(Output::Submit(ticket, Op::Read { prefix }));
-    }
-
-    fn sync_due(&self) -> Option<Duration> {
-        match self.sync.pending.timeout().filter(|at| *at > self.now.long) {
-            Some(timeout) => Some(timeout),
-            None if self.sync.watching => {
-                let again = self.sync.read + self.config.ttl * 2;
-                let again = again.max(self.leaderless_from()).min(self.next_full_read());
-                Some(again.max(self.sync.not_before))
-            }
-            None => Some(self.sync.not_before),
-        }
-    }
-
     fn phase_due(&self) -> Option<Duration> {
         let joins = match self.phase {
             Phase::Joining { after } => Some(after),
@@ -408,10 +393,10 @@ impl Member {
     }
 
     fn handle_response(&mut self, ticket: Ticket, response: Response) {
-        let succeeded = matches!(response, Response::Reply(_));
-        if let Some(known) = self.sync.pending.finish(ticket, succeeded) {
-            self.apply_snapshot(response, known);
-        } else if self.reader.is_awaited(ticket) {
+        let Some(response) = self.sync_response(ticket, response) else {
+            return;
+        };
+        if self.reader.is_awaited(ticket) {
             self.handle_read(ticket, response);
         } else {
             // If the registry is unreachable, the error arrives after the write has timed out. By then the
@@ -429,43 +414,6 @@ impl Member {
                 self.work.outcome_known();
             }
         }
-    }
-
-    /// Applies a snapshot of all watched keys.
-    fn apply_snapshot(&mut self, response: Response, known: Revision) {
-        let Response::Reply(Reply::Entries { revision, entries }) = response else {
-            if let Response::Failed(why) = response {
-                self.log_error(why);
-            }
-            self.sync.not_before = self.now.long + self.config.ttl / 20;
-            return;
-        };
-        if revision < known {
-            self.end_session(true);
-            return;
-        }
-        self.view.apply_snapshot(&self.keys, &entries, revision);
-        self.sequencer.observe_revision(revision);
-        self.sync.watching = true;
-        self.sync.read = self.now.long;
-        let prefix = self.keys.shared();
-        self.outputs.push_back(Output::Watch(prefix, revision));
-        self.mark_all_dirty();
-        self.schedule_plan(ReplanTrigger::Gain);
-    }
-
-    fn apply_events(&mut self, events: &[Event]) {
-        // Ignore late events from a watch that has ended: the registry may have been replaced since.
-        if !self.sync.watching {
-            return;
-        }
-        let mut strongest = ReplanTrigger::Nothing;
-        for event in events {
-            strongest = strongest.max(self.view.apply_event(&self.keys, event));
-            self.mark_dirty(event.key());
-        }
-        self.sequencer.observe_revision(self.view.synced_revision());
-        self.schedule_plan(strongest);
     }
 
     /// If the group uses another protocol version or strategy, returns that as the reason to leave. The

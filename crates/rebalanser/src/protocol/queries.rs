@@ -22,7 +22,12 @@ impl View {
     /// Returns the plan that a coordinator would compute now.
     #[must_use]
     pub fn next_plan(&self) -> Assignments {
-        self.plan_for(&self.candidates())
+        self.plan_for(&self.candidates(), true)
+    }
+
+    /// Like [`Self::next_plan`], but moves no resource only to even out the load.
+    pub(crate) fn next_plan_in_place(&self) -> Assignments {
+        self.plan_for(&self.candidates(), false)
     }
 
     /// Returns the resources of `member` that no other member could take if `member` were drained.
@@ -35,7 +40,7 @@ impl View {
         {
             candidate.door = Eligibility::Out;
         }
-        let next = self.plan_for(&candidates);
+        let next = self.plan_for(&candidates, true);
         let session = self.cards.get(member).and_then(|record| record.value.life);
         let held = session
             .into_iter()
@@ -48,7 +53,8 @@ impl View {
         own.filter(stays).cloned().collect()
     }
 
-    /// Returns whether a member holds the resource and its work does not keep failing there.
+    /// Returns whether a member holds the resource and has started its work, and the work neither hangs nor
+    /// keeps failing there.
     ///
     /// A crashed member still counts as the holder until the others have seen no heartbeat from it for its
     /// TTL; see [`Group::silent`](crate::Group::silent).
@@ -56,7 +62,11 @@ impl View {
     pub fn is_served(&self, resource: &str) -> bool {
         let holder = self.holder(resource);
         let marks = self.failing.get(resource);
-        holder.is_some_and(|session| marks.is_none_or(|marks| !marks.contains_key(&session)))
+        holder.is_some_and(|session| {
+            // Members of earlier releases acknowledge no start.
+            (self.is_started(resource) || !self.traits(session).acknowledges)
+                && marks.is_none_or(|marks| !marks.contains_key(&session))
+        })
     }
 
     /// Returns the members on which work on the resource keeps failing, or did until it was moved
@@ -82,7 +92,7 @@ impl View {
         holder.filter(|session| self.has_session(*session) && !self.silent.contains_key(session))
     }
 
-    fn plan_for(&self, candidates: &[Candidate]) -> Assignments {
+    fn plan_for(&self, candidates: &[Candidate], balances: bool) -> Assignments {
         let resources = self.resources.iter();
         let weights: Weights = resources
             .map(|(name, seen)| (name.clone(), seen.value.weight))
@@ -112,10 +122,11 @@ impl View {
             .keys()
             .filter(|name| weights.contains_key(*name));
         let released: Released<'_> = failing.map(|name| (name, self.released_by(name))).collect();
-        if released.is_empty() {
-            return plan(candidates, &weights, &current);
+        match released.is_empty() {
+            true if balances => plan(candidates, &weights, &current),
+            true => adopt(candidates, &weights, &current),
+            false => plan_around(candidates, &weights, &current, &released),
         }
-        plan_around(candidates, &weights, &current, &released)
     }
 
     fn candidates(&self) -> Vec<Candidate> {

@@ -104,9 +104,31 @@ pub struct MemberRecord {
 pub(crate) struct StoredMemberRecord {
     #[serde(flatten)]
     pub record: MemberRecord,
+    #[serde(flatten)]
+    pub traits: Traits,
+}
+
+/// The parts of the protocol that a member implements or uses. Earlier releases write none or only some.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Traits {
     /// Whether the member reads the [`Floor`] and gives new locks a token above it. Version 0.1.0 does not.
-    #[serde(default)]
     pub reads_floor: bool,
+    /// Whether the member sets [`StoredLock::started`].
+    pub acknowledges: bool,
+    /// The hash of the list of resources that the member declares.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub declares: Option<u64>,
+}
+
+/// A [`Lock`] as it is stored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredLock {
+    #[serde(flatten)]
+    pub lock: Lock,
+    /// Whether the holder has confirmed that the work has started, and has not found it hanging since.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub started: bool,
 }
 
 /// The largest fencing token of any deleted lock. New locks start above it, so tokens never decrease.
@@ -257,6 +279,8 @@ pub(crate) enum RecordId {
     Lock(Name),
     Ready(Name),
     Drain(Name),
+    /// A [`Resource`] that the registry has lost.
+    Lost(Name),
     Stopped(Name),
     Failing(SessionId, Name),
     Silent(SessionId),
@@ -303,6 +327,11 @@ impl Keys {
         format!("{}m/{session}", self.root).into()
     }
 
+    /// Whether the key is one that all members watch.
+    pub(crate) fn is_shared(&self, key: &str) -> bool {
+        (key.strip_prefix(&self.root)).is_some_and(|rest| rest.starts_with("s/"))
+    }
+
     /// Returns the session to which a heartbeat key belongs.
     pub(crate) fn session_of(&self, key: &str) -> Option<SessionId> {
         let text = key.strip_prefix(&self.root)?.strip_prefix("m/")?;
@@ -317,6 +346,7 @@ impl Keys {
             RecordId::Lock(name) => ("lock/", name),
             RecordId::Ready(name) => ("ready/", name),
             RecordId::Drain(name) => ("drain/", name),
+            RecordId::Lost(name) => ("lost/", name),
             RecordId::Stopped(name) => ("stopped/", name),
             RecordId::Failing(session, name) => {
                 return format!("{}s/failing/{session}-{}", self.root, encode(name)).into();
@@ -349,6 +379,7 @@ impl Keys {
             "lock" => Some(RecordId::Lock(name)),
             "ready" => Some(RecordId::Ready(name)),
             "drain" => Some(RecordId::Drain(name)),
+            "lost" => Some(RecordId::Lost(name)),
             "stopped" => Some(RecordId::Stopped(name)),
             "silent" => SessionId::parse(&name).map(RecordId::Silent),
             "failing" => {

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 
 use super::record::{
     Failing, Floor, GroupSettings, Keys, Lead, Lock, MemberRecord, Name, Ready, RecordId, Resource,
-    Round, SessionId, Silent, StoredMemberRecord, Target, read,
+    Round, SessionId, Silent, StoredLock, StoredMemberRecord, Target, Traits, read,
 };
 
 /// A record with the revision of its last write.
@@ -30,7 +30,7 @@ type Records<T> = BTreeMap<Name, Versioned<T>>;
 pub(crate) enum ReplanTrigger {
     #[default]
     Nothing,
-    /// A lock changed. A new plan is needed only if some resources are waiting for others to move first.
+    /// A lock, or another record that may become unused, changed. A new plan is needed only if some resources are waiting for others to move first.
     Lock,
     /// The group has changed, but no resource has lost its owner. For example, a member has joined.
     Gain,
@@ -68,11 +68,14 @@ pub struct View {
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
     /// For each resource, the sessions in which the resource's work keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
+    /// The resources that members have recorded as lost. Some may have been added again.
+    pub(crate) lost: Records<Resource>,
+    /// The resources whose locks have a holder that has not acknowledged the start.
+    unstarted: BTreeSet<Name>,
     /// The revision at which each lock was deleted. Without this entry, a late response could restore an
     /// older version of the lock, which might name this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
-    floor_readers: BTreeSet<SessionId>,
-    sessions: BTreeMap<SessionId, Name>,
+    sessions: BTreeMap<SessionId, (Name, Traits)>,
     /// The resources that the plan assigns to each member.
     shares: BTreeMap<Name, BTreeSet<Name>>,
     /// The resources whose locks each session holds.
@@ -93,21 +96,27 @@ impl View {
     }
 
     /// Replaces the view with a snapshot taken at `revision`, but keeps the writes made after that revision.
-    pub(crate) fn apply_snapshot(&mut self, keys: &Keys, entries: &[Entry], revision: Revision) {
-        let old = std::mem::replace(self, Self::of(keys, entries));
+    pub(crate) fn apply_snapshot(&mut self, snapshot: Self, revision: Revision) {
+        let old = std::mem::replace(self, snapshot);
         self.synced_revision = revision;
         let newer = |at: &Revision| *at > revision;
         for (name, at) in old.deleted_locks.into_iter().filter(|(_, at)| newer(at)) {
             self.remove(&RecordId::Lock(name), at);
         }
         for (name, record) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_lock(name, record);
+            let started = !old.unstarted.contains(&name);
+            self.put_lock(name, record, started);
         }
         for (name, record) in old.targets.into_iter().filter(|(_, s)| newer(&s.revision)) {
             self.put_target(name, record);
         }
         for (name, record) in old.cards.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_member(name, record);
+            let session = record.value.life.and_then(|it| old.sessions.get(&it));
+            self.put_member(
+                name,
+                record,
+                session.map_or_else(Traits::default, |it| it.1),
+            );
         }
         if let Some(round) = old.round.filter(|record| newer(&record.revision)) {
             replace(&mut self.round, round, ReplanTrigger::Nothing);
@@ -126,13 +135,27 @@ impl View {
     }
 
     pub(crate) fn reads_floor(&self, session: SessionId) -> bool {
-        self.floor_readers.contains(&session)
+        self.traits(session).reads_floor
+    }
+
+    /// The hash of the list of resources that a session declares.
+    pub(crate) fn declaration(&self, session: SessionId) -> Option<u64> {
+        self.traits(session).declares
+    }
+
+    pub(super) fn traits(&self, session: SessionId) -> Traits {
+        (self.sessions.get(&session)).map_or_else(Traits::default, |it| it.1)
+    }
+
+    /// Whether the holder of the resource's lock has acknowledged the start.
+    pub(crate) fn is_started(&self, resource: &str) -> bool {
+        !self.unstarted.contains(resource)
     }
 
     /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
     /// 0.1.0 ignore the floor.
     pub(crate) fn all_read_floor(&self) -> bool {
-        self.floor_readers.len() == self.sessions.len()
+        self.sessions.values().all(|(_, it)| it.reads_floor)
     }
 
     /// The latest revision that a full read or a watch event has delivered.
@@ -149,7 +172,7 @@ impl View {
     /// Returns the member name of a session.
     #[must_use]
     pub fn name_of(&self, session: SessionId) -> Option<&Name> {
-        self.sessions.get(&session)
+        self.sessions.get(&session).map(|(name, _)| name)
     }
 
     /// Returns the sessions of the live members, sorted by id so that every member ranks them the same way.
@@ -176,7 +199,8 @@ impl View {
             .filter_map(|session| self.held.get(session));
         let held: usize = held.map(BTreeSet::len).sum();
         let fails = |name: &&Name| self.holder(name).is_some() && !self.is_served(name);
-        let failing = self.failing.keys().filter(fails).count();
+        let started = self.failing.keys().filter(|name| self.is_started(name));
+        let failing = started.chain(&self.unstarted).filter(fails).count();
         self.resources.len().saturating_sub(held - failing)
     }
 
@@ -222,14 +246,17 @@ impl View {
         match id {
             RecordId::Member(name) => with(entry, |stored: Versioned<StoredMemberRecord>| {
                 let (value, revision) = (stored.value.record, stored.revision);
-                let reader = value.life.filter(|_| stored.value.reads_floor);
-                let trigger = self.put_member(name, Versioned { value, revision });
-                let reader = reader.filter(|session| self.sessions.contains_key(session));
-                self.floor_readers.extend(reader);
-                trigger
+                self.put_member(name, Versioned { value, revision }, stored.value.traits)
             }),
             RecordId::Target(name) => with(entry, |record| self.put_target(name, record)),
-            RecordId::Lock(name) => with(entry, |record| self.put_lock(name, record)),
+            RecordId::Lock(name) => with(entry, |stored: Versioned<StoredLock>| {
+                let (value, revision) = (stored.value.lock, stored.revision);
+                self.put_lock(name, Versioned { value, revision }, stored.value.started)
+            }),
+            RecordId::Lost(name) => with(entry, |record| {
+                insert(&mut self.lost, name, record);
+                ReplanTrigger::Lock
+            }),
             RecordId::Resource(name) => with(entry, |record| {
                 insert(&mut self.resources, name, record);
                 ReplanTrigger::Gain
@@ -278,7 +305,12 @@ impl View {
         }
     }
 
-    fn put_member(&mut self, name: Name, record: Versioned<MemberRecord>) -> ReplanTrigger {
+    fn put_member(
+        &mut self,
+        name: Name,
+        record: Versioned<MemberRecord>,
+        traits: Traits,
+    ) -> ReplanTrigger {
         let old = self.cards.get(&name);
         if old.is_some_and(|old| old.revision >= record.revision) {
             return ReplanTrigger::Nothing;
@@ -287,10 +319,9 @@ impl View {
         let is = record.value.life;
         if let Some(session) = was {
             self.sessions.remove(&session);
-            self.floor_readers.remove(&session);
         }
         if let Some(session) = is {
-            self.sessions.insert(session, name.clone());
+            self.sessions.insert(session, (name.clone(), traits));
         }
         let lost = record.value.leaving || (was.is_some() && was != is);
         self.cards.insert(name, record);
@@ -313,7 +344,7 @@ impl View {
         ReplanTrigger::Nothing
     }
 
-    fn put_lock(&mut self, name: Name, record: Versioned<Lock>) -> ReplanTrigger {
+    fn put_lock(&mut self, name: Name, record: Versioned<Lock>, started: bool) -> ReplanTrigger {
         if self.deleted_locks.get(&name) >= Some(&record.revision) {
             return ReplanTrigger::Nothing;
         }
@@ -322,6 +353,11 @@ impl View {
         if newer {
             if let Some(session) = old.and_then(|old| old.value.holder) {
                 forget(&mut self.held, &session, &name);
+            }
+            if started || holder.is_none() {
+                self.unstarted.remove(&name);
+            } else {
+                self.unstarted.insert(name.clone());
             }
             if let Some(session) = holder {
                 self.held.entry(session).or_default().insert(name);
@@ -335,7 +371,6 @@ impl View {
             RecordId::Member(name) => {
                 if let Some(session) = take(&mut self.cards, name, revision).and_then(|c| c.life) {
                     self.sessions.remove(&session);
-                    self.floor_readers.remove(&session);
                 }
                 return ReplanTrigger::Loss;
             }
@@ -355,8 +390,10 @@ impl View {
                 if let Some(session) = take(&mut self.locks, name, revision).and_then(|l| l.holder)
                 {
                     forget(&mut self.held, &session, name);
+                    self.unstarted.remove(name);
                 }
             }
+            RecordId::Lost(name) => drop(take(&mut self.lost, name, revision)),
             RecordId::Ready(name) => drop(take(&mut self.ready, name, revision)),
             RecordId::Stopped(name) => drop(take(&mut self.stopped, name, revision)),
             RecordId::Drain(name) => {
@@ -455,7 +492,7 @@ mod tests {
         view.apply_response(&keys, &held.key, None, Revision(8));
         view.apply_event(&keys, &Event::Put(held.clone()));
         assert_eq!(view.held_by(SessionId(0xaa)).count(), 0);
-        view.apply_snapshot(&keys, &[held], Revision(5));
+        view.apply_snapshot(View::of(&keys, &[held]), Revision(5));
         assert_eq!(view.held_by(SessionId(0xaa)).count(), 0);
     }
 

@@ -99,6 +99,7 @@ impl Member {
         (view.locks.keys().cloned().map(RecordId::Lock))
             .chain(view.ready.keys().cloned().map(RecordId::Ready))
             .chain(view.stopped.keys().cloned().map(RecordId::Stopped))
+            .chain(view.lost.keys().cloned().map(RecordId::Lost))
             .chain(failing)
             .chain(drained.map(|(name, _)| RecordId::Drain(name.clone())))
             .filter(|id| self.is_garbage(id))
@@ -116,10 +117,11 @@ impl Member {
                 };
                 // Delete no lock while a member of version 0.1.0 is present. That version ignores the `Floor`
                 // record of deleted tokens, so it could recreate a deleted lock with an old token.
-                view.all_read_floor()
-                    && !view.resources.contains_key(name)
+                !view.resources.contains_key(name)
                     && view.locks.get(name).is_some_and(is_free)
+                    && view.all_read_floor()
             }
+            RecordId::Lost(name) => view.resources.contains_key(name) || view.is_list_agreed(),
             RecordId::Ready(name) => !view.resources.contains_key(name),
             RecordId::Stopped(name) | RecordId::Drain(name) => !view.cards.contains_key(name),
             RecordId::Failing(session, _) => !view.has_session(*session),

@@ -9,7 +9,9 @@ use std::time::Duration;
 use registry::{Change, Compare, Revision};
 
 use super::collect::Collector;
+use super::delay::RebalanceDelay;
 use super::heartbeat_reader::{LEAD_INTERVAL, WATCHERS};
+use super::sync::LEAD_INTERVAL_MAX;
 use super::writes::BatchBudget;
 use super::{Member, Phase};
 use crate::protocol::record::{self, MemberRecord, Name, RecordId, Round, SessionId, Target};
@@ -39,6 +41,7 @@ pub(super) struct Coordinator {
     closed: Option<(Revision, Duration)>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
+    delay: RebalanceDelay,
     pub(super) collector: Collector,
 }
 
@@ -48,6 +51,9 @@ impl Member {
         let now = self.now.long;
         if trigger != ReplanTrigger::Nothing {
             self.coordinator.collector.schedule(now);
+        }
+        if trigger > ReplanTrigger::Lock {
+            self.schedule_comparison();
         }
         let at = match trigger {
             ReplanTrigger::Nothing => return,
@@ -79,7 +85,7 @@ impl Member {
     fn renewal_due(&self) -> Duration {
         let interval = match self.view.cards.len() > WATCHERS {
             true => self.timing.heartbeat.min(LEAD_INTERVAL),
-            false => self.timing.heartbeat,
+            false => self.timing.heartbeat.min(LEAD_INTERVAL_MAX),
         };
         self.coordinator.renewed + interval
     }
@@ -226,7 +232,6 @@ impl Member {
             return None;
         }
         if self.coordinator.due.is_some_and(|due| due <= self.now.long) {
-            self.coordinator.due = None;
             self.compute_plan();
         }
         if self.coordinator.unwritten.is_empty() {
@@ -238,7 +243,12 @@ impl Member {
     /// Computes the changed assignments, which are then written in batches.
     fn compute_plan(&mut self) {
         let current = self.view.plan();
-        let next = self.view.next_plan();
+        let (now, delay) = (self.now.long, self.options.rebalance_delay);
+        self.coordinator.due = self.coordinator.delay.until(now, delay, &self.view);
+        let next = match self.coordinator.due {
+            Some(_) => self.view.next_plan_in_place(),
+            None => self.view.next_plan(),
+        };
         self.coordinator.unwritten.clear();
         self.coordinator.waits = false;
         let (mut moving, mut moved) = (self.moves_in_progress(), 0);

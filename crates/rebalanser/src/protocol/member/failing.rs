@@ -76,6 +76,10 @@ impl Failures {
         }
     }
 
+    pub(super) fn has_streak(&self, name: &Name) -> bool {
+        self.streaks.contains_key(name)
+    }
+
     fn mark(&self, name: &Name) -> Option<Failing> {
         self.marks.get(name).map(|mark| mark.record)
     }
@@ -155,6 +159,8 @@ impl Member {
         // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
+        // A hang shows only after the progress deadline.
+        let healthy = healthy.saturating_add(self.options.progress_deadline.unwrap_or_default());
         if self.now.long < healthy {
             return self.work.wake_at(healthy, name);
         }

@@ -93,6 +93,7 @@ impl Member {
                     value,
                     revision,
                 };
+                self.expect_event(&entry);
                 let caused =
                     self.view
                         .apply_response(&self.keys, &entry.key, Some(&entry), revision);
@@ -173,6 +174,7 @@ impl Member {
             {
                 self.heartbeats.forget(session);
             }
+            entry.iter().for_each(|entry| self.expect_event(entry));
             let caused = self
                 .view
                 .apply_response(&self.keys, key, entry.as_ref(), revision);

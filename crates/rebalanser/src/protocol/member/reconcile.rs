@@ -195,12 +195,17 @@ impl Member {
 
     fn reconcile_one(&mut self, name: &Name) {
         self.work.pending.remove(name);
+        self.review_lock(name);
         let held = self.holds(name);
         let planned_owner = self.planned_owner(name);
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token, since }) => {
                 self.review_running(name, since);
-                if !held || !self.may_work() || self.must_stop_now(name, planned_owner) {
+                if !held
+                    || !self.may_work()
+                    || self.must_stop_now(name, planned_owner)
+                    || self.review_progress(name, since)
+                {
                     self.stop(name, token);
                 }
                 return;
@@ -222,6 +227,7 @@ impl Member {
             Some(Run::Stopping { .. }) | None => {}
         }
         if !held {
+            self.serving.forget(name);
             self.work.started.remove(name);
             self.work.moves.remove(name);
         }
@@ -296,12 +302,12 @@ impl Member {
         }
     }
 
-    /// Whether a fencing token was issued more than a TTL ago. This is rare, because work normally starts
+    /// Whether a fencing token was issued more than a TTL ago, or before a loss. This is rare, because work normally starts
     /// right after the lock is acquired. Starting work with an old token is unsafe: the registry may have
     /// been restored from a backup, and other members may already have used newer tokens.
     fn is_stale_token(&self, token: u64) -> bool {
-        let age = self.next_token(token) - token;
-        Duration::from_micros(age) > self.config.ttl
+        let age = self.wall_micros().saturating_sub(token);
+        Duration::from_micros(age) > self.config.ttl || token <= self.loss.token()
     }
 
     /// Whether the plan gives this member more resources than its limit. This happens if the plan was made
@@ -430,6 +436,7 @@ impl Member {
             .runs
             .insert(name.clone(), Run::Running { token, since });
         self.review_running(name, since);
+        self.begin_serving(name, token);
         self.outputs
             .push_back(Output::Until(self.sequencer.until()));
         self.outputs.push_back(Output::Start {

@@ -2,6 +2,8 @@
 
 mod failing;
 mod growth;
+mod lists;
+mod serving;
 mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +13,8 @@ use registry::{Change, Event, Op, Reply, State};
 
 use super::super::record::{Keys, RecordId};
 use super::super::{
-    BootInfo, Config, Ending, Input, LogEvent, Member, Output, Request, Response, Silence, Strategy,
+    BootInfo, Config, Ending, Input, LogEvent, Member, Options, Output, Request, Response, Silence,
+    Strategy, View,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -21,6 +24,8 @@ struct TestMember {
     core: Member,
     /// Whether responses and watch events reach the member.
     receives: bool,
+    /// Whether watch events reach the member.
+    watches: bool,
     /// Whether the member's requests reach the registry.
     sends: bool,
     works: BTreeMap<String, u64>,
@@ -52,6 +57,8 @@ struct Cluster {
     responses: VecDeque<(Duration, usize, Input)>,
     /// The registry failover time that `join` passes to new members.
     failover: Duration,
+    /// The other options that `join` passes to new members.
+    options: Options,
     /// The wall-clock time that `join` passes to new members.
     wall_micros: u64,
 }
@@ -114,6 +121,7 @@ impl Cluster {
             round_trip: Duration::ZERO,
             responses: VecDeque::new(),
             failover: Duration::ZERO,
+            options: Options::default(),
             wall_micros: 1_000_000_000,
         };
         cluster.add(resources);
@@ -128,9 +136,14 @@ impl Cluster {
             seed: self.members.len() as u64,
             wall_micros: self.wall_micros,
         };
+        let options = Options {
+            failover: self.failover,
+            ..self.options.clone()
+        };
         self.members.push(TestMember {
-            core: Member::with_failover(config, boot_info, self.failover).unwrap(),
+            core: Member::with_options(config, boot_info, options).unwrap(),
             receives: true,
+            watches: true,
             sends: true,
             works: BTreeMap::new(),
             stops: true,
@@ -158,6 +171,20 @@ impl Cluster {
         let keys = self.state.entries(&shared);
         keys.map(|entry| entry.key[shared.len()..].to_owned())
             .collect()
+    }
+
+    /// The group as `status` reads it.
+    fn view(&self) -> View {
+        let keys = Keys::new("g");
+        View::of(
+            &keys,
+            &Vec::from_iter(self.state.entries(&keys.shared()).cloned()),
+        )
+    }
+
+    fn request(&mut self, at: usize, request: Request) {
+        self.members[at].core.request(self.now, request);
+        self.perform_all();
     }
 
     fn leave(&mut self, at: usize) {
@@ -189,7 +216,11 @@ impl Cluster {
         let shared = Keys::new("g").shared();
         let of_all = events.iter().filter(|e| e.key().starts_with(&*shared));
         let events: Vec<Event> = of_all.cloned().collect();
-        for member in self.members.iter_mut().filter(|member| member.receives) {
+        for member in self
+            .members
+            .iter_mut()
+            .filter(|it| it.receives && it.watches)
+        {
             member.core.handle(self.now, Input::Events(events.clone()));
         }
     }

@@ -8,11 +8,11 @@ use super::reconcile::PendingWrite;
 use super::rejections::Rejection;
 use super::{Member, Phase};
 use crate::protocol::record::{
-    self, GroupSettings, Lock, MemberRecord, Name, Ready, RecordId, Round, SessionId,
-    StoredMemberRecord, VERSION, millis,
+    self, GroupSettings, Lock, MemberRecord, Name, Ready, RecordId, Round, SessionId, StoredLock,
+    StoredMemberRecord, Traits, VERSION, millis,
 };
 use crate::protocol::sequencer::{Purpose, WriteRequest};
-use crate::protocol::{Defect, Output, Silence};
+use crate::protocol::{Defect, Output, ResourceList, Silence};
 
 /// Limits the number of keys and bytes in one write, so that every registry backend accepts it.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl BatchBudget {
 type Source = fn(&mut Member) -> Option<WriteRequest>;
 
 /// The kinds of writes that a joined member makes. They are tried round-robin, so none can starve another.
-const SOURCES: [Source; 11] = [
+const SOURCES: [Source; 14] = [
     Member::leave,
     |member| member.releases(),
     |member| member.acquisitions(),
@@ -55,6 +55,9 @@ const SOURCES: [Source; 11] = [
     Member::failure_report,
     Member::planning,
     Member::collection,
+    Member::acknowledgements,
+    Member::declaration,
+    Member::loss_report,
 ];
 
 impl Member {
@@ -84,13 +87,12 @@ impl Member {
             return Some(self.retry_at);
         }
         let delayed = self.rejections.deadline(now);
-        // A coordinator task may be overdue only because its write is delayed after rejections. In that case,
-        // wake up when the delay ends instead of immediately.
-        let lead = self.lead_due().filter(|at| *at > now || delayed.is_none());
-        [Some(self.heartbeat_due()), lead, delayed]
-            .into_iter()
-            .flatten()
-            .min()
+        // A task may be overdue only because its write is delayed after rejections. In that case, wake up when
+        // the delay ends instead of immediately.
+        let list = self.declared.deadline().filter(|_| self.has_joined());
+        let tasks = self.lead_due().into_iter().chain(list);
+        let tasks = tasks.filter(|at| *at > now || delayed.is_none());
+        tasks.chain(delayed).chain([self.heartbeat_due()]).min()
     }
 
     fn next_write(&mut self) -> Option<WriteRequest> {
@@ -161,11 +163,24 @@ impl Member {
             prepares: self.config.prepares,
             process: self.config.process.clone(),
         };
-        let reads_floor = true;
-        StoredMemberRecord {
-            record,
-            reads_floor,
-        }
+        let traits = Traits {
+            reads_floor: true,
+            acknowledges: true,
+            declares: self.options.resources.as_ref().map(ResourceList::digest),
+        };
+        StoredMemberRecord { record, traits }
+    }
+
+    /// The write that brings this member's record up to date.
+    pub(super) fn record_update(&self, purpose: Purpose) -> Option<WriteRequest> {
+        let id = RecordId::Member(self.name.clone());
+        let revision = self.view.cards.get(&self.name)?.revision;
+        let value = record::write(&self.member_record());
+        Some(WriteRequest {
+            purpose,
+            compares: vec![self.unchanged(&id, Some(revision))],
+            changes: vec![Change::Put(self.keys.at(&id), value)],
+        })
     }
 
     /// The next write of a session that has not joined yet. The first write creates the heartbeat, and the
@@ -287,12 +302,7 @@ impl Member {
             if record.value.leaving {
                 return None;
             }
-            let key = self.keys.at(&id);
-            return Some(WriteRequest {
-                purpose: Purpose::AnnounceLeave,
-                compares: vec![self.unchanged(&id, Some(record.revision))],
-                changes: vec![Change::Put(key, record::write(&self.member_record()))],
-            });
+            return self.record_update(Purpose::AnnounceLeave);
         }
         Some(WriteRequest {
             purpose: Purpose::Leave,
@@ -330,11 +340,15 @@ impl Member {
             .collect()
     }
 
-    /// Returns a fencing token above `last`. The token is at least the wall-clock time in microseconds, so it
-    /// also exceeds earlier tokens that the registry has lost.
+    /// Returns a fencing token above `last`. To exceed tokens that the registry has lost, it is also above those
+    /// that this member remembers, and at least the wall-clock time in microseconds.
     pub(super) fn next_token(&self, last: u64) -> u64 {
+        (last.max(self.loss.token()) + 1).max(self.wall_micros())
+    }
+
+    pub(super) fn wall_micros(&self) -> u64 {
         let micros = u64::try_from(self.now.long.as_micros()).unwrap_or(u64::MAX);
-        (last + 1).max(self.boot_info.wall_micros.saturating_add(micros))
+        self.boot_info.wall_micros.saturating_add(micros)
     }
 
     fn releases(&self) -> Option<WriteRequest> {
@@ -391,10 +405,16 @@ impl Member {
             }
             let last = lock.map_or(self.view.floor(), |lock| lock.value.token);
             let token = self.next_token(last);
-            let lock = record::write(&Lock {
-                holder: Some(self.session),
-                token,
-                restarts: self.work.restarts(&name),
+            let restarts = self.work.restarts(&name);
+            // A job that has completed stays served between its runs.
+            let has_completed = restarts > 0 && !self.failures.has_streak(&name);
+            let lock = record::write(&StoredLock {
+                lock: Lock {
+                    holder: Some(self.session),
+                    token,
+                    restarts,
+                },
+                started: has_completed && self.serving.is_started(&name),
             });
             write.changes.push(Change::Put(self.keys.at(&id), lock));
         }

@@ -26,11 +26,9 @@ fn removed_resources_leave_no_keys_or_state_behind() {
     assert_eq!(cluster.keys(), fresh);
     for member in &cluster.members {
         assert_eq!(member.core.view().locks.len(), 2);
-        // Each member keeps two entries for its one remaining resource: its run state and its token.
-        assert_eq!(
-            (member.core.work.entries(), member.core.failures().0),
-            (2, 0)
-        );
+        // Each member keeps the run state, the token and the acknowledgement of its one remaining resource.
+        let entries = member.core.work.entries() + member.core.serving.entries();
+        assert_eq!((entries, member.core.failures().0), (3, 0));
     }
 }
 
@@ -84,10 +82,8 @@ fn a_lock_is_not_created_until_the_member_knows_the_largest_token_of_deleted_loc
             }
         }
     };
-    (0..5).for_each(|_| ticks(&mut cluster));
-    assert_eq!(cluster.counts(), [0]);
-    cluster.members[0].core.handle(cluster.now, Input::Gap);
-    (0..2).for_each(|_| ticks(&mut cluster));
+    // The member starts to poll. `Cluster::perform` checks the token of the start.
+    (0..7).for_each(|_| ticks(&mut cluster));
     assert_eq!(cluster.counts(), [1]);
 }
 

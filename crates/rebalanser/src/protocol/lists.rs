@@ -1,0 +1,84 @@
+//! Queries on a view about the list of resources: what the members declare, and what was lost.
+
+use std::collections::BTreeMap;
+
+use super::View;
+use super::record::{Name, SessionId};
+
+/// How many examples a warning names.
+const NAMED: usize = 3;
+
+impl View {
+    /// Returns whether a member declares the group's resources; see
+    /// [`Group::with_resources`](crate::Group::with_resources).
+    #[must_use]
+    pub fn is_declared(&self) -> bool {
+        self.ranks().any(|it| self.declaration(it).is_some())
+    }
+
+    /// Whether all members declare the same list.
+    pub(crate) fn is_list_agreed(&self) -> bool {
+        let mut lists = self.ranks().map(|session| self.declaration(session));
+        let first = lists.next().flatten();
+        first.is_some() && lists.all(|list| list == first)
+    }
+
+    /// The responsive member that maintains the list with this hash.
+    pub(crate) fn first_to_declare(&self, digest: u64) -> Option<SessionId> {
+        self.ranks()
+            .find(|it| self.declaration(*it) == Some(digest) && !self.silent.contains_key(it))
+    }
+
+    /// Returns a warning if the members declare different lists, or if only some declare one.
+    #[must_use]
+    pub fn list_conflict(&self) -> Option<String> {
+        if !self.is_declared() || self.is_list_agreed() {
+            return None;
+        }
+        let mut by_list = BTreeMap::<_, Vec<&Name>>::new();
+        for (name, seen) in &self.cards {
+            if let Some(session) = seen.value.life {
+                let list = self.declaration(session);
+                by_list.entry(list).or_default().push(name);
+            }
+        }
+        let describe = |(list, names): (&Option<u64>, &Vec<&Name>)| {
+            let list = list.map_or("no list".to_owned(), |it| format!("list {:08x}", it >> 32));
+            format!("{list}: {}", examples(names.iter().copied()))
+        };
+        let lists = Vec::from_iter(by_list.iter().take(NAMED).map(describe)).join("; ");
+        Some(format!(
+            "the members declare different lists of resources ({lists}); no resource is removed \
+             until all members declare the same list"
+        ))
+    }
+
+    /// Returns the resources that vanished when the registry was wiped or restored, with their weights. Adding
+    /// or removing a resource takes it off this list.
+    pub fn lost(&self) -> impl Iterator<Item = (&Name, u32)> {
+        let missing = (self.lost.iter()).filter(|(name, _)| !self.resources.contains_key(*name));
+        missing.map(|(name, seen)| (name, seen.value.weight))
+    }
+
+    /// Returns the problems of the whole group that an operator should fix.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let lost = self.lost().next().map(|_| {
+            format!(
+                "the registry was wiped or restored, and has lost resources that are no longer served \
+                 ({}); restore them with `rebalanser add --lost`, or dismiss them with \
+                 `rebalanser remove --lost`",
+                examples(self.lost().map(|(name, _)| name))
+            )
+        });
+        lost.into_iter().chain(self.list_conflict()).collect()
+    }
+}
+
+fn examples<'a>(mut names: impl Iterator<Item = &'a Name>) -> String {
+    let first = Vec::from_iter(names.by_ref().take(NAMED).map(|name| &**name)).join(", ");
+    match names.count() {
+        0 => first,
+        more => format!("{first} and {more} more"),
+    }
+}

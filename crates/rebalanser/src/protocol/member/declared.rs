@@ -1,0 +1,109 @@
+//! Keeps the group's resources as the members' lists declare them.
+//!
+//! Each member publishes a hash of its list in its member record. Of the members with the same list, the first
+//! adds the resources that are missing. It removes resources and changes weights only while all members declare
+//! that list. During a rollout the group therefore has the union of the lists, and no resource comes and goes.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use registry::Change;
+
+use super::Member;
+use super::writes::BatchBudget;
+use crate::protocol::record::{self, Name, RecordId, Resource};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::{Defect, ResourceList};
+
+/// How long after a change the list is compared with the view. One comparison then covers many changes.
+const SCAN_DELAY: Duration = Duration::from_millis(50);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Declared {
+    scan: Option<Duration>,
+    /// The resources that differed in the last comparison. Each is checked again before it is written.
+    queue: VecDeque<Name>,
+}
+
+impl Declared {
+    pub(super) const fn deadline(&self) -> Option<Duration> {
+        self.scan
+    }
+}
+
+impl Member {
+    pub(super) fn declare(&mut self, list: ResourceList) {
+        self.options.resources = Some(list);
+        self.schedule_comparison();
+    }
+
+    pub(super) fn schedule_comparison(&mut self) {
+        if self.options.resources.is_some() {
+            self.declared.scan.get_or_insert(self.now.long + SCAN_DELAY);
+        }
+    }
+
+    pub(super) fn declaration(&mut self) -> Option<WriteRequest> {
+        let (now, list) = (self.now.long, self.options.resources.clone()?);
+        let is_due =
+            self.declared.queue.is_empty() && self.declared.scan.take_if(|at| *at <= now).is_some();
+        if !is_due && self.declared.queue.is_empty() {
+            return None;
+        }
+        // The others must see the new hash before the new resources, or they would remove them again.
+        let write = if self.view.declaration(self.session) != Some(list.digest()) {
+            self.record_update(Purpose::Housekeeping)
+        } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
+            self.corrections(&list, is_due)
+        } else {
+            self.declared.queue.clear();
+            None
+        }?;
+        // The next comparison finds the same differences if the write is not applied.
+        self.schedule_comparison();
+        Some(write)
+    }
+
+    fn corrections(&mut self, list: &ResourceList, scans: bool) -> Option<WriteRequest> {
+        let (view, weights) = (&self.view, list.weights());
+        let is_agreed =
+            view.is_list_agreed() || self.config.defect == Some(Defect::EnforcesOwnList);
+        let differs = |name: &&Name| match view.resources.get(*name) {
+            None => weights.contains_key(*name),
+            // A record that the watch has not reached may come from a member that is not in the view yet.
+            Some(seen) => {
+                is_agreed
+                    && seen.revision <= view.synced_revision()
+                    && weights.get(*name) != Some(&seen.value.weight)
+            }
+        };
+        if scans {
+            let extra = view
+                .resources
+                .keys()
+                .filter(|it| !weights.contains_key(*it));
+            let all = weights.keys().chain(extra);
+            self.declared.queue = all.filter(differs).cloned().collect();
+        }
+        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        let mut write = WriteRequest::new(Purpose::Housekeeping);
+        while let Some(name) = self.declared.queue.pop_front() {
+            if !differs(&&name) {
+                continue;
+            }
+            let id = RecordId::Resource(name.clone());
+            let key = self.keys.at(&id);
+            if !budget.try_add(&key) {
+                self.declared.queue.push_front(name);
+                break;
+            }
+            let seen = view.resources.get(&name).map(|seen| seen.revision);
+            write.compares.push(self.unchanged(&id, seen));
+            write.changes.push(match weights.get(&name) {
+                Some(&weight) => Change::Put(key, record::write(&Resource { weight })),
+                None => Change::Delete(key),
+            });
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+}

@@ -1,0 +1,187 @@
+//! Records in each lock whether its work is really running, and stops work that hangs.
+//!
+//! A lock can pass to a member that never learns of it, so holding a lock does not make a resource served. The
+//! holder sets `started` in the lock once the application has acknowledged the start, and clears it if the work
+//! misses its progress deadline.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use registry::Change;
+
+use super::Member;
+use super::writes::BatchBudget;
+use crate::protocol::record::{self, Name, RecordId, StoredLock};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::{Defect, LogEvent};
+
+/// How long acknowledgements wait for acquisitions and releases, on which the start of other work depends.
+const YIELDS_FOR: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Unacknowledged,
+    Started,
+    Hanging,
+}
+
+/// The latest run of the work on a resource that this member holds.
+#[derive(Clone, Copy, Debug)]
+struct Run {
+    token: u64,
+    state: State,
+    /// When the work last reported progress, or was started.
+    progress: Duration,
+    /// When the progress deadline is checked next.
+    timer: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Serving {
+    runs: BTreeMap<Name, Run>,
+    /// The resources whose locks show another state than their runs have.
+    unwritten: BTreeSet<Name>,
+    /// Since when acknowledgements have been waiting for other writes.
+    yields_since: Option<Duration>,
+    pub(super) hangs: u64,
+}
+
+impl Serving {
+    /// The number of per-resource entries in memory.
+    #[cfg(test)]
+    pub(super) fn entries(&self) -> usize {
+        self.runs.len() + self.unwritten.len()
+    }
+
+    pub(super) fn forget(&mut self, name: &Name) {
+        self.runs.remove(name);
+    }
+
+    pub(super) fn is_hanging(&self, name: &str) -> bool {
+        (self.runs.get(name)).is_some_and(|run| run.state == State::Hanging)
+    }
+
+    pub(super) fn is_started(&self, name: &str) -> bool {
+        (self.runs.get(name)).is_some_and(|run| run.state == State::Started)
+    }
+
+    fn run(&mut self, name: &Name, token: u64) -> Option<&mut Run> {
+        self.runs.get_mut(name).filter(|run| run.token == token)
+    }
+}
+
+impl Member {
+    pub(super) fn begin_serving(&mut self, name: &Name, token: u64) {
+        let run = Run {
+            token,
+            state: State::Unacknowledged,
+            progress: self.now.long,
+            timer: Duration::ZERO,
+        };
+        self.serving.runs.insert(name.clone(), run);
+        self.review_progress(name, self.now.long);
+        if !self.options.acknowledges_starts || self.config.defect == Some(Defect::ServedEarly) {
+            self.acknowledged(name, token);
+        }
+    }
+
+    pub(super) fn acknowledged(&mut self, name: &Name, token: u64) {
+        let run = self.serving.run(name, token);
+        if let Some(run) = run.filter(|run| run.state == State::Unacknowledged) {
+            run.state = State::Started;
+            self.review_lock(name);
+        }
+    }
+
+    pub(super) fn progressed(&mut self, name: &Name, token: u64) {
+        if let Some(run) = self.serving.run(name, token) {
+            run.progress = self.now.long;
+        }
+    }
+
+    /// Returns whether work that has been running since `since` has missed its progress deadline, and counts
+    /// that as a failure.
+    pub(super) fn review_progress(&mut self, name: &Name, since: Duration) -> bool {
+        let (now, run) = (self.now.long, self.serving.runs.get_mut(name));
+        let deadline = self.options.progress_deadline;
+        let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs));
+        let (Some(deadline), Some(run)) = (deadline, run) else {
+            return false;
+        };
+        let allowed = deadline.saturating_add(self.options.progress_interval().unwrap_or_default());
+        let due = run.progress.saturating_add(allowed);
+        if now < due {
+            // Keep one timer per run, however often the work reports progress.
+            if run.timer <= now {
+                run.timer = due;
+                self.work.wake_at(due, name);
+            }
+            return false;
+        }
+        run.state = State::Hanging;
+        let ran = run.progress.saturating_sub(since);
+        self.serving.hangs += 1;
+        self.log(LogEvent::Trouble(format!(
+            "work on {name} has reported no progress for {deadline:?}; restarting it"
+        )));
+        self.failed(name, ran);
+        // If the resource must move now, give the coordinator time to plan that before the next start.
+        (self.work).hold_back(name, now + self.config.debounce + self.config.ttl / 10);
+        self.review_lock(name);
+        true
+    }
+
+    /// Checks whether the resource's lock shows the state of its work.
+    pub(super) fn review_lock(&mut self, name: &Name) {
+        let lock = self.view.locks.get(name).map(|seen| &seen.value);
+        let token = lock.filter(|it| it.holder == Some(self.session));
+        let run = token.and_then(|lock| self.serving.run(name, lock.token));
+        let is_outdated = run.is_some_and(|run| match run.state {
+            State::Unacknowledged => false,
+            State::Started => !self.view.is_started(name),
+            State::Hanging => self.view.is_started(name),
+        });
+        if is_outdated {
+            self.serving.unwritten.insert(name.clone());
+        } else {
+            self.serving.unwritten.remove(name);
+        }
+    }
+
+    pub(super) fn acknowledgements(&mut self) -> Option<WriteRequest> {
+        let now = self.now.long;
+        if !self.serving.unwritten.is_empty()
+            && !self.work.pending.is_empty()
+            && now < *self.serving.yields_since.get_or_insert(now) + YIELDS_FOR
+        {
+            return None;
+        }
+        let mut budget = BatchBudget::new(self.rejections.batch(now));
+        let mut write = WriteRequest::new(Purpose::Housekeeping);
+        for name in &self.serving.unwritten {
+            let id = RecordId::Lock(name.clone());
+            let key = self.keys.at(&id);
+            // The view may have lost the lock since the resource was last reviewed.
+            let seen = self.view.locks.get(name);
+            let Some(seen) = seen.filter(|it| it.value.holder == Some(self.session)) else {
+                continue;
+            };
+            if !budget.try_add(&key) {
+                break;
+            }
+            let lock = StoredLock {
+                lock: seen.value.clone(),
+                started: self.serving.is_started(name),
+            };
+            write
+                .compares
+                .push(self.unchanged(&id, Some(seen.revision)));
+            write.changes.push(Change::Put(key, record::write(&lock)));
+        }
+        if write.changes.is_empty() {
+            self.serving.yields_since = None;
+            return None;
+        }
+        Some(write)
+    }
+}

@@ -1,0 +1,195 @@
+//! Keeps the view up to date: one full read followed by a watch, or polling while the watch is stalled.
+//!
+//! A watch can stop without an error, for example behind a proxy. It counts as stalled if it does not deliver
+//! a write that a response has revealed. The coordinator rewrites its record every few seconds, so a member
+//! whose watch is quiet for longer reads that record to find such a write.
+
+use std::time::Duration;
+
+use registry::{Entry, Event, Op, Reply, Revision};
+
+use super::Member;
+use super::pending::Pending;
+use crate::protocol::record::RecordId;
+use crate::protocol::view::{ReplanTrigger, View};
+use crate::protocol::{Defect, Output, Response, Ticket};
+
+/// The longest time between two writes of the coordinator's record.
+pub(super) const LEAD_INTERVAL_MAX: Duration = Duration::from_secs(3);
+/// After this long without an event, the member reads the coordinator's record.
+const QUIET_MAX: Duration = Duration::from_millis(3_500);
+/// How long a watch may deliver nothing while it is behind.
+const BEHIND_MAX: Duration = Duration::from_secs(2);
+/// Polling slows down in a large group, so that all members together read at most one key in this time.
+const POLL_PER_KEY: Duration = Duration::from_micros(5);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ViewSync {
+    /// Whether the view has been read, and the watch that follows that read has not ended.
+    pub(super) watching: bool,
+    /// The full reads in flight, each with the latest revision that was known when it was sent.
+    pending: Pending<Revision>,
+    not_before: Duration,
+    /// When the last full read was applied.
+    read: Duration,
+    /// When the watch last delivered events, or was last started or tested.
+    heard: Duration,
+    /// The reads of the coordinator's record that test the watch.
+    probes: Pending<()>,
+    /// The latest write that the watch has yet to deliver, and since when it has been waiting without events.
+    behind: Option<(Revision, Duration)>,
+    /// How many watches in a row have ended without an event.
+    gaps: u8,
+    is_polling: bool,
+}
+
+impl Member {
+    /// Returns whether the member polls the registry, because its watch delivers no events.
+    #[must_use]
+    pub const fn is_polling(&self) -> bool {
+        self.sync.is_polling
+    }
+
+    /// Sends the reads that are due.
+    pub(super) fn sync_view(&mut self) {
+        let now = self.now.long;
+        self.sync.is_polling |= self.stalls_at().is_some_and(|at| at <= now);
+        let timeout = now + self.config.ttl / 5;
+        if self.full_read_due() <= now {
+            let (ticket, prefix) = (self.ticket(), self.keys.shared());
+            (self.sync.pending).send(ticket, timeout, self.view.synced_revision());
+            self.outputs
+                .push_back(Output::Submit(ticket, Op::Read { prefix }));
+        }
+        if self.probe_due().is_some_and(|at| at <= now) {
+            let (ticket, prefix) = (self.ticket(), self.keys.at(&RecordId::Lead));
+            self.sync.probes.send(ticket, timeout, ());
+            self.sync.heard = now;
+            self.outputs
+                .push_back(Output::Submit(ticket, Op::Read { prefix }));
+        }
+        let oldest_read = self.sync.pending.oldest().copied();
+        self.view
+            .forget_deletions(oldest_read.unwrap_or(self.view.synced_revision()));
+    }
+
+    pub(super) fn sync_due(&self) -> Duration {
+        let others = self.stalls_at().into_iter().chain(self.probe_due());
+        others.fold(self.full_read_due(), Duration::min)
+    }
+
+    /// When to read all watched keys. Even a working watch may miss events after the registry is restored
+    /// from a backup, so they are also read while the coordinator is silent, and periodically.
+    fn full_read_due(&self) -> Duration {
+        let (sync, ttl) = (&self.sync, self.config.ttl);
+        let due = if sync.is_polling {
+            let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
+            let paced = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
+            sync.read + paced.clamp(self.read_interval(), ttl * 2)
+        } else if sync.watching {
+            // The period differs between members, to spread the reads.
+            let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
+            let leaderless = (sync.read + ttl * 2).max(self.leaderless_from());
+            leaderless.min(sync.read + ttl * (6 + stagger))
+        } else {
+            Duration::ZERO
+        };
+        due.max(sync.not_before)
+            .max(sync.pending.timeout().unwrap_or_default())
+    }
+
+    fn trusts_watch(&self) -> bool {
+        self.sync.watching && !self.sync.is_polling
+    }
+
+    fn probe_due(&self) -> Option<Duration> {
+        (self.trusts_watch() && self.sync.behind.is_none())
+            .then(|| self.sync.heard + QUIET_MAX.min(self.config.ttl / 2))
+    }
+
+    fn stalls_at(&self) -> Option<Duration> {
+        let (_, since) = self.sync.behind.filter(|_| self.trusts_watch())?;
+        Some(since + BEHIND_MAX.min(self.config.ttl / 2))
+    }
+
+    /// Notes an entry from a response, which the watch must deliver too.
+    pub(super) fn expect_event(&mut self, entry: &Entry) {
+        if entry.revision > self.view.synced_revision()
+            && self.keys.is_shared(&entry.key)
+            && self.config.defect != Some(Defect::TrustsWatch)
+        {
+            let (latest, _) = (self.sync.behind).get_or_insert((entry.revision, self.now.long));
+            *latest = entry.revision.max(*latest);
+        }
+    }
+
+    fn view_advanced(&mut self) {
+        let (now, synced) = (self.now.long, self.view.synced_revision());
+        let behind = self.sync.behind.filter(|(latest, _)| *latest > synced);
+        self.sync.behind = behind.map(|(latest, _)| (latest, now));
+        self.sync.heard = now;
+        self.sequencer.observe_revision(synced);
+    }
+
+    /// Handles the response to a read of this module, and returns any other response.
+    pub(super) fn sync_response(&mut self, ticket: Ticket, response: Response) -> Option<Response> {
+        let succeeded = matches!(response, Response::Reply(_));
+        if let Some(known) = self.sync.pending.finish(ticket, succeeded) {
+            self.apply_snapshot(response, known);
+        } else if self.sync.probes.finish(ticket, succeeded).is_none() {
+            return Some(response);
+        } else if let Response::Reply(Reply::Entries { entries, .. }) = response {
+            entries.iter().for_each(|entry| self.expect_event(entry));
+        }
+        None
+    }
+
+    /// Applies a snapshot of all watched keys. It must be at least as recent as the revision `known`.
+    fn apply_snapshot(&mut self, response: Response, known: Revision) {
+        let Response::Reply(Reply::Entries { revision, entries }) = response else {
+            if let Response::Failed(why) = response {
+                self.log_error(why);
+            }
+            self.sync.not_before = self.now.long + self.config.ttl / 20;
+            return;
+        };
+        if revision < known {
+            self.end_session(true);
+            return;
+        }
+        let snapshot = View::of(&self.keys, &entries);
+        self.loss.compare(&self.view, known, &snapshot);
+        self.view.apply_snapshot(snapshot, revision);
+        self.view_advanced();
+        self.sync.watching = true;
+        self.sync.read = self.now.long;
+        // Also while polling, because only a new watch can show that watches work again.
+        let prefix = self.keys.shared();
+        self.outputs.push_back(Output::Watch(prefix, revision));
+        self.mark_all_dirty();
+        self.schedule_plan(ReplanTrigger::Gain);
+    }
+
+    pub(super) fn apply_events(&mut self, events: &[Event]) {
+        // Ignore late events from a watch that has ended: the registry may have been replaced since.
+        if !self.sync.watching || events.is_empty() {
+            return;
+        }
+        let mut strongest = ReplanTrigger::Nothing;
+        for event in events {
+            strongest = strongest.max(self.view.apply_event(&self.keys, event));
+            self.mark_dirty(event.key());
+        }
+        (self.sync.gaps, self.sync.is_polling) = (0, false);
+        self.view_advanced();
+        self.schedule_plan(strongest);
+    }
+
+    /// Handles the end of the watch. If every watch ends at once, reading again each time would be a busy loop.
+    pub(super) fn watch_ended(&mut self) {
+        if std::mem::take(&mut self.sync.watching) {
+            self.sync.gaps = self.sync.gaps.saturating_add(1);
+            self.sync.is_polling |= self.sync.gaps > 2;
+        }
+    }
+}

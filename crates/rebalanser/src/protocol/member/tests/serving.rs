@@ -1,0 +1,193 @@
+//! Tests that "served" means running: acknowledged starts, stalled watches and hanging work.
+
+use super::*;
+
+fn served(cluster: &Cluster) -> usize {
+    let view = cluster.view();
+    let served = view.resources.keys().filter(|it| view.is_served(it));
+    let served = served.count();
+    assert_eq!(view.unserved(), view.resources.len() - served);
+    served
+}
+
+/// Advances in steps of a second, in which all work reports progress unless it `hangs`.
+fn work(cluster: &mut Cluster, seconds: u32, hangs: fn(usize, &str) -> bool) {
+    for _ in 0..seconds {
+        for at in 0..cluster.members.len() {
+            for (name, token) in cluster.members[at].works.clone() {
+                if !hangs(at, &name) {
+                    cluster.request(at, Request::Progress(name.into(), token));
+                }
+            }
+        }
+        cluster.advance(SECOND);
+    }
+}
+
+#[test]
+fn a_resource_is_served_only_after_its_start_is_acknowledged() {
+    let mut cluster = Cluster::of(2, 1, |config| config);
+    cluster.options.acknowledges_starts = true;
+    cluster.join(config("new"));
+    cluster.advance(TTL * 2);
+    assert_eq!((cluster.counts(), served(&cluster)), (vec![1, 1], 1));
+    let (name, token) = cluster.members[1].works.pop_first().unwrap();
+    cluster.request(1, Request::Started(name.as_str().into(), token - 1));
+    assert_eq!(served(&cluster), 1);
+    cluster.request(1, Request::Started(name.into(), token));
+    assert_eq!(served(&cluster), 2);
+}
+
+#[test]
+fn a_lock_of_an_earlier_release_counts_as_served() {
+    let mut cluster = Cluster::new(&["a"], &[]);
+    cluster.put(
+        &RecordId::Member("old".into()),
+        br#"{"life":"ff","share":1,"reads_floor":true}"#,
+    );
+    cluster.put(&RecordId::Lock("a".into()), br#"{"holder":"ff","token":1}"#);
+    assert_eq!(served(&cluster), 1);
+}
+
+#[test]
+fn a_job_that_completes_stays_served_between_its_runs() {
+    let mut cluster = Cluster::of(1, 1, |config| config);
+    cluster.round_trip = Duration::from_millis(20);
+    for _ in 0..300 {
+        if let Some((name, token)) = cluster.members[0].works.pop_first() {
+            cluster.request(0, Request::Completed(name.into(), token));
+        }
+        cluster.advance(Duration::from_millis(10));
+        assert_eq!(served(&cluster), 1);
+    }
+    assert!(cluster.starts() > 2);
+}
+
+#[test]
+fn a_member_whose_watch_stalls_polls_within_seconds_whatever_the_ttl_and_then_recovers() {
+    for (ttl, stalled) in [
+        (TTL, 0..1),
+        (TTL, 1..2),
+        (TTL, 0..2),
+        (TTL * 60, 1..2),
+        (TTL * 60, 0..2),
+    ] {
+        let mut cluster = Cluster::of(2, 2, |config| config.with_ttl(ttl));
+        stalled
+            .clone()
+            .for_each(|at| cluster.members[at].watches = false);
+        cluster.add(&["x", "y"]);
+        cluster.advance(SECOND * 9);
+        assert_eq!((cluster.counts(), served(&cluster)), (vec![2, 2], 4));
+        for (at, member) in cluster.members.iter_mut().enumerate() {
+            assert_eq!(member.core.is_polling(), stalled.contains(&at));
+            member.watches = true;
+        }
+        cluster.advance(SECOND * 4);
+        assert!(cluster.members.iter().all(|it| !it.core.is_polling()));
+        assert_eq!(cluster.starts(), 2);
+    }
+}
+
+#[test]
+fn a_working_watch_causes_no_polling_while_the_coordinator_is_dead() {
+    let mut cluster = Cluster::of(4, 2, |config| config);
+    cluster.connect(0, false);
+    for _ in 0..100 {
+        cluster.advance(TTL / 50);
+        assert!(!cluster.members[1].core.is_polling());
+    }
+}
+
+#[test]
+fn watches_that_end_at_once_cause_polling_instead_of_a_busy_loop() {
+    let mut cluster = Cluster::of(1, 1, |config| config);
+    (cluster.members[0].watches, cluster.reads) = (false, 0);
+    for _ in 0..1_000 {
+        cluster.members[0].core.handle(cluster.now, Input::Gap);
+        cluster.perform_all();
+        cluster.advance(SECOND / 100);
+    }
+    assert!(cluster.members[0].core.is_polling());
+    assert!(cluster.reads < 30, "{} reads in 10 s", cluster.reads);
+}
+
+#[test]
+fn hanging_work_is_restarted_and_then_moved_while_other_work_continues() {
+    // The second deadline is longer than the time after which a failure is normally forgotten.
+    for deadline in [5, 1_500] {
+        let mut cluster = Cluster::new(&[], &[]);
+        cluster.options.progress_deadline = Some(SECOND * deadline);
+        cluster.fill(4, 2, |config| config);
+        let hangs = |at, name: &str| at == 0 && name == "r0";
+        assert!(cluster.members[0].works.contains_key("r0"));
+        work(&mut cluster, deadline + 2, hangs);
+        assert_eq!(
+            (cluster.members[0].starts, cluster.members[1].starts),
+            (1, 0)
+        );
+        work(&mut cluster, 2 * deadline + 8, hangs);
+        assert_eq!(
+            (cluster.members[0].starts, cluster.members[1].starts),
+            (2, 1)
+        );
+        assert!(cluster.members[1].works.contains_key("r0"));
+        assert_eq!((served(&cluster), cluster.members[0].core.hangs()), (4, 3));
+    }
+}
+
+#[test]
+fn hanging_work_that_does_not_stop_is_not_served() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(SECOND * 5);
+    cluster.fill(2, 1, waits);
+    cluster.members[0].stops = false;
+    work(&mut cluster, 60, |_, name| name == "r0");
+    assert_eq!((served(&cluster), cluster.starts()), (1, 0));
+}
+
+/// Replaces five members one by one, each new one first, and returns the number of starts.
+fn deploy(delay: Duration) -> (Cluster, usize) {
+    let mut cluster = Cluster::of(0, 0, |config| config);
+    cluster.options.rebalance_delay = delay;
+    cluster.fill(30, 5, |config| config);
+    cluster.advance(delay);
+    cluster.members.iter_mut().for_each(|it| it.starts = 0);
+    for at in 0..5 {
+        cluster.join(config(&format!("new{at}")));
+        cluster.advance(SECOND * 20);
+        cluster.leave(at);
+        cluster.advance(SECOND * 5);
+        assert_eq!(served(&cluster), 30);
+    }
+    cluster.advance(delay);
+    assert_eq!(cluster.counts()[5..], [6; 5]);
+    let starts = cluster.starts();
+    (cluster, starts)
+}
+
+#[test]
+fn with_a_rebalance_delay_a_rolling_deploy_moves_each_resource_once() {
+    assert_eq!(deploy(Duration::ZERO).1, 50);
+    assert_eq!(deploy(SECOND * 30).1, 30);
+}
+
+#[test]
+fn a_rebalance_delay_ends_on_request_and_despite_constant_changes() {
+    let (mut cluster, _) = deploy(SECOND * 30);
+    cluster.join(config("sixth"));
+    cluster.advance(SECOND * 5);
+    assert_eq!(cluster.counts()[10], 0);
+    let settings = br#"{"version":1,"strategy":"handover","open":true}"#;
+    cluster.put(&RecordId::Settings, settings);
+    cluster.advance(SECOND);
+    assert_eq!(cluster.counts()[10], 5);
+    cluster.join(config("seventh"));
+    for at in 12..28 {
+        cluster.join(config("restarting").with_max_resources(0));
+        cluster.advance(SECOND * 10);
+        cluster.leave(at);
+        cluster.advance(SECOND * 10);
+    }
+    assert_eq!(cluster.counts()[11], 4);
+}
