@@ -165,6 +165,7 @@ impl Group {
         if ttl <= failover {
             return Err(ConfigError::WithinFailover { ttl, failover });
         }
+        self.registry.register_lease(ttl);
         let name = core.name().clone();
         let mut first = Published::default();
         if let Some(warning) = ttl_warning(&config, failover) {

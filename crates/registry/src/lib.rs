@@ -108,6 +108,14 @@ pub trait Registry: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Declares that the caller relies on each of its acknowledged writes for up to `ttl`, as on a lease.
+    ///
+    /// A backend that can lose acknowledged writes in a failover refuses all writes afterwards, until the
+    /// longest of these leases has expired. Other backends do nothing. A wrapper must forward this call.
+    fn register_lease(&self, ttl: Duration) {
+        let _ = ttl;
+    }
+
     /// Returns the registry's identity, which changes when the registry is wiped.
     ///
     /// The identity is a random value in a dedicated key, created on first use. After a restore
@@ -137,6 +145,10 @@ impl<R: Registry + ?Sized> Registry for Arc<R> {
 
     fn failover(&self) -> Duration {
         (**self).failover()
+    }
+
+    fn register_lease(&self, ttl: Duration) {
+        (**self).register_lease(ttl);
     }
 
     fn identity(&self) -> Answer<'_, Identity> {
