@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use crate::process::{cargo, root, run};
 use crate::steps::Steps;
 use crate::tools::on_workspace;
-use crate::{floors, names, reasons, tools};
+use crate::{floors, names, python, reasons, tools};
 
 const CLIPPY: [&str; 2] = ["clippy", "--all-targets"];
 
@@ -20,6 +20,7 @@ pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     steps.run("reasons", reasons::run);
     steps.run("names", names::run);
     steps.run("scripts", || scripts(strict));
+    steps.run("python", || python::check(strict));
     if !quick {
         steps.run("protoc", || {
             let has_protoc = tools::install_protoc();
@@ -90,5 +91,6 @@ pub(crate) fn deny(checks: &[&str], strict: bool) -> Result<()> {
 /// Formats the code and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
     run(on_workspace(&CLIPPY).args(["--fix", "--allow-dirty", "--allow-staged"]))?;
-    run(&mut cargo(&["fmt", "--all"]))
+    run(&mut cargo(&["fmt", "--all"]))?;
+    python::fix()
 }

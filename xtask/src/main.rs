@@ -19,6 +19,7 @@ mod log_events;
 mod names;
 mod packaged;
 mod process;
+mod python;
 mod reasons;
 mod simulations;
 mod specs;

@@ -6,10 +6,10 @@ use std::thread;
 use anyhow::{Result, bail};
 
 use crate::process::{cargo, root, run, works};
-use crate::specs;
 use crate::steps::Steps;
 use crate::test_counts::TestCounts;
 use crate::tools::{self, TOOLS, on_workspace};
+use crate::{python, specs};
 
 /// The quick tests, which need no other program or process: unit tests, transcripts and the
 /// simulator's invariants. The labs and the slow tests of the simulator itself are excluded.
@@ -61,6 +61,7 @@ pub(crate) fn run_all(strict: bool) -> Result<()> {
     steps.run("doctests", || {
         totals.count(on_workspace(&["test", "--doc", "--no-fail-fast"]))
     });
+    steps.run("python", || python::test(&mut totals));
     steps.run("specs", || check_specs(&mut totals));
 
     for tool in TOOLS.iter().filter(|tool| tool.path().is_none()) {

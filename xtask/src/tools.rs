@@ -133,6 +133,14 @@ const NPM: Tool = Tool {
     variable: "ROUNDSMAN_TEST_NPM",
 };
 
+/// Python's `venv` module. It has no program to look for, so install it only after it has failed.
+pub(crate) const PYTHON_VENV: Tool = Tool {
+    name: "python3 -m venv",
+    programs: &[],
+    package: "python3-venv",
+    variable: "PYTHON",
+};
+
 impl Tool {
     /// The path of the program, if it is installed.
     pub(crate) fn path(&self) -> Option<PathBuf> {

@@ -1,0 +1,162 @@
+"""The entry points, which call the function for each job in a thread or a task."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import inspect
+import os
+import sys
+import threading
+import traceback
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any, NoReturn
+
+from ._channel import Channel, NotMultiplexedError
+from ._dispatcher import Dispatcher
+from ._executors import current_job, track_executor_calls
+from ._job import Job
+from ._signals import on_sigterm
+from ._work import AsyncWork, Work
+
+
+def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
+    """Calls `function` for each resource of this member: a plain function in a thread, a coroutine function in a task.
+
+    The resource is released when the function returns or raises, so nothing that it started may use the resource
+    afterwards. Standard input becomes empty, and standard output is redirected to standard error.
+
+    When the member exits or the process receives SIGTERM, stops all work and returns once it has ended. Exits with a
+    message if the process was not started by `rebalanser run --multiplex`.
+    """
+    try:
+        asyncio.run(serve(function))
+    except NotMultiplexedError as error:
+        sys.exit(f"error: {error}")
+
+
+async def serve(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
+    """Like `run`, in the running event loop. Cancelling it stops all work, and takes effect when the work has ended.
+
+    An existing handler for SIGTERM is kept. Raises `RuntimeError` if the process was not started by
+    `rebalanser run --multiplex`.
+    """
+    if not callable(function):
+        raise TypeError(f"expected a function that takes the work as its argument, got {function!r}")
+    loop = asyncio.get_running_loop()
+    with contextlib.closing(Channel()) as channel, on_sigterm(channel.shut_down), track_executor_calls(loop):
+        await _Worker(function, channel, loop).serve()
+
+
+class _Worker:
+    def __init__(self, function: Callable[..., Any], channel: Channel, loop: asyncio.AbstractEventLoop) -> None:
+        self._function = function
+        self._is_async = any(map(inspect.iscoroutinefunction, [function, type(function).__call__]))
+        self._channel = channel
+        self._loop = loop
+        self._context = contextvars.copy_context()
+        # The loop keeps only weak references to tasks.
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def serve(self) -> None:
+        dispatcher = Dispatcher(self._channel, lambda job: self._in_loop(lambda: self._begin(job)))
+        ended: asyncio.Future[None] = self._loop.create_future()
+
+        def dispatch() -> None:
+            dispatcher.run()
+            self._in_loop(lambda: ended.set_result(None))
+
+        threading.Thread(target=dispatch, name="rebalanser", daemon=True).start()
+        cancellation = None
+        while not ended.done():
+            try:
+                await asyncio.shield(ended)
+            except asyncio.CancelledError as error:
+                cancellation = error
+                self._channel.shut_down()
+        if cancellation is not None:
+            raise cancellation
+        if dispatcher.error is not None:
+            raise RuntimeError(
+                "received an invalid request; no other code may read standard input before the worker starts"
+            ) from dispatcher.error
+
+    def _in_loop(self, callback: Callable[[], None]) -> None:
+        # The application may have closed the loop without waiting for `serve`.
+        with contextlib.suppress(RuntimeError):
+            self._loop.call_soon_threadsafe(callback, context=self._context)
+
+    def _begin(self, job: Job) -> None:
+        try:
+            if self._is_async:
+                self._begin_task(job)
+            else:
+                name = f"rebalanser {job.resource}"
+                threading.Thread(target=self._context.copy().run, args=(self._call, job), name=name).start()
+        except Exception as error:
+            job.fail(error)
+            job.release()
+
+    def _call(self, job: Job) -> None:
+        with self._catching(job):
+            if job.begin():
+                _reject_unstarted(self._function(Work(job)))
+        job.release()
+
+    def _begin_task(self, job: Job) -> None:
+        stopped: asyncio.Future[None] = self._loop.create_future()
+        job.on_stop = lambda: self._in_loop(lambda: stopped.set_result(None))
+
+        async def call() -> None:
+            current_job.set(job)
+            with self._catching(job):
+                if job.begin():
+                    await self._function(AsyncWork(job, stopped))
+
+        # A task that is cancelled before its first step never enters `call`.
+        def end(task: asyncio.Task[None]) -> None:
+            self._tasks.remove(task)
+            if task.cancelled():
+                job.fail(asyncio.CancelledError())
+            job.release()
+
+        task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
+        self._tasks.add(task)
+        task.add_done_callback(end)
+
+    @contextlib.contextmanager
+    def _catching(self, job: Job) -> Iterator[None]:
+        """Confines the end of a function, even by `sys.exit`, to its own job."""
+        try:
+            yield
+        except BaseException as error:
+            if self._channel.is_forked:
+                _exit_fork(error)
+            job.fail(error)
+        if self._channel.is_forked:
+            _exit_fork(SystemExit())
+
+
+def _reject_unstarted(result: object) -> None:
+    """Fails a function whose body has not run, because it would count as completed."""
+    if inspect.iscoroutine(result):
+        result.close()
+    if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(
+            f"the function returned {result!r} instead of doing the work; "
+            "use `def` or `async def` without `yield`, and `functools.partial` instead of `lambda`"
+        )
+
+
+def _exit_fork(error: BaseException) -> NoReturn:
+    """Ends a child of `os.fork` that has left the function. The work continues in the parent."""
+    status = 1
+    try:
+        if isinstance(error, SystemExit) and (error.code is None or isinstance(error.code, int)):
+            status = error.code or 0
+        else:
+            traceback.print_exception(type(error), error, error.__traceback__)
+        sys.stdout.flush()
+    finally:
+        os._exit(status)

@@ -1,0 +1,119 @@
+"""Workers under the program, with a log server."""
+
+from __future__ import annotations
+
+import re
+import sys
+
+import pytest
+from conftest import EXAMPLE, PATIENCE, ROOT, Group, Sandbox, until
+
+THREADS = """
+    def consume(work):
+        note("start", work.resource, work.token)
+        subprocess.run("cat; printf '{}'", shell=True)
+        note("ready", work.resource, work.token)
+        work.wait()
+        time.sleep(0.2)
+        note("end", work.resource, work.token)
+
+    rebalanser.run(consume)
+"""
+
+ASYNCIO = """
+    def blocking(work):
+        note("start", work.resource, work.token)
+        subprocess.run("cat; printf '{}'", shell=True)
+        note("ready", work.resource, work.token)
+        while not work.is_stopped:
+            time.sleep(0.01)
+        time.sleep(0.2)
+        note("end", work.resource, work.token)
+
+    async def consume(work):
+        call = asyncio.create_task(asyncio.to_thread(blocking, work))
+        await work.wait()
+        call.cancel()
+
+    rebalanser.run(consume)
+"""
+
+EXAMPLE_WORK = """
+async def work(resource, token, stop):
+    note("start", resource, token)
+    await (await asyncio.create_subprocess_shell("cat; printf '{}'")).wait()
+    note("ready", resource, token)
+    await stop.wait()
+    await asyncio.sleep(0.2)
+    note("end", resource, token)
+
+if __name__"""
+
+
+@pytest.mark.parametrize(
+    "source",
+    [THREADS, ASYNCIO, EXAMPLE.read_text().replace("\nif __name__", EXAMPLE_WORK)],
+    ids=["threads", "asyncio", "example"],
+)
+def test_only_moving_resources_stop_and_owners_never_overlap(group: Group, sandbox: Sandbox, source: str) -> None:
+    group.add("a", "b", "c", "d")
+    command = sandbox.script(source)
+    ann = group.join("ann", command, "--multiplex")
+    until(lambda: len(sandbox.events("ready")) >= 4)
+    group.join("bob", command, "--multiplex")
+    until(lambda: len(sandbox.events("ready")) >= 6)
+    assert len(sandbox.events("end")) == 2
+    ann.terminate()
+    assert ann.wait(PATIENCE) == 0
+    until(lambda: len(sandbox.events("ready")) >= 8)
+    for resource in "abcd":
+        events = [event for event in sandbox.events() if event[1] == resource and event[0] != "ready"]
+        assert [(event[0], event[3]) for event in events] == [("start", "ann"), ("end", "ann"), ("start", "bob")]
+        assert events[0][2] < events[2][2]
+    assert not re.search("command_(line_ignored|killed|failed)", sandbox.log("ann") + sandbox.log("bob"))
+
+
+def test_an_exception_restarts_only_its_own_resource(group: Group, sandbox: Sandbox) -> None:
+    group.add("bad", "good")
+    command = sandbox.script("""
+        def consume(work):
+            note(work.resource, work.resource, work.token)
+            if work.resource == "bad":
+                raise ValueError("no such queue")
+            work.wait()
+
+        rebalanser.run(consume)
+    """)
+    group.join("ann", command, "--multiplex")
+    until(lambda: len({event[2] for event in sandbox.events("bad")}) >= 3 and sandbox.events("good"))
+    assert len(sandbox.events("good")) == 1
+    assert re.search("ValueError: no such queue.*resource_failed|resource_failed.*ValueError", sandbox.log("ann"))
+
+
+def test_work_can_finish_after_the_member_is_killed(group: Group, sandbox: Sandbox) -> None:
+    group.add("a")
+    ann = group.join("ann", sandbox.script(THREADS), "--multiplex")
+    until(lambda: sandbox.events("ready"))
+    ann.kill()
+    until(lambda: sandbox.events("end"))
+
+
+def test_a_worker_without_multiplex_names_the_flag(group: Group, sandbox: Sandbox) -> None:
+    group.add("a")
+    group.join("ann", sandbox.script(THREADS))
+    until(lambda: "was not started by `rebalanser run --multiplex`" in sandbox.log("ann"))
+    assert sandbox.events() == []
+
+
+def test_the_workers_in_the_manual_run(group: Group, sandbox: Sandbox) -> None:
+    group.add("q1")
+    sources = re.findall(r"```python\n(.*?)```", (ROOT / "docs/rebalanser/python.md").read_text(), re.DOTALL)
+    assert sources
+    for number, source in enumerate(sources):
+        (sandbox.folder / "worker.py").write_text(source)
+        name = f"member{number}"
+        member = group.join(name, [sys.executable, "worker.py"], "--multiplex")
+        until(lambda name=name: "processing q1" in sandbox.log(name))
+        member.terminate()
+        assert member.wait(PATIENCE) == 0
+        assert not re.search("Traceback|command_(killed|failed)", sandbox.log(name))

@@ -1,0 +1,99 @@
+//! Lints and tests the Python package, with tools from PyPI in a virtual environment.
+
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use crate::process::{root, run, works};
+use crate::test_counts::TestCounts;
+use crate::tools::{self, PYTHON_VENV};
+
+const LINTERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
+/// The tests of the installation build the package with Flit, without a network.
+const TEST_TOOLS: [&str; 3] = ["pytest==9.2.0", "pytest-xdist==3.9.0", "flit_core==4.2.0"];
+const EXAMPLE: &str = "crates/rebalanser-cli/examples/multiplex.py";
+const MISSING: &str = "needs Python 3.10 or later with venv, and access to PyPI";
+
+/// Runs ruff and mypy. With `strict`, a missing tool is a failure.
+pub(crate) fn check(strict: bool) -> Result<()> {
+    if !install(&LINTERS) {
+        ensure!(!strict, "linting the Python package {MISSING}");
+        eprintln!("skipped: linting the Python package {MISSING}");
+        return Ok(());
+    }
+    let format = run(&mut ruff(&["format", "--check"]));
+    let lints = run(&mut ruff(&["check"]));
+    let mut mypy = module("mypy");
+    mypy.args(["--strict", "--cache-dir=target/tmp/mypy"]);
+    let types = run(mypy.args(["python/src", EXAMPLE]));
+    format.and(lints).and(types)
+}
+
+/// Formats the code and applies ruff's automatic fixes, if ruff is available.
+pub(crate) fn fix() -> Result<()> {
+    if install(&LINTERS) {
+        run(&mut ruff(&["check", "--fix-only"]))?;
+        run(&mut ruff(&["format"]))?;
+    }
+    Ok(())
+}
+
+/// Installs the package and tests it against the built program; without the tools, that is one skipped test.
+pub(crate) fn test(totals: &mut TestCounts) -> Result<()> {
+    if !install(&TEST_TOOLS) {
+        return totals.skip(MISSING);
+    }
+    run(pip_install().args(["--force-reinstall", "--no-build-isolation", "./python"]))?;
+    let mut pytest = module("pytest");
+    pytest.args(["--quiet", "-p", "no:cacheprovider", "python"]);
+    // Most of the time is spent waiting, because a new group delays its work by a TTL.
+    pytest.args(["--numprocesses=4", "--dist=worksteal"]);
+    if std::env::var_os("ROUNDSMAN_TEST_REBALANSER").is_none() {
+        // Cargo puts both programs in one folder, wherever the target directory is.
+        let program = std::env::current_exe()?.with_file_name("rebalanser");
+        pytest.env("ROUNDSMAN_TEST_REBALANSER", program);
+    }
+    totals.count(pytest)
+}
+
+/// Creates the environment if necessary, and returns whether it has these packages.
+fn install(packages: &[&str]) -> bool {
+    let create = || {
+        let mut venv = Command::new("python3");
+        works(venv.args(["-m", "venv", "--clear"]).arg(environment()))
+    };
+    if !works(module("pip").arg("--version")) && !create() {
+        tools::install(&[PYTHON_VENV]);
+        if !create() {
+            return false;
+        }
+    }
+    run(pip_install().args(packages))
+        .inspect_err(|error| eprintln!("cannot install the Python tools: {error:#}"))
+        .is_ok()
+}
+
+fn environment() -> PathBuf {
+    root().join("target/tools/python")
+}
+
+fn module(name: &str) -> Command {
+    let mut python = Command::new(environment().join("bin/python"));
+    python.args(["-B", "-m", name]).current_dir(root());
+    python
+}
+
+fn pip_install() -> Command {
+    let mut pip = module("pip");
+    pip.args(["install", "--quiet", "--disable-pip-version-check"]);
+    pip
+}
+
+fn ruff(arguments: &[&str]) -> Command {
+    let mut ruff = module("ruff");
+    ruff.args(arguments);
+    ruff.args(["--no-cache", "--config=python/pyproject.toml"]);
+    ruff.args(["python", EXAMPLE]);
+    ruff
+}
