@@ -223,6 +223,13 @@ pub(crate) struct Run {
     #[arg(long)]
     pub(crate) name: Option<String>,
 
+    /// Keep the group's resources as this file lists them, one on each line, and follow its changes
+    ///
+    /// A resource is added as soon as one member lists it. Resources are removed, and weights change, only while all
+    /// members have the same list.
+    #[arg(long, value_name = "FILE", env = "REBALANSER_RESOURCES")]
+    pub(crate) resources: Option<PathBuf>,
+
     /// How long a member may go without a heartbeat before its resources move. Must be longer than
     /// a failover of the registry [default: 10s, or 20s with ZooKeeper]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
@@ -236,6 +243,13 @@ pub(crate) struct Run {
     /// How long a command may take to stop when its resource moves, before it is killed [default: the TTL]
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub(crate) stop_timeout: Option<Duration>,
+
+    /// Restart work that reports no progress for this long, and move it after three failures in a row [default: off]
+    ///
+    /// A command reports progress by touching or writing the file in REBALANSER_PROGRESS_FILE. With --multiplex, it
+    /// writes {"type":"progress","resource":"q1","token":7}.
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    pub(crate) progress_deadline: Option<Duration>,
 
     /// What happens to this member's resources if its heartbeats stop
     #[arg(long, value_enum, default_value_t)]
@@ -270,6 +284,11 @@ pub(crate) struct Run {
     /// member does not move them; requires --name
     #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
     pub(crate) grace: Duration,
+
+    /// After a member joins or leaves, move only resources without an owner until the members have stayed the same
+    /// for this long; for rolling deploys that replace members under new names
+    #[arg(long, value_name = "TIME", default_value = "0s", value_parser = humantime::parse_duration)]
+    pub(crate) rebalance_delay: Duration,
 
     /// Also run a log server on this address, which must be one of those in --registry log://…
     #[arg(long, value_name = "HOST:PORT")]

@@ -1,66 +1,130 @@
 //! The default mode of `run`: one process for each resource.
 
+use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use rebalanser::{Event, Events, Work};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
-use crate::guarded::{KILLED, RENEW_INTERVAL, Report, Template};
+use crate::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
 use crate::observe::Counters;
+use crate::progress::{ProgressFile, ProgressFiles};
 
 /// Runs the command for each resource, until the member has ended.
-pub(crate) async fn supervise(template: Template, mut events: Events, counters: Arc<Counters>) {
-    let template = Arc::new(template);
+pub(crate) async fn supervise(
+    template: Template,
+    mut events: Events,
+    counters: Arc<Counters>,
+    progress: Option<ProgressFiles>,
+) {
+    let supervisor = Arc::new(Supervisor {
+        template,
+        counters,
+        progress,
+    });
     while let Some(event) = events.next().await {
         if let Event::Start(work) = event {
-            tokio::spawn(run(template.clone(), work, counters.clone()));
+            tokio::spawn(supervisor.clone().run(work));
         }
     }
 }
 
-/// Holds the resource for as long as any process of the command is alive.
-async fn run(template: Arc<Template>, work: Work, counters: Arc<Counters>) {
-    let (resource, token) = (work.resource(), work.token());
-    // This process may have been paused since the work was granted.
-    if work.is_stopped() {
-        return;
-    }
-    let mut child = match template.start(resource, token).await {
-        Ok(child) => child,
-        Err(error) => {
-            work.mark_failed();
-            return error!(event = "command_start_failed", resource, %error, "cannot start the command");
+struct Supervisor {
+    template: Template,
+    counters: Arc<Counters>,
+    /// `None` without a progress deadline.
+    progress: Option<ProgressFiles>,
+}
+
+impl Supervisor {
+    /// Holds the resource for as long as any process of the command is alive.
+    async fn run(self: Arc<Self>, work: Work) {
+        // This process may have been paused since the work was granted.
+        if work.is_stopped() {
+            return;
         }
-    };
-    let mut is_stopping = false;
-    let code = loop {
-        child.set_deadline(work.ends_by()).await;
-        let until_kill = Some(child.time_left()).filter(|left| !left.is_zero());
-        tokio::select! {
-            report = child.next() => match report {
-                Report::Started(pid) => {
-                    counters.started();
-                    info!(event = "command_started", resource, token, pid, "started");
-                }
-                Report::Exited(code) => break code,
-            },
-            () = work.stopped(), if !is_stopping => {
-                is_stopping = true;
-                child.terminate().await;
+        let (child, file) = match self.start(&work).await {
+            Ok(started) => started,
+            Err(error) => {
+                work.mark_failed();
+                return error!(event = "command_start_failed", resource = work.resource(), %error, "cannot start the command");
             }
-            () = sleep(until_kill.unwrap_or(RENEW_INTERVAL).min(RENEW_INTERVAL)) => {}
+        };
+        let Some(file) = file else {
+            return self.follow(child, &work).await;
+        };
+        tokio::select! {
+            () = self.follow(child, &work) => {}
+            never = file.follow(&work) => match never {},
         }
-    };
-    // After a pause of this process, the guard's exit may be noticed before the lease's end.
-    is_stopping |= work.is_stopped();
-    child.finish(code).await;
-    match code {
-        _ if is_stopping => {}
-        Some(0) => work.mark_completed(),
-        _ => work.mark_failed(),
+        // A slow disk must not delay the handover.
+        drop(work);
+        file.remove().await;
     }
-    log_exit(&work, is_stopping, code, &counters);
+
+    async fn start(&self, work: &Work) -> io::Result<(Guarded, Option<ProgressFile>)> {
+        let spawn = async |file: Option<&Path>| {
+            self.template
+                .start(work.resource(), work.token(), file)
+                .await
+        };
+        let Some(progress) = &self.progress else {
+            return Ok((spawn(None).await?, None));
+        };
+        let mut start = std::pin::pin!(async {
+            let file = progress.create().await?;
+            Ok((spawn(Some(file.path())).await?, Some(file)))
+        });
+        loop {
+            // Commands start one at a time. One that waits behind thousands of others does not hang.
+            work.report_progress();
+            if let Ok(started) = tokio::time::timeout(RENEW_INTERVAL, &mut start).await {
+                return started;
+            }
+        }
+    }
+
+    /// Passes deadlines and the stop request on to the command's guard, and records how the command ended.
+    async fn follow(&self, mut child: Guarded, work: &Work) {
+        let (resource, token) = (work.resource(), work.token());
+        let mut is_stopping = false;
+        let code = loop {
+            child.set_deadline(work.ends_by()).await;
+            let until_kill = Some(child.time_left()).filter(|left| !left.is_zero());
+            tokio::select! {
+                report = child.next() => match report {
+                    Report::Started(pid) => {
+                        work.mark_started();
+                        work.report_progress();
+                        self.counters.started();
+                        info!(event = "command_started", resource, token, pid, "started");
+                    }
+                    Report::Read(_) => {}
+                    Report::Exited(code) => break code,
+                },
+                () = work.stopped(), if !is_stopping => {
+                    is_stopping = true;
+                    child.terminate().await;
+                }
+                () = sleep(until_kill.unwrap_or(RENEW_INTERVAL).min(RENEW_INTERVAL)) => {}
+            }
+        };
+        // After a pause of this process, the guard's exit may be noticed before the lease's end.
+        is_stopping |= work.is_stopped();
+        child.finish(code).await;
+        match code {
+            _ if is_stopping => {}
+            Some(0) => {
+                // The exit of a short job can be noticed before its start.
+                work.mark_started();
+                work.mark_completed();
+            }
+            _ => work.mark_failed(),
+        }
+        log_exit(work, is_stopping, code, &self.counters);
+    }
 }
 
 fn log_exit(work: &Work, is_stopping: bool, code: Option<u8>, counters: &Counters) {

@@ -2,23 +2,24 @@
 //! killed or paused.
 //!
 //! `run` writes deadlines and the stop request to the guard's standard input; the end of that input
-//! means that `run` is gone. The guard adopts the command's orphans and exits only after all of
-//! them, so its exit proves that nothing uses the resource any more. The other side is in
-//! [`crate::guarded`].
+//! means that `run` is gone. The guard responds with the command's process id, and then with the
+//! number of bytes that a piped command has read. It adopts the command's orphans and exits only
+//! after all of them, so its exit proves that nothing uses the resource any more. The other side is
+//! in [`crate::guarded`].
 
 use std::ffi::OsString;
-use std::io::{BufRead, BufReader, Read, Write, stdin, stdout};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write, stdin, stdout};
 use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::panic::AssertUnwindSafe;
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{Child, ChildStdin, Command, ExitCode, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
-use rustix::io::Errno;
+use rustix::io::{Errno, ioctl_fionread};
 use rustix::process::{
     Pid, Resource, Rlimit, Signal, WaitOptions, getrlimit, kill_process_group, setrlimit, wait,
 };
@@ -34,6 +35,8 @@ use crate::{Failure, out};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the command's remaining processes are signaled.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(10);
+/// How often a pipe with unread input is checked.
+const UNREAD_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A message from the guard's threads to its main loop.
 enum Message {
@@ -85,7 +88,7 @@ pub(crate) fn guard(
     let _ = writeln!(control, "{}", pid.as_raw_nonzero());
     let code = std::panic::catch_unwind(AssertUnwindSafe(|| {
         if let Some(streams) = streams {
-            relay(&mut child, streams);
+            relay(&mut child, streams, control);
         }
         thread::spawn(move || reap(&sender));
         watch(pid, until, &messages)
@@ -115,10 +118,10 @@ fn socket(stream: impl AsFd) -> Result<UnixStream, Failure> {
 }
 
 /// Connects the command's pipes to `run`, so that each side notices when the other closes one direction.
-fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2]) {
+fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2], control: UnixStream) {
     if let Some(input) = child.stdin.take() {
         thread::spawn(move || {
-            copy(&mut from_run, input);
+            feed(&mut from_run, input, control);
             from_run.shutdown(Shutdown::Read)
         });
     }
@@ -130,13 +133,33 @@ fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2]) {
     }
 }
 
+/// Copies the command's input, and reports to `run` how much of it has left the pipe.
+fn feed(from_run: &mut UnixStream, mut input: ChildStdin, mut control: UnixStream) {
+    let mut buffer = [0; 8192];
+    let (mut written, mut reported) = (0, 0);
+    loop {
+        // The kernel does not notify a writer when its pipe becomes empty.
+        let _ = from_run.set_read_timeout((reported < written).then_some(UNREAD_INTERVAL));
+        match from_run.read(&mut buffer).map_err(|error| error.kind()) {
+            Ok(count @ 1..) if input.write_all(&buffer[..count]).is_ok() => written += count as u64,
+            Err(ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
+            _ => return,
+        }
+        let read = written.saturating_sub(ioctl_fionread(&input).unwrap_or(0));
+        if read > reported {
+            reported = read;
+            let _ = writeln!(control, "{read}");
+        }
+    }
+}
+
 /// Not `io::copy`, whose `splice` locks the pipe against the command while it waits for the socket.
 fn copy(mut from: impl Read, mut to: impl Write) {
     let mut buffer = [0; 8192];
     loop {
         match from.read(&mut buffer) {
             Ok(count @ 1..) if to.write_all(&buffer[..count]).is_ok() => {}
-            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
             _ => return,
         }
     }

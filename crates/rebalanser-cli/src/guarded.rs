@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ pub(crate) const KILL_MARGIN: Duration = Duration::from_millis(100);
 pub(crate) const RENEW_INTERVAL: Duration = Duration::from_millis(200);
 /// The exit code of a process that SIGKILL ended.
 pub(crate) const KILLED: u8 = 137;
+const PROGRESS_VARIABLE: &str = "REBALANSER_PROGRESS_FILE";
 
 /// How `run` starts its command.
 #[derive(Debug)]
@@ -44,6 +45,8 @@ pub(crate) struct Template {
 pub(crate) enum Report {
     /// The command runs with this process id.
     Started(i32),
+    /// The command has read this many bytes of its standard input in total.
+    Read(u64),
     /// The guard has exited, with the command's exit code. `None` if the guard was killed.
     Exited(Option<u8>),
 }
@@ -62,12 +65,18 @@ pub(crate) struct Guarded {
 
 impl Template {
     /// Starts a guard for one resource. The command starts when the guard gets its first deadline.
-    pub(crate) async fn start(&self, resource: &str, token: u64) -> io::Result<Guarded> {
+    pub(crate) async fn start(
+        &self,
+        resource: &str,
+        token: u64,
+        progress_file: Option<&Path>,
+    ) -> io::Result<Guarded> {
         let mut guard = self.guard()?;
         let arguments = self.command.iter().map(|part| substitute(part, resource));
         guard.arg("--").args(arguments);
         guard.env("REBALANSER_RESOURCE", resource);
         guard.env("REBALANSER_TOKEN", token.to_string());
+        guard.envs(progress_file.map(|file| (PROGRESS_VARIABLE, file)));
         Guarded::spawn(guard).await
     }
 
@@ -89,6 +98,7 @@ impl Template {
             .arg("guard")
             .args(self.files.map(|files| format!("--files={files}")))
             .envs(self.environment.iter().cloned())
+            .env_remove(PROGRESS_VARIABLE)
             // Ctrl-C is for `run` alone.
             .process_group(0);
         Ok(guard)
@@ -155,8 +165,11 @@ impl Guarded {
         loop {
             tokio::select! {
                 biased;
-                Ok(Some(pid)) = self.reports.next_line(), if self.command.is_none() => {
-                    self.command = pid.parse().ok().and_then(Pid::from_raw);
+                Ok(Some(line)) = self.reports.next_line() => {
+                    if self.command.is_some() {
+                        return Report::Read(line.parse().unwrap_or(0));
+                    }
+                    self.command = line.parse().ok().and_then(Pid::from_raw);
                     if let Some(pid) = self.command {
                         return Report::Started(pid.as_raw_pid());
                     }

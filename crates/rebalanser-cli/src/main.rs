@@ -7,6 +7,7 @@
 mod arguments;
 mod child;
 mod deadline;
+mod declared;
 mod drain;
 mod environment;
 mod guard;
@@ -20,6 +21,7 @@ mod operate;
 mod out;
 mod predecessor;
 mod processes;
+mod progress;
 mod reaper;
 mod run;
 mod serve;

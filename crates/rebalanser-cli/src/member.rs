@@ -5,40 +5,94 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use rebalanser::protocol::SessionId;
 use rebalanser::{Config, ConfigError, Ending, Events, Group, Member};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::arguments::Run;
+use crate::declared::ResourceFile;
 use crate::guarded::Template;
 use crate::multiplex::Timeouts;
 use crate::observe::Observer;
 use crate::predecessor::{self, Predecessor};
+use crate::progress::{ProgressDeadline, ProgressFiles};
 use crate::run::{Signals, raise_files};
 use crate::{Failure, child, environment, multiplex};
+
+/// The group with this member's settings, and the files that they need.
+pub(crate) struct Setup {
+    group: Group,
+    resource_file: Option<ResourceFile>,
+    progress_deadline: Option<ProgressDeadline>,
+    progress_files: Option<ProgressFiles>,
+}
+
+impl Setup {
+    pub(crate) fn new(run: &Run, group: Group) -> Result<Self, Failure> {
+        let mut group = group.with_rebalance_delay(run.rebalance_delay);
+        let mut resource_file = None;
+        if let Some(path) = &run.resources {
+            let (list, file) = ResourceFile::open(path)?;
+            (group, resource_file) = (group.with_resources(list), file);
+        }
+        let progress_deadline = run
+            .progress_deadline
+            .map(ProgressDeadline::new)
+            .transpose()?;
+        if let Some(deadline) = progress_deadline {
+            group = group.with_progress_deadline(deadline.for_member());
+        }
+        let per_resource = progress_deadline.filter(|_| !run.multiplex);
+        Ok(Self {
+            group,
+            resource_file,
+            progress_deadline,
+            progress_files: per_resource.map(ProgressFiles::new).transpose()?,
+        })
+    }
+
+    /// Waits for `operation`, and meanwhile declares the changes of the resource file.
+    async fn declaring<T>(
+        &mut self,
+        member: &Member,
+        observer: &Observer,
+        operation: impl Future<Output = T>,
+    ) -> T {
+        let Some(file) = &mut self.resource_file else {
+            return operation.await;
+        };
+        tokio::select! {
+            result = operation => result,
+            never = file.follow(member, observer) => match never {},
+        }
+    }
+}
 
 /// Stays in the group until a signal arrives or the group rejects this member.
 pub(crate) async fn run(
     run: &Run,
-    group: &Group,
+    mut setup: Setup,
     observer: &Observer,
 ) -> Result<ExitCode, Failure> {
-    let config = config(run, group);
+    let config = config(run, &setup.group);
     let timeouts = Timeouts {
         ttl: config.ttl,
         stop: config.stop_timeout.unwrap_or(config.ttl),
+        progress: setup.progress_deadline.map(ProgressDeadline::for_command),
     };
     let files = raise_files();
     let mut signals = Signals::new()?;
     let mut joined = None;
     // After a signal, a member that is still joining leaves like any other.
     let is_signaled = tokio::select! {
-        result = join(run, group, config, observer, &mut joined) => result.map(|()| false)?,
+        result = join(run, &mut setup, config, observer, &mut joined) => result.map(|()| false)?,
         () = signals.next() => true,
     };
-    let Some((member, events)) = joined else {
+    let Some((member, mut events)) = joined else {
         return Ok(ExitCode::SUCCESS);
     };
+    events.defer_acknowledgements();
     let template = Template {
         command: run.command.clone(),
         environment: variables(run, member.name()),
@@ -48,11 +102,16 @@ pub(crate) async fn run(
     let supervisor = match (is_signaled, run.multiplex) {
         (true, _) => tokio::spawn(async { drop(events) }),
         (false, true) => tokio::spawn(multiplex::supervise(template, events, counters, timeouts)),
-        (false, false) => tokio::spawn(child::supervise(template, events, counters)),
+        (false, false) => tokio::spawn(child::supervise(
+            template,
+            events,
+            counters,
+            setup.progress_files.take(),
+        )),
     };
     let is_signaled = is_signaled
         || tokio::select! {
-            _ = member.ended() => false,
+            _ = setup.declaring(&member, observer, member.ended()) => false,
             () = signals.next() => true,
         };
     if is_signaled {
@@ -86,11 +145,12 @@ async fn leave(
 /// Puts the member in `slot` and waits until it has joined. Replaces a predecessor as soon as that is provably gone.
 async fn join(
     run: &Run,
-    group: &Group,
+    setup: &mut Setup,
     mut config: Config,
     observer: &Observer,
     slot: &mut Option<(Member, Events)>,
 ) -> Result<(), Failure> {
+    let group = &setup.group;
     let predecessor = run.name.clone().map(|name| Predecessor {
         group: group.clone(),
         group_name: run.location.group.clone(),
@@ -99,7 +159,7 @@ async fn join(
     if let Some(predecessor) = &predecessor {
         config.replaces = predecessor.gone_now().await;
     }
-    let mut known = config.replaces;
+    let known = config.replaces;
     let (member, _) = slot.insert(
         group
             .events(config)
@@ -115,6 +175,16 @@ async fn join(
         registry,
         "joins"
     );
+    let joined = wait_until_joined(member, predecessor, known);
+    setup.declaring(member, observer, joined).await
+}
+
+/// `known` is the session that the member already replaces.
+async fn wait_until_joined(
+    member: &Member,
+    predecessor: Option<Predecessor>,
+    mut known: Option<SessionId>,
+) -> Result<(), Failure> {
     while let Some(predecessor) = &predecessor {
         let session = tokio::select! {
             biased;

@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rebalanser::Events;
+use serde_json::Value;
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, interval, sleep, sleep_until};
 use tracing::{error, info, warn};
 
 use crate::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
@@ -37,6 +38,7 @@ const LOGGED_LINES: (u32, Duration) = (10, Duration::from_secs(60));
 pub(crate) struct Timeouts {
     pub(crate) ttl: Duration,
     pub(crate) stop: Duration,
+    pub(crate) progress: Option<Duration>,
 }
 
 /// Keeps one child running. Returns when the member has ended and the child is gone.
@@ -48,7 +50,7 @@ pub(crate) async fn supervise(
 ) {
     let mut supervisor = Supervisor {
         events: Some(events),
-        ledger: Ledger::default(),
+        ledger: Ledger::new(timeouts.progress),
         counters,
         timeouts,
         logged: (0, Instant::now()),
@@ -131,9 +133,11 @@ impl Supervisor {
     /// Collects events while there is no child.
     async fn wait(&mut self, time: Duration) {
         let mut timer = std::pin::pin!(sleep(time));
+        let mut ticks = interval(RENEW_INTERVAL);
         while let Some(events) = &mut self.events {
             tokio::select! {
                 () = &mut timer => return,
+                _ = ticks.tick() => self.ledger.extend_waiting(),
                 event = events.next() => match event {
                     Some(event) => drop(self.ledger.apply(event)),
                     None => self.events = None,
@@ -173,6 +177,7 @@ impl Supervisor {
                         self.counters.started();
                         info!(event = "command_started", pid, "started");
                     }
+                    Report::Read(bytes) => self.ledger.record_read(bytes),
                     Report::Exited(code) => break code,
                 },
             }
@@ -190,6 +195,7 @@ impl Supervisor {
             child.close("the command has not read its standard input for a whole TTL");
         }
         self.ledger.admit_suspects(now);
+        self.ledger.extend_waiting();
         // A child without resources also needs a deadline, in case this process is killed.
         let most_urgent = self.ledger.most_urgent();
         let mut deadline = most_urgent.map_or(now + self.timeouts.ttl, |work| work.ends_by());
@@ -225,20 +231,26 @@ impl Supervisor {
     }
 
     fn handle_line(&mut self, child: &mut Child, line: Option<Result<Response, String>>) {
-        let Response::Stopped {
-            resource,
-            token,
-            error,
-            completed,
-        } = match line {
-            Some(Ok(response)) => response,
-            Some(Err(reason)) => return self.ignore(&reason),
+        match line {
+            Some(Ok(Response::Progress { resource, token })) => {
+                self.ledger.record_progress(&(resource, token))
+            }
+            Some(Ok(Response::Stopped {
+                resource,
+                token,
+                error,
+                completed,
+            })) => self.release(&resource, token, error, completed == true),
+            Some(Err(reason)) => self.ignore(&reason),
             None => {
                 child.output = None;
-                return child.close("the command closed its standard output");
+                child.close("the command closed its standard output");
             }
-        };
-        let Some(work) = self.ledger.take(&resource, token) else {
+        }
+    }
+
+    fn release(&mut self, resource: &str, token: u64, error: Option<Value>, completed: bool) {
+        let Some(work) = self.ledger.take(resource, token) else {
             let reason = format!("the command does not hold {resource:.1024} under token {token}");
             return self.ignore(&reason);
         };
@@ -248,7 +260,9 @@ impl Supervisor {
                 event = "resource_stopped",
                 resource, token, error, "stopped"
             );
-        } else if completed == true {
+        } else if completed {
+            // The end of a short job can be noticed before its start.
+            work.mark_started();
             work.mark_completed();
             info!(
                 event = "resource_completed",
@@ -274,8 +288,8 @@ impl Supervisor {
             warn!(
                 event = "command_line_ignored",
                 reason,
-                "ignored a line from the command; it may write only `stopped` messages to \
-                     standard output"
+                "ignored a line from the command; it may write only `stopped` and `progress` \
+                     messages to standard output"
             );
         }
     }

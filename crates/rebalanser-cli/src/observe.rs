@@ -1,6 +1,6 @@
 //! The health, readiness and metrics of `run`, derived from the library's [`Statistics`].
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -39,6 +39,7 @@ pub(crate) struct Observer {
     group: String,
     member: Arc<Mutex<Option<(String, rebalanser::Monitor)>>>,
     pub(crate) counters: Arc<Counters>,
+    is_list_invalid: Arc<AtomicBool>,
 }
 
 impl Observer {
@@ -47,11 +48,17 @@ impl Observer {
             group: group.to_owned(),
             member: Arc::default(),
             counters: Arc::default(),
+            is_list_invalid: Arc::default(),
         }
     }
 
     pub(crate) fn watch(&self, member: &Member) {
         *self.member() = Some((member.name().to_owned(), member.monitor()));
+    }
+
+    /// Raises or clears the warning about the file in `--resources`.
+    pub(crate) fn set_list_invalid(&self, is_invalid: bool) {
+        self.is_list_invalid.store(is_invalid, Relaxed);
     }
 
     fn member(&self) -> MutexGuard<'_, Option<(String, rebalanser::Monitor)>> {
@@ -61,7 +68,13 @@ impl Observer {
     fn statistics(&self) -> Statistics {
         let member = self.member();
         let statistics = member.as_ref().map(|(_, monitor)| monitor.statistics());
-        statistics.unwrap_or_default()
+        let mut statistics = statistics.unwrap_or_default();
+        if self.is_list_invalid.load(Relaxed) {
+            statistics
+                .warnings
+                .push("the file in --resources is invalid".to_owned());
+        }
+        statistics
     }
 }
 
@@ -78,7 +91,11 @@ fn health(statistics: &Statistics) -> Check {
 
 fn readiness(statistics: &Statistics) -> Check {
     if statistics.ready {
-        return Ok("the member holds a valid lease".to_owned());
+        let watch = match statistics.watch_stalled {
+            true => ", but its watch is stalled, so it polls the registry",
+            false => "",
+        };
+        return Ok(format!("the member holds a valid lease{watch}"));
     }
     health(statistics)?;
     let state = match statistics.joined {
@@ -127,7 +144,7 @@ impl Source for Observer {
 }
 
 #[rustfmt::skip]
-fn gauges(of: &Statistics) -> [(&'static str, &'static str, f64); 13] {
+fn gauges(of: &Statistics) -> [(&'static str, &'static str, f64); 15] {
     [
         ("ready", "Whether the member holds a valid lease.", of.ready.number()),
         ("coordinator", "Whether the member is the group's coordinator.", of.coordinator.number()),
@@ -135,10 +152,12 @@ fn gauges(of: &Statistics) -> [(&'static str, &'static str, f64); 13] {
         ("leaving", "Whether the member is shutting down.", of.leaving.number()),
         ("lease_remaining_seconds", "Time until work must stop, unless the lease is renewed.", of.lease_remaining.number()),
         ("loop_idle_seconds", "Time since the member's event loop last ran.", of.since_last_turn.number()),
-        ("warnings", "Number of problems with the settings or the registry. See the log for details.", of.warnings.len().number()),
+        ("watch_stalled", "Whether the member polls the registry because its watch is stalled or refused.", of.watch_stalled.number()),
+        ("warnings", "Number of problems with the settings, the list of resources or the registry. See the log for details.", of.warnings.len().number()),
         ("group_members", "Members of the group.", of.members.number()),
         ("group_resources", "Resources of the group.", of.resources.number()),
-        ("group_resources_unserved", "Resources that no member holds, or that keep failing on their holder.", of.unserved.number()),
+        ("group_resources_unserved", "Resources whose work has not started on any member, or keeps failing.", of.unserved.number()),
+        ("group_resources_lost", "Resources that vanished when the registry was wiped or restored.", of.lost.number()),
         ("resources_assigned", "Resources that the plan assigns to this member.", of.assigned.number()),
         ("resources_running", "Resources that run on this member, including those that are stopping.", of.running.number()),
         ("resources_failing", "Resources that keep failing on this member, or kept failing until they were moved.", of.failing.number()),
@@ -146,10 +165,11 @@ fn gauges(of: &Statistics) -> [(&'static str, &'static str, f64); 13] {
 }
 
 #[rustfmt::skip]
-fn counters(of: &Statistics, commands: &Counters) -> [(&'static str, &'static str, u64); 10] {
+fn counters(of: &Statistics, commands: &Counters) -> [(&'static str, &'static str, u64); 11] {
     [
         ("work_starts", "Number of times that work on a resource was started.", of.starts),
         ("work_failures", "Failures of work on a resource.", of.failures),
+        ("work_hangs", "Number of times that work was stopped because it reported no progress.", of.hangs),
         ("work_abandoned", "Resources that were released although their work had not ended.", of.abandoned),
         ("lease_expirations", "Number of times that all work stopped because the lease was not renewed.", of.lease_expirations),
         ("evictions", "Number of times that the member was evicted or the registry had lost writes.", of.evictions),

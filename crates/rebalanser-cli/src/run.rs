@@ -9,6 +9,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::warn;
 
 use crate::arguments::{LogTls, Run, Serve};
+use crate::member::Setup;
 use crate::monitor::Monitor;
 use crate::observe::Observer;
 use crate::{Failure, environment, group, member, processes, serve};
@@ -16,17 +17,18 @@ use crate::{Failure, environment, group, member, processes, serve};
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let group = group(&run.location)?;
     prepare(run)?;
+    let setup = Setup::new(run, group)?;
     let monitor = Monitor::start(run.http.address.as_deref())?;
     let observer = Observer::new(&run.location.group);
     monitor.add(observer.clone());
     let Some(served) = served(run)? else {
-        return member::run(run, &group, &observer).await;
+        return member::run(run, setup, &observer).await;
     };
     let keeper = serve::start(&served, &monitor).await?;
     // The server runs until the member has left, because leaving needs writes.
     let (left, has_left) = tokio::sync::oneshot::channel();
     let member = async {
-        let ended = member::run(run, &group, &observer).await;
+        let ended = member::run(run, setup, &observer).await;
         let _ = left.send(());
         ended
     };

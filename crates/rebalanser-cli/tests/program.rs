@@ -1,6 +1,10 @@
 //! Runs the program as an operator would, with its own registry and members that join, leave and
 //! crash.
 
+#[path = "program/declared.rs"]
+mod declared;
+#[path = "program/deploy.rs"]
+mod deploy;
 #[path = "program/drain.rs"]
 mod drain;
 #[path = "program/isolation.rs"]
@@ -10,6 +14,11 @@ mod monitoring;
 #[path = "program/multiplex.rs"]
 mod multiplex;
 mod process;
+#[path = "program/progress.rs"]
+mod progress;
+#[cfg(feature = "etcd")]
+#[path = "program/watch.rs"]
+mod watch;
 
 use std::fs;
 use std::process::{Command, Output};
@@ -102,6 +111,7 @@ impl TestGroup {
     /// Starts a process that logs to `NAME.log`, and finds the test's folder in `$TEST_DIR`.
     fn spawn(&self, name: &str, command: &mut Command) -> Process {
         command.env("TEST_DIR", self.folder.path());
+        command.env("TMPDIR", self.folder.path());
         let child = command.stderr(log(self.folder.path(), name)).spawn();
         Process(child.expect("the process starts"))
     }
@@ -218,6 +228,32 @@ impl TestGroup {
                 .unwrap_or(0)
         };
         members.iter().map(held).collect()
+    }
+
+    /// The names of the resources that are served.
+    fn served(&self) -> Vec<String> {
+        let status = self.status();
+        let all = status["resources"].as_array().expect("resources").iter();
+        let served = all.filter(|resource| resource["served"] == true);
+        served
+            .map(|resource| resource["name"].as_str().expect("a name").to_owned())
+            .collect()
+    }
+
+    fn wait_until_served(&self, resources: &[&str]) {
+        self.wait(&format!("{resources:?} are served"), || {
+            self.served() == resources
+        });
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    /// Writes a file in the test's folder, and returns its path.
+    fn write(&self, name: &str, text: &str) -> String {
+        fs::write(self.path(name), text).expect("a file");
+        self.path(name)
     }
 
     fn wait(&self, what: &str, mut done: impl FnMut() -> bool) {
@@ -456,6 +492,18 @@ fn invalid_arguments_are_rejected_with_a_remedy() {
         ),
         (&["--ttl", "1s", "--", "true"], "--ttl 1s is too short"),
         (&["--grace", "5s", "--", "true"], "require a --name"),
+        (
+            &["--progress-deadline", "1s", "--", "true"],
+            "use a time from 2s",
+        ),
+        (
+            &["--progress-deadline", "900y", "--", "true"],
+            "out of range",
+        ),
+        (
+            &["--progress-deadline", "5s", "--", "true"],
+            "set TMPDIR to a writable",
+        ),
         (&["--", "no-such-program"], "no such executable file"),
         (
             &["--multiplex", "--", "echo", "-{resource}"],
@@ -465,6 +513,7 @@ fn invalid_arguments_are_rejected_with_a_remedy() {
         let refused = program()
             .args(["run", "--group", "orders"])
             .args(arguments)
+            .env("TMPDIR", "/no/such/directory")
             .output();
         let refused = refused.expect("the program");
         let printed = String::from_utf8_lossy(&refused.stderr);

@@ -1,13 +1,14 @@
 //! The resources that the child holds or is about to get. Removing one from here releases it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use rebalanser::{Event, Work};
 use tokio::time::Instant;
 
 use super::protocol::Request;
 use super::suspects::{Suspects, WINDOW};
-use crate::guarded::time_left;
+use crate::guarded::{KILL_MARGIN, time_left};
 
 /// Requests are encoded in batches of about this size, as late as possible, so that the time in a stop is current.
 const BATCH_BYTES: usize = 4096;
@@ -15,7 +16,7 @@ const BATCH_BYTES: usize = 4096;
 /// A resource's name and token.
 pub(super) type Key = (String, u64);
 
-/// All queues are subsets of `held`, so a child that reads nothing cannot make them grow.
+/// The queues are subsets of `held` or of the lines in the pipe, so a child that reads nothing cannot make them grow.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     held: BTreeMap<Key, Work>,
@@ -23,10 +24,23 @@ pub(super) struct Ledger {
     unsent_stops: BTreeSet<Key>,
     /// When the child got each start.
     sent: BTreeMap<Key, Instant>,
+    /// The number of bytes in all batches for this child.
+    batched: u64,
+    /// The starts that the child acknowledges by reading them, by the position in its input at which they end.
+    unread: BTreeMap<u64, Key>,
     suspects: Suspects,
+    /// With a progress deadline, the child acknowledges a start with its first report instead.
+    progress_deadline: Option<Duration>,
 }
 
 impl Ledger {
+    pub(super) fn new(progress_deadline: Option<Duration>) -> Self {
+        Self {
+            progress_deadline,
+            ..Self::default()
+        }
+    }
+
     /// Applies an event of the member. Returns the deadline that the event sets for the child, if any.
     pub(super) fn apply(&mut self, event: Event) -> Option<Instant> {
         match event {
@@ -77,15 +91,53 @@ impl Ledger {
                     self.held.remove(&key);
                     continue;
                 }
-                self.sent.insert(key.clone(), Instant::now());
-                let (resource, token) = (&key.0, key.1);
-                Request::Start { resource, token }.line()
+                self.start_line(key)
             } else {
                 break;
             };
+            self.batched += line.len() as u64;
             batch.extend(line.bytes());
         }
         batch
+    }
+
+    fn start_line(&mut self, key: Key) -> String {
+        let request = Request::Start {
+            resource: &key.0,
+            token: key.1,
+            progress_ms: self.progress_deadline.map(|deadline| deadline.as_millis()),
+        };
+        let line = request.line();
+        self.sent.insert(key.clone(), Instant::now());
+        match self.progress_deadline {
+            Some(_) => self.held[&key].report_progress(),
+            None => drop(self.unread.insert(self.batched + line.len() as u64, key)),
+        }
+        line
+    }
+
+    /// Acknowledges the starts within the first `bytes` of the child's input.
+    pub(super) fn record_read(&mut self, bytes: u64) {
+        let unread = self.unread.split_off(&(bytes + 1));
+        let read = std::mem::replace(&mut self.unread, unread);
+        for work in read.values().filter_map(|key| self.held.get(key)) {
+            work.mark_started();
+        }
+    }
+
+    /// A report can cross a `stopped` from another thread of the child, so one for unknown work is not an error.
+    pub(super) fn record_progress(&self, key: &Key) {
+        if self.progress_deadline.is_some() && self.sent.contains_key(key) {
+            self.held[key].mark_started();
+            self.held[key].report_progress();
+        }
+    }
+
+    /// Keeps the resources that the child has not yet been given from counting as hanging.
+    pub(super) fn extend_waiting(&self) {
+        for key in self.unsent_starts.iter().chain(&self.suspects.waiting) {
+            self.held[key].report_progress();
+        }
     }
 
     /// Takes back a resource that the child has stopped. `None` if it does not hold the resource under this token.
@@ -106,25 +158,34 @@ impl Ledger {
 
     /// Releases the resources of a dead child that failed at `crashed`.
     ///
-    /// If it ran some resources for a while and crashed just after it got others, only those have failed. Otherwise
-    /// the child itself may be broken, and all have failed.
+    /// If it was killed because one resource did not stop, the others have not failed. If it ran some resources for a
+    /// while and crashed just after it got others, only those have failed. Otherwise the child itself may be broken,
+    /// and all have failed.
     pub(super) fn release_after_crash(&mut self, crashed: Instant) {
+        let next = Self::new(self.progress_deadline);
         let Self {
             held,
             sent,
             suspects,
             ..
-        } = std::mem::take(self);
-        let is_recent = |start: &Instant| crashed.saturating_duration_since(*start) < WINDOW;
+        } = std::mem::replace(self, next);
+        // The guard kills one margin early, and its clock may be slightly faster.
+        let is_overdue = held
+            .values()
+            .any(|work| work.is_stopped() && work.ends_by() < crashed + KILL_MARGIN * 2);
+        let is_recent =
+            |start: &Instant| !is_overdue && crashed.saturating_duration_since(*start) < WINDOW;
         let recent = sent.values().filter(|start| is_recent(start)).count();
-        let is_isolated = 0 < recent && recent < sent.len();
+        let is_isolated = is_overdue || (0 < recent && recent < sent.len());
         let (mut crashes, mut unstarted) = (BTreeMap::new(), Vec::new());
         for (key, work) in held.into_iter().filter(|(_, work)| !work.is_stopped()) {
             let before = suspects.crashes.get(&key.0).copied().unwrap_or(0);
             let was_recent = sent.get(&key).map(is_recent);
             match was_recent {
                 Some(true) => drop(crashes.insert(key.0, before + 1)),
-                None if before > 0 && recent > 0 => drop(crashes.insert(key.0, before)),
+                None if before > 0 && (recent > 0 || is_overdue) => {
+                    crashes.insert(key.0, before);
+                }
                 _ => {}
             }
             match was_recent {

@@ -19,6 +19,9 @@ pub(super) enum Request<'a> {
     Start {
         resource: &'a str,
         token: u64,
+        /// The progress deadline.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        progress_ms: Option<u128>,
     },
     Stop {
         resource: &'a str,
@@ -32,6 +35,10 @@ pub(super) enum Request<'a> {
 #[derive(Debug, Deserialize, PartialEq, Eq)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub(super) enum Response {
+    Progress {
+        resource: String,
+        token: u64,
+    },
     Stopped {
         resource: String,
         token: u64,
@@ -150,10 +157,10 @@ mod tests {
         let mut responses = Responses::new(&output[..]);
         for _ in invalid {
             assert!(responses.next().await.unwrap().unwrap_err().len() < 1_000);
-            let Response::Stopped {
-                resource, token, ..
-            } = responses.next().await.unwrap().unwrap();
-            assert_eq!((resource.as_str(), token), ("q", 7));
+            let response = responses.next().await.unwrap().unwrap();
+            assert!(
+                matches!(response, Response::Stopped { resource, token: 7, .. } if resource == "q")
+            );
         }
         assert_eq!(responses.next().await, None);
     }

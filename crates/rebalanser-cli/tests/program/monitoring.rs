@@ -11,7 +11,7 @@ use super::{SLEEP, TestGroup, assert_contains};
 use crate::process::program;
 
 /// The status and the body. The status is 0 while nothing listens.
-fn get(address: &str, path: &str) -> (u16, String) {
+pub(super) fn get(address: &str, path: &str) -> (u16, String) {
     let Ok(mut stream) = TcpStream::connect(address) else {
         return (0, String::new());
     };
@@ -22,7 +22,7 @@ fn get(address: &str, path: &str) -> (u16, String) {
     (head[9..12].parse().expect("a status"), body.to_owned())
 }
 
-fn metric(address: &str, name: &str) -> f64 {
+pub(super) fn metric(address: &str, name: &str) -> f64 {
     let metrics = get(address, "/metrics").1;
     let prefix = format!("rebalanser_{name}{{group=\"orders\"}} ");
     let value = metrics
@@ -138,7 +138,7 @@ fn a_command_that_keeps_failing_is_not_served_until_it_moves() {
     assert_eq!(metric(&http, "resources_failing"), 1.0);
     let _bob = group.member("bob", &[], &SLEEP);
     group.wait("it moves", || group.holds(&["ann", "bob"]) == [0, 1]);
-    assert_eq!(group.status()["resources"][0]["served"], true);
+    group.wait_until_served(&["a"]);
 }
 
 /// Responds to each `start` with `stopped` and the fields in `$0`.

@@ -7,6 +7,7 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::monitoring::metric;
 use super::{SLEEP, TestGroup, assert_contains, is_alive};
 use crate::process::Process;
 
@@ -61,7 +62,12 @@ impl<'a> ScriptedChild<'a> {
     }
 
     fn stopped(&mut self, request: &Value) {
-        let response = json!({ "type": "stopped", "resource": request["resource"], "token": request["token"] });
+        self.respond("stopped", request);
+    }
+
+    fn respond(&mut self, kind: &str, request: &Value) {
+        let response =
+            json!({ "type": kind, "resource": request["resource"], "token": request["token"] });
         write!(self.responses, "{response}\r\n").expect("a FIFO");
     }
 }
@@ -108,6 +114,66 @@ fn a_resource_is_released_only_by_stopped_with_its_token() {
         "{}",
         group.logs()
     );
+}
+
+#[test]
+fn a_resource_is_served_only_once_the_child_has_read_its_start() {
+    let group = TestGroup::with_resources(&["a"]);
+    // The shell reads no further than the end of a line.
+    let script = r#"for gate in first second third; do
+        until [ -e "$TEST_DIR/$gate" ]; do sleep 0.1; done
+        read -r line
+    done"#;
+    let _ann = group.shell("ann", &["--multiplex"], script);
+    group.wait_for_log("command_started");
+    group.wait("ann has one", || group.holds(&["ann"]) == [1]);
+    group.succeeds(&["add", "b"]);
+    group.wait("ann has both", || group.holds(&["ann"]) == [2]);
+    assert!(group.served().is_empty());
+    group.write("first", "");
+    group.wait_until_served(&["a"]);
+    assert_eq!(group.served(), ["a"]);
+    group.write("second", "");
+    group.wait_until_served(&["a", "b"]);
+}
+
+#[test]
+fn with_a_progress_deadline_a_resource_is_served_from_its_first_report() {
+    let group = TestGroup::with_resources(&["a", "b"]);
+    let mut child = ScriptedChild::new(&group);
+    let _ann = child.member(&["--progress-deadline", "5m"]);
+    let starts = [child.expect("start"), child.expect("start")];
+    assert_eq!(starts[0]["progress_ms"], 300_000);
+    child.respond(
+        "progress",
+        &json!({ "resource": starts[0]["resource"], "token": 1 }),
+    );
+    child.respond("progress", &starts[1]);
+    group.wait_until_served(&[starts[1]["resource"].as_str().expect("a name")]);
+    child.respond("progress", &starts[0]);
+    group.wait_until_served(&["a", "b"]);
+}
+
+#[test]
+fn a_report_without_a_deadline_or_after_stopped_is_valid() {
+    for (flags, progress_ms) in [
+        (&[][..], None),
+        (&["--progress-deadline", "1m"], Some(json!(60_000))),
+    ] {
+        let group = TestGroup::with_resources(&["a"]);
+        let http = testkit::free_address().to_string();
+        let mut child = ScriptedChild::new(&group);
+        let _ann = child.member(&[flags, &["--http", &http]].concat());
+        let start = child.expect("start");
+        assert_eq!(start.get("progress_ms"), progress_ms.as_ref());
+        for kind in ["progress", "stopped", "progress"] {
+            child.respond(kind, &start);
+        }
+        let next = child.expect("start");
+        child.stopped(&next);
+        child.expect("start");
+        assert_eq!(metric(&http, "command_invalid_lines_total"), 0.0);
+    }
 }
 
 #[test]
