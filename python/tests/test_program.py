@@ -90,6 +90,31 @@ def test_an_exception_restarts_only_its_own_resource(group: Group, sandbox: Sand
     assert re.search("ValueError: no such queue.*resource_failed|resource_failed.*ValueError", sandbox.log("ann"))
 
 
+def test_work_that_returns_is_restarted_without_a_failure(group: Group, sandbox: Sandbox) -> None:
+    group.add("a")
+    command = sandbox.script("rebalanser.run(lambda work: note('start', work.resource, work.token))")
+    group.join("ann", command, "--multiplex")
+    until(lambda: len({event[2] for event in sandbox.events()}) >= 4)
+    assert not re.search("resource_failed|command_line_ignored", sandbox.log("ann"))
+
+
+def test_only_work_that_reports_no_progress_is_restarted(group: Group, sandbox: Sandbox) -> None:
+    group.add("busy", "hung")
+    command = sandbox.script("""
+        def consume(work):
+            note(work.resource, work.resource, work.token)
+            while not work.wait(0.01):
+                if work.resource == "busy":
+                    work.report_progress()
+
+        rebalanser.run(consume)
+    """)
+    group.join("ann", command, "--multiplex", "--progress-deadline", "3s")
+    until(lambda: len({event[2] for event in sandbox.events("hung")}) >= 3)
+    assert len(sandbox.events("busy")) == 1
+    assert not re.search("command_(line_ignored|killed|failed)", sandbox.log("ann"))
+
+
 def test_work_can_finish_after_the_member_is_killed(group: Group, sandbox: Sandbox) -> None:
     group.add("a")
     ann = group.join("ann", sandbox.script(THREADS), "--multiplex")

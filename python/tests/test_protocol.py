@@ -257,15 +257,17 @@ def test_the_start_is_acknowledged_once(start_either: Start) -> None:
     assert worker.finish() == [stopped()]
 
 
-def test_progress_is_throttled_but_the_last_report_is_written(start_either: Start) -> None:
+def test_progress_is_throttled_but_the_last_report_is_written(start_either: Start, sandbox: Sandbox) -> None:
     worker = start_either("""
         async def consume(work):
             for _ in range(1000):
                 work.report_progress()
+            note("reported")
             gate("end")
     """)
     worker.send("start", progress_ms=5000)
     assert [worker.receive(), worker.receive()] == [PROGRESS, PROGRESS]
+    until(sandbox.events)
     worker.process.kill()
     assert len(list(iter(worker.line, None))) < 10
 
