@@ -3,7 +3,8 @@
 //! A [`Registry`] has one kind of write: apply these changes if these keys are unchanged. Watches
 //! deliver every change in order, and errors distinguish a rejected request from one with an
 //! unknown outcome. [`State::apply`] defines the semantics. [`Memory`] implements them within one
-//! process, and the other backends implement them on etcd, ZooKeeper and an embedded Raft log.
+//! process, and the other backends implement them on PostgreSQL, etcd, ZooKeeper and an embedded
+//! Raft log.
 //!
 //! ```
 //! use registry::{Change, Compare, Memory, Op, Registry, Reply};
@@ -29,7 +30,12 @@ pub mod conformance;
 mod error;
 #[cfg(feature = "etcd")]
 mod etcd;
-#[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "log",
+    feature = "postgres",
+    feature = "zookeeper"
+))]
 mod feed;
 mod history;
 mod identity;
@@ -37,7 +43,12 @@ mod identity;
 pub mod log;
 mod lookup;
 mod memory;
-#[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "log",
+    feature = "postgres",
+    feature = "zookeeper"
+))]
 #[expect(
     clippy::allow_attributes,
     reason = "which items are unused depends on the features"
@@ -54,6 +65,8 @@ mod op;
 mod pinning;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod pool;
+#[cfg(feature = "postgres")]
+mod postgres;
 mod replica;
 mod state;
 mod tls;
@@ -78,7 +91,7 @@ pub use state::State;
 pub use tls::Tls;
 #[cfg(feature = "log")]
 pub use url::open_log;
-pub use url::{UrlError, open, open_with, without_login};
+pub use url::{UrlError, open, open_with, password_variable, without_login};
 pub use watch::{Notice, Source as WatchSource, Watch};
 #[cfg(feature = "zookeeper")]
 pub use zookeeper::ZooKeeper;

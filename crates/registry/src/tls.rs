@@ -1,7 +1,14 @@
 //! TLS settings.
 
-#[cfg(any(feature = "etcd", feature = "log"))]
+#[cfg(any(feature = "etcd", feature = "log", feature = "postgres"))]
+#[expect(
+    clippy::allow_attributes,
+    reason = "which items are unused depends on the features"
+)]
+#[allow(dead_code, reason = "each backend uses a part")]
 pub(crate) mod trust;
+#[cfg(any(feature = "etcd", feature = "log", feature = "postgres"))]
+mod unverified;
 
 use std::path::PathBuf;
 

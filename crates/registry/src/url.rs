@@ -1,5 +1,7 @@
 //! Parses registry URLs and opens the matching backend.
 
+pub(crate) mod libpq;
+
 use std::net::Ipv6Addr;
 use std::sync::Arc;
 
@@ -12,8 +14,8 @@ use crate::{Registry, Tls};
 pub enum UrlError {
     /// The scheme is missing or unknown.
     #[error(
-        "invalid registry URL {0:?}; expected log://HOST:PORT,…, etcd://HOST:PORT,… \
-             (etcds:// with TLS) or zookeeper://HOST:PORT,…"
+        "invalid registry URL {0:?}; expected log://HOST:PORT,…, postgres://USER@HOST/DATABASE, \
+             etcd://HOST:PORT,… (etcds:// with TLS) or zookeeper://HOST:PORT,…"
     )]
     Unknown(String),
     /// The URL lists no server.
@@ -40,7 +42,7 @@ pub enum UrlError {
              such as stunnel, and use zookeeper:// with the tunnel's address"
     )]
     ZooKeeperWithTls,
-    /// A certificate or key file is missing or unusable.
+    /// A certificate or key file is missing or unusable, or a PostgreSQL URL has an invalid setting.
     #[error("{0}")]
     Tls(String),
     /// The backend's feature was not enabled at build time.
@@ -48,8 +50,8 @@ pub enum UrlError {
     NotBuilt(&'static str),
     /// The URL names an in-memory registry, which processes cannot share.
     #[error(
-        "an in-memory registry cannot be shared between processes; use log://, etcd:// or \
-             zookeeper://"
+        "an in-memory registry cannot be shared between processes; use postgres://, log://, \
+             etcd:// or zookeeper://"
     )]
     Memory,
 }
@@ -65,13 +67,17 @@ struct Parts {
 /// connects on first use.
 ///
 /// `etcds://` selects etcd with TLS. The form that `etcdctl` uses,
-/// `https://host:2379,https://host:2379`, is equivalent.
+/// `https://host:2379,https://host:2379`, is equivalent. `postgres://` and `postgresql://` URLs have the
+/// form that libpq accepts.
 pub fn open(url: &str) -> Result<Arc<dyn Registry>, UrlError> {
     open_with(url, &Tls::default())
 }
 
 /// Like [`open`], with the given TLS files.
 pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
+    if let Some(url) = libpq::Parts::of(url) {
+        return postgres(&url, tls);
+    }
     let Some((scheme, rest)) = url.split_once("://") else {
         return Err(match url.starts_with("memory") {
             true => UrlError::Memory,
@@ -100,6 +106,9 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
 /// Returns the URL without its user and password, for messages and logs.
 #[must_use]
 pub fn without_login(url: &str) -> String {
+    if let Some(url) = libpq::Parts::of(url) {
+        return url.without_login();
+    }
     match (url.split_once("://"), url.rsplit_once('@')) {
         (Some((scheme, _)), Some((_, servers))) => format!("{scheme}://{servers}"),
         (None, Some((_, servers))) => servers.to_owned(),
@@ -107,22 +116,29 @@ pub fn without_login(url: &str) -> String {
     }
 }
 
+/// Returns the environment variable from which [`open`] takes the password for this URL, if there is one.
+#[must_use]
+pub fn password_variable(url: &str) -> Option<&'static str> {
+    let has_password = libpq::Parts::of(url)?.has_password();
+    (!has_password).then_some(libpq::PASSWORD_VARIABLE)
+}
+
 /// Redacts an invalid URL for an error message. Its login may be anywhere, so this omits all text
-/// after a user's colon.
+/// after a user's colon or a parameter's name.
 fn redacted(url: &str) -> String {
     let is_scheme = |text: &str| text.chars().all(|c| c.is_ascii_alphanumeric() || c == '+');
     let scheme = url
         .split_once("://")
         .filter(|(scheme, _)| is_scheme(scheme));
     let start = scheme.map_or(0, |(scheme, _)| scheme.len() + "://".len());
-    match url[start..].find(':') {
-        Some(colon) => format!("{}:…", &url[..start + colon]),
+    match url[start..].find([':', '=']) {
+        Some(at) => format!("{}…", &url[..=start + at]),
         None => url.to_owned(),
     }
 }
 
 /// Whether the text is `HOST:PORT`. Only an IPv6 address, with or without brackets and a zone, may contain colons.
-fn is_server(server: &str) -> bool {
+pub(crate) fn is_server(server: &str) -> bool {
     server.rsplit_once(':').is_some_and(|(host, port)| {
         let address = host.trim_start_matches('[').split([']', '%']).next();
         let is_ipv6 = address.is_some_and(|address| address.parse::<Ipv6Addr>().is_ok());
@@ -198,6 +214,20 @@ pub fn open_log(url: &str, tls: &Tls) -> Result<crate::log::Log, UrlError> {
 #[cfg(not(feature = "log"))]
 fn log(_: &str, _: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
     Err(UrlError::NotBuilt("log"))
+}
+
+#[cfg(feature = "postgres")]
+fn postgres(url: &libpq::Parts<'_>, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
+    match crate::postgres::Postgres::new(url, tls) {
+        Ok(registry) => Ok(Arc::new(registry)),
+        // `UrlError` is exhaustive, and this is its only variant with a free text.
+        Err(why) => Err(UrlError::Tls(format!("invalid PostgreSQL URL: {why}"))),
+    }
+}
+
+#[cfg(not(feature = "postgres"))]
+fn postgres(_: &libpq::Parts<'_>, _: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
+    Err(UrlError::NotBuilt("postgres"))
 }
 
 #[cfg(feature = "etcd")]
@@ -278,6 +308,7 @@ mod tests {
             "etcd://a:1@root:secret",
             "root:secret",
             "ectd://root:secret",
+            "postgre://a/db?password=secret",
         ] {
             let error = open(url).err().unwrap().to_string();
             assert!(!error.contains("secret"), "{error}");

@@ -7,6 +7,7 @@
 pub mod fixtures;
 mod name_service;
 mod nginx;
+mod postgres;
 mod releases;
 
 use std::env;
@@ -18,6 +19,7 @@ use std::process::Command;
 
 pub use name_service::enter_foreign_name_service;
 pub use nginx::Nginx;
+pub use postgres::Postgres;
 pub use releases::released;
 
 /// Set for the process that [`enter_network`] starts.

@@ -20,16 +20,35 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::FromDer;
 
+use super::unverified::Unverified;
 use crate::Tls;
 
 /// The supported key types, which also apply to CAs.
 const KINDS: &str =
     "supported key types are ECDSA P-256, ECDSA P-384, RSA with at least 2048 bits, and Ed25519";
 
+/// How much of a server's certificate is verified. Only PostgreSQL's `sslmode` selects less than `Name`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Check {
+    Nothing,
+    /// The chain and the validity period.
+    Issuer,
+    /// The host name too.
+    Name,
+}
+
 /// Builds a client configuration from the current files. An error names the unusable file.
 pub(crate) fn config(tls: &Tls) -> Result<ClientConfig, String> {
+    config_with(tls, Check::Name)
+}
+
+/// Like [`config`], with the given verification.
+pub(crate) fn config_with(tls: &Tls, check: Check) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
-    let verifier = Arc::new(Verifier::new(tls)?);
+    let verifier: Arc<dyn ServerCertVerifier> = match check {
+        Check::Nothing => Arc::new(Unverified(provider.signature_verification_algorithms)),
+        Check::Issuer | Check::Name => Arc::new(Verifier::new(tls, check)?),
+    };
     #[expect(
         clippy::disallowed_methods,
         reason = "the registry is published without `net`"
@@ -110,6 +129,7 @@ struct Verifier {
     given: Vec<CertificateDer<'static>>,
     /// The source of the CA certificates, for error messages.
     place: String,
+    check: Check,
 }
 
 /// The reason why a server's certificate was rejected.
@@ -125,7 +145,7 @@ impl fmt::Display for Fault {
 impl std::error::Error for Fault {}
 
 impl Verifier {
-    fn new(tls: &Tls) -> Result<Self, String> {
+    fn new(tls: &Tls, check: Check) -> Result<Self, String> {
         let (given, place) = match &tls.cacert {
             Some(file) => (certificates(file)?, file.display().to_string()),
             None => {
@@ -147,6 +167,7 @@ impl Verifier {
             usual: usual.build().map_err(|error| format!("{place}: {error}"))?,
             given: tls.cacert.as_ref().map_or_else(Vec::new, |_| given),
             place,
+            check,
         })
     }
 
@@ -179,7 +200,7 @@ impl Verifier {
         // This includes the version 1 certificates that `openssl x509 -req` creates without
         // -extfile.
         let names = names(&cert);
-        if names.is_empty() {
+        if names.is_empty() && (self.check == Check::Name || cert.version.0 == 0) {
             return format!(
                 "the server's certificate lists no host names; issue one with a \
                      subjectAltName for {host}"
@@ -264,7 +285,13 @@ impl ServerCertVerifier for Verifier {
                 other => return other,
             }
         };
-        let Some(fault) = fault else {
+        // The name is checked last, so its error implies that everything else is valid.
+        let is_tolerated = |fault: &CertificateError| {
+            use CertificateError::{NotValidForName, NotValidForNameContext};
+            self.check == Check::Issuer
+                && matches!(fault, NotValidForName | NotValidForNameContext { .. })
+        };
+        let Some(fault) = fault.filter(|fault| !is_tolerated(fault)) else {
             return Ok(ServerCertVerified::assertion());
         };
         let fault = Fault(self.explain(&fault, leaf, &name.to_str()));

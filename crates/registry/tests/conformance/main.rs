@@ -1,24 +1,32 @@
-//! Runs the conformance suite on each backend, and tests what is specific to etcd and ZooKeeper.
+//! Runs the conformance suite on each backend, and tests what is specific to each server.
 //!
-//! The tests start real etcd and ZooKeeper servers, and are skipped where those are not installed.
+//! The tests start real PostgreSQL, etcd and ZooKeeper servers, and are skipped where those are not installed.
 
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod addresses;
 #[cfg(feature = "etcd")]
 mod etcd;
-#[cfg(any(feature = "etcd", feature = "log", feature = "zookeeper"))]
+#[cfg(any(
+    feature = "etcd",
+    feature = "log",
+    feature = "postgres",
+    feature = "zookeeper"
+))]
 mod fixture;
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod login;
 mod outside;
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+#[cfg(feature = "postgres")]
+mod postgres;
+#[cfg(any(feature = "etcd", feature = "postgres", feature = "zookeeper"))]
+#[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), expect(dead_code))]
 mod relay;
 #[cfg(feature = "etcd")]
 mod tls;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 
-#[cfg(any(feature = "etcd", feature = "zookeeper"))]
+#[cfg(any(feature = "etcd", feature = "postgres", feature = "zookeeper"))]
 #[cfg_attr(not(feature = "zookeeper"), expect(dead_code))]
 #[path = "../../src/conformance/steps.rs"]
 mod steps;

@@ -1,0 +1,239 @@
+//! Sends each request to the primary, and runs the probes that find it.
+//!
+//! Waiting requests and watches drive [`Survey`], so a client keeps working when the runtime that used it
+//! first is gone. Start reading at [`Servers::request`].
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::{Notify, broadcast};
+use tokio::time::{Instant, timeout};
+
+use super::failure::Failure;
+use super::request::{Caller, Outcome, Request, Response};
+use super::session::Session;
+use super::settings::{Settings, is_socket};
+use super::survey::{PROBE_TIMEOUT, Report, Survey};
+use super::{REQUEST_TIMEOUT, follow, warnings};
+use crate::net::{self, Target};
+use crate::{Error, Identity, Op, Refusal};
+
+/// How often a waiting request looks for probes that are due.
+const TICK: Duration = Duration::from_millis(50);
+/// How often names are looked up while a server is in use.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(5);
+/// A watch that falls further behind fetches its events once without a reason.
+const WAKEUPS: usize = 256;
+
+pub(super) struct Servers {
+    settings: Settings,
+    /// The hexadecimal start of keys that have changed.
+    pub(super) wakeups: broadcast::Sender<String>,
+    state: Mutex<State>,
+    probed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    survey: Survey,
+    ttl: Duration,
+    /// When the survey's targets were last compared with the resolved names.
+    listed: Option<Instant>,
+    /// The epoch of the last failover that was logged.
+    logged: i64,
+}
+
+impl Servers {
+    pub(super) fn new(settings: Settings) -> Arc<Self> {
+        Arc::new(Self {
+            settings,
+            wakeups: broadcast::Sender::new(WAKEUPS),
+            state: Mutex::default(),
+            probed: Notify::new(),
+        })
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn register_lease(&self, ttl: Duration) {
+        // A year is within the range of PostgreSQL's timestamps.
+        let ttl = ttl.min(Duration::from_secs(365 * 86_400));
+        let mut state = self.state();
+        state.ttl = state.ttl.max(ttl);
+    }
+
+    pub(super) fn identity(&self) -> Option<Identity> {
+        self.state().survey.known.map(|known| known.identity)
+    }
+
+    pub(super) fn warnings(&self) -> Vec<String> {
+        self.state().survey.warnings()
+    }
+
+    fn caller(&self) -> Caller {
+        let state = self.state();
+        let (known, ttl) = (state.survey.known, state.ttl);
+        Caller { known, ttl }
+    }
+
+    /// Executes `request`, and repeats it as long as it cannot have had an effect.
+    pub(super) async fn request(self: &Arc<Self>, request: &Request) -> Result<Response, Error> {
+        if self.identity().is_none() {
+            // The first connection does not count towards the request's time.
+            let _ = timeout(net::LOOKUP_TIMEOUT, self.resolve()).await;
+            self.primary(Instant::now() + REQUEST_TIMEOUT).await?;
+        }
+        let until = Instant::now() + REQUEST_TIMEOUT;
+        loop {
+            let (target, session) = self.primary(until).await?;
+            let result = session.request(request.clone(), self.caller(), until).await;
+            let unknown = |why: &str| Error::Unknown(format!("{target}: {why}"));
+            match result {
+                Ok(response) => {
+                    let is_admitted = self.observe(&target, &response);
+                    match response.outcome {
+                        Outcome::Rejected => {}
+                        _ if is_admitted => {
+                            self.wake_after(request, &session);
+                            return Ok(response);
+                        }
+                        _ if request.is_write() => {
+                            return Err(unknown("the server has been superseded"));
+                        }
+                        _ => {}
+                    }
+                }
+                Err(failure) => {
+                    let error = match &failure {
+                        Failure::Unknown(why) if request.is_write() => Some(unknown(why)),
+                        Failure::Refused(denied @ Refusal::Denied(_)) => {
+                            Some(denied.clone().into())
+                        }
+                        _ => None,
+                    };
+                    self.state().survey.report(&target, failure.into());
+                    error.map_or(Ok(()), Err)?;
+                }
+            }
+            if Instant::now() + TICK >= until {
+                return Err(self.state().survey.refusal().into());
+            }
+        }
+    }
+
+    /// Without notifications, a client's own write is the best sign that more will follow.
+    fn wake_after(&self, request: &Request, session: &Session) {
+        if let Request::Op(Op::Write { changes, .. }) = request
+            && session.is_pooled()
+        {
+            for change in changes {
+                let _ = self.wakeups.send(follow::head(change.key()));
+            }
+        }
+    }
+
+    /// Records a response, and returns whether its server is still the newest primary.
+    fn observe(&self, target: &Target, response: &Response) -> bool {
+        let mut state = self.state();
+        state
+            .survey
+            .report(target, Report::Primary(response.position));
+        let is_admitted = state.survey.admits(&response.position);
+        let waiting = response
+            .waiting
+            .filter(|it| it.elapsed_seconds < it.length_seconds);
+        if let Some(waiting) =
+            waiting.filter(|_| is_admitted && state.logged != response.position.epoch)
+        {
+            state.logged = response.position.epoch;
+            drop(state);
+            let (timeline, why) = (response.position.timeline, warnings::failover(waiting));
+            tracing::warn!(event = "registry_failover", server = %target, timeline, "{why}");
+        }
+        is_admitted
+    }
+
+    async fn resolve(&self) {
+        for host in &self.settings.hosts {
+            // The probe of this name reports the error.
+            let _ = net::resolve(host).await;
+        }
+    }
+
+    /// Waits for a session with the newest primary.
+    pub(super) async fn primary(
+        self: &Arc<Self>,
+        until: Instant,
+    ) -> Result<(Target, Arc<Session>), Refusal> {
+        let began = Instant::now();
+        loop {
+            let probed = self.probed.notified();
+            if let Some(result) = self.advance(began, until) {
+                return result;
+            }
+            let _ = timeout(TICK, probed).await;
+        }
+    }
+
+    /// Starts the probes that are due. Returns `None` if a request that waits since `began` should wait longer.
+    fn advance(
+        self: &Arc<Self>,
+        began: Instant,
+        until: Instant,
+    ) -> Option<Result<(Target, Arc<Session>), Refusal>> {
+        let (mut state, now) = (self.state(), Instant::now());
+        if state.survey.is_searching() || state.listed.is_none_or(|at| now >= at + LOOKUP_INTERVAL)
+        {
+            let sockets = self.settings.sockets.iter().cloned();
+            let mut targets = net::targets(&self.settings.hosts);
+            targets.extend(sockets.map(|server| Target {
+                server,
+                address: None,
+            }));
+            state.survey.set_targets(targets);
+            state.listed = Some(now);
+        }
+        let chosen = state.survey.choose(now);
+        for (target, session) in state.survey.due(now) {
+            tokio::spawn(self.clone().probe(target, session, now));
+        }
+        let gives_up = chosen.is_none() && (now >= until || state.survey.is_stuck(began));
+        chosen
+            .map(Ok)
+            .or_else(|| gives_up.then(|| Err(state.survey.refusal())))
+    }
+
+    async fn probe(
+        self: Arc<Self>,
+        target: Target,
+        mut session: Option<Arc<Session>>,
+        started: Instant,
+    ) {
+        let status = async {
+            if target.address.is_none() && !is_socket(&target.server) {
+                let resolved = net::resolve(&target.server).await;
+                let why =
+                    resolved.map_or_else(|error| error.to_string(), |_| "no response".to_owned());
+                return Err(Failure::Unknown(why));
+            }
+            let session = match &mut session {
+                Some(session) => session,
+                none => {
+                    none.insert(Session::open(&self.settings, &target, self.wakeups.clone()).await?)
+                }
+            };
+            session.status(self.caller()).await
+        };
+        let report = match timeout(PROBE_TIMEOUT, status).await {
+            Ok(Ok(response)) => Report::Primary(response.position),
+            Ok(Err(failure)) => failure.into(),
+            Err(_) => Failure::Unknown(format!("no response within {PROBE_TIMEOUT:?}")).into(),
+        };
+        self.state()
+            .survey
+            .probed(&target, [started, Instant::now()], session, report);
+        self.probed.notify_waiters();
+    }
+}

@@ -1,0 +1,147 @@
+//! One connection to PostgreSQL or to a pooler, which carries all requests and notifications.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use tokio::sync::{OnceCell, Semaphore, broadcast};
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_postgres::{AsyncMessage, Client};
+
+use super::REQUEST_TIMEOUT;
+use super::connect::{announced_process, log_in};
+use super::failure::Failure;
+use super::request::{Caller, Request, Response};
+use super::settings::Settings;
+use crate::Refusal;
+use crate::net::Target;
+
+const SCHEMA: &str = include_str!("schema.sql");
+/// The most statements in flight on a direct connection.
+const PIPELINE: usize = 16;
+
+pub(super) struct Session {
+    client: Client,
+    is_pooled: AtomicBool,
+    listening: OnceCell<()>,
+    in_flight: Arc<Semaphore>,
+    connection: AbortHandle,
+}
+
+impl Session {
+    /// Sends the payload of each notification to `wakeups`.
+    pub(super) async fn open(
+        settings: &Settings,
+        target: &Target,
+        wakeups: broadcast::Sender<String>,
+    ) -> Result<Arc<Self>, Failure> {
+        let login = log_in(settings, target).await;
+        let (client, mut connection) = login.map_err(Failure::Refused)?;
+        let connection = tokio::spawn(async move {
+            while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
+                if let AsyncMessage::Notification(notification) = message {
+                    let _ = wakeups.send(notification.payload().to_owned());
+                }
+            }
+        });
+        let session = Arc::new(Self {
+            client,
+            is_pooled: AtomicBool::new(true),
+            listening: OnceCell::new(),
+            // A pooler may reassign its server connection after any response, so it gets no pipeline.
+            in_flight: Arc::new(Semaphore::new(1)),
+            connection: connection.abort_handle(),
+        });
+        let process = session.texts("SELECT pg_backend_pid()::text").await?;
+        let announced = announced_process(&session.client).await;
+        if announced.is_some_and(|announced| process == [announced.to_string()]) {
+            session.is_pooled.store(false, Relaxed);
+            session.in_flight.add_permits(PIPELINE - 1);
+        }
+        Ok(session)
+    }
+
+    /// Behind a pooler, each statement may run in another server process, so LISTEN does not work.
+    pub(super) fn is_pooled(&self) -> bool {
+        self.is_pooled.load(Relaxed)
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        !self.client.is_closed() && !self.in_flight.is_closed()
+    }
+
+    pub(super) async fn request(
+        self: &Arc<Self>,
+        request: Request,
+        caller: Caller,
+        until: Instant,
+    ) -> Result<Response, Failure> {
+        self.run(until, |session| async move {
+            let listens = matches!(request, Request::Events(..)) && !session.is_pooled();
+            if listens {
+                let listen = || session.client.batch_execute("LISTEN rebalanser");
+                session.listening.get_or_try_init(listen).await?;
+            }
+            request.call(&session.client, caller, listens).await
+        })
+        .await
+    }
+
+    /// Asks for the server's position, and creates the tables if they are missing.
+    pub(super) async fn status(self: &Arc<Self>, caller: Caller) -> Result<Response, Failure> {
+        let until = || Instant::now() + REQUEST_TIMEOUT;
+        let first = self.request(Request::Status, caller, until()).await;
+        if !matches!(first, Err(Failure::Missing(_))) {
+            return first;
+        }
+        let install =
+            |session: Arc<Self>| async move { Ok(session.client.batch_execute(SCHEMA).await?) };
+        let installed = self.run(until(), install).await;
+        // If this client failed, another one may have succeeded.
+        let second = self.request(Request::Status, caller, until()).await;
+        second.map_err(|failure| installed.err().unwrap_or(failure))
+    }
+
+    /// Runs a query that returns one column of text.
+    pub(super) async fn texts(
+        self: &Arc<Self>,
+        query: &'static str,
+    ) -> Result<Vec<String>, Failure> {
+        self.run(Instant::now() + REQUEST_TIMEOUT, |session| async move {
+            let rows = session.client.query_typed(query, &[]).await?;
+            rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        })
+        .await
+    }
+
+    /// Runs a statement in its own task, so that it counts as in flight even if the caller has given up.
+    async fn run<T, F>(
+        self: &Arc<Self>,
+        until: Instant,
+        statement: impl FnOnce(Arc<Self>) -> F,
+    ) -> Result<T, Failure>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Failure>> + Send + 'static,
+    {
+        let unsent = |why: &str| Failure::Refused(Refusal::Unreachable(why.to_owned()));
+        let late = || Failure::Unknown("the request timed out".to_owned());
+        let permit = timeout_at(until, self.in_flight.clone().acquire_owned()).await;
+        let permit = permit.map_err(|_| unsent("earlier requests have not finished"))?;
+        let permit = permit.ok().filter(|_| self.is_open());
+        let permit = permit.ok_or_else(|| unsent("the connection is closed"))?;
+        let (session, statement) = (self.clone(), statement(self.clone()));
+        let task = tokio::spawn(async move {
+            let result = timeout(REQUEST_TIMEOUT, statement).await;
+            if result.is_err() {
+                session.in_flight.close();
+                session.connection.abort();
+            }
+            drop(permit);
+            result.ok()
+        });
+        let result = timeout_at(until, task).await.ok().and_then(Result::ok);
+        result.flatten().unwrap_or_else(|| Err(late()))
+    }
+}

@@ -1,0 +1,257 @@
+//! The PostgreSQL backend against real servers, as an ordinary role.
+
+mod access;
+mod failover;
+mod growth;
+
+use std::fs::File;
+use std::net::SocketAddr;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use registry::conformance::Suite;
+use registry::{Change, Error, Notice, Refusal, Registry, open};
+use tempfile::TempDir;
+use testkit::Postgres;
+use tokio::task::JoinSet;
+
+use crate::fixture::until_ready;
+use crate::steps::{assert_put, next, op, put, read, text, written};
+
+/// Settings under which a naive client would fail or lose acknowledged writes.
+const AWKWARD: &str = "default_transaction_isolation = serializable\nsynchronous_commit = off\n\
+                       wal_writer_delay = 10s\n";
+
+/// A running primary.
+struct Database {
+    server: Mutex<Option<Process>>,
+    address: SocketAddr,
+    files: Postgres,
+    folder: TempDir,
+}
+
+/// Ends at once when it is dropped. PostgreSQL then needs a crash recovery.
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // Unlike SIGKILL, this also ends the server's children.
+        let quit = format!("kill -QUIT {}", self.0.id());
+        let _ = Command::new("sh").args(["-c", &quit]).status();
+        let _ = self.0.wait();
+    }
+}
+
+impl Database {
+    fn start(settings: &str) -> Option<Self> {
+        let database = Self::create(settings)?;
+        database.restart();
+        Some(database)
+    }
+
+    fn create(settings: &str) -> Option<Self> {
+        let folder = Postgres::is_installed().then(|| TempDir::new().expect("a folder"))?;
+        let files = Postgres::new(folder.path()).expect("a folder");
+        let settings = format!("fsync = off\n{settings}");
+        files.create("data", &settings).expect("a data directory");
+        Some(Self {
+            server: Mutex::default(),
+            address: testkit::free_address(),
+            files,
+            folder,
+        })
+    }
+
+    fn stop(&self) {
+        self.server.lock().expect("a lock").take();
+    }
+
+    fn restart(&self) {
+        self.stop();
+        *self.server.lock().expect("a lock") = Some(self.serve("data", self.address));
+    }
+
+    fn serve(&self, name: &str, address: SocketAddr) -> Process {
+        let server = self.spawn(&self.files.server(name, address));
+        self.files
+            .wait_until(address, "SELECT true")
+            .expect("a server");
+        server
+    }
+
+    fn spawn(&self, line: &[String]) -> Process {
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.folder.path().join("log"));
+        let mut command = Command::new(&line[0]);
+        command
+            .args(&line[1..])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null());
+        Process(
+            command
+                .stderr(log.expect("a log"))
+                .spawn()
+                .expect("a process"),
+        )
+    }
+
+    fn sql(&self, statements: &str) -> String {
+        self.files.sql(self.address, statements).expect("a result")
+    }
+
+    fn client(&self) -> Arc<dyn Registry> {
+        client(&[self.address])
+    }
+}
+
+fn client(servers: &[SocketAddr]) -> Arc<dyn Registry> {
+    let servers: Vec<String> = servers.iter().map(SocketAddr::to_string).collect();
+    open(&format!("postgres://app@{}/app", servers.join(","))).expect("a valid URL")
+}
+
+/// The reason why a write is refused.
+async fn refusal(registry: &dyn Registry) -> Refusal {
+    match registry
+        .submit(op(Vec::new(), vec![put("refused", "")]))
+        .await
+    {
+        Err(Error::Refused(refusal)) => refusal,
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn conforms(database: Arc<Database>, address: SocketAddr) {
+    let restart = move || {
+        tokio::task::block_in_place(|| database.restart());
+        async {}
+    };
+    let suite = Suite::over_tcp(address, |address| client(&[address]));
+    let report = suite.with_restart(restart).run().await;
+    assert!(
+        report.failed.is_empty() && report.skipped.is_empty(),
+        "{report:#?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn postgres_conforms() {
+    let Some(database) = Database::start(AWKWARD).map(Arc::new) else {
+        return;
+    };
+    concurrent_first_clients_create_one_registry(&database).await;
+    conforms(database.clone(), database.address).await;
+    keys_may_exceed_the_size_of_an_index_entry(&database).await;
+    only_watched_writes_notify_and_a_client_has_one_connection(&database).await;
+    a_dropped_schema_is_a_new_registry(&database).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn postgres_conforms_through_pgbouncer() {
+    let Some(database) = Database::start(AWKWARD).map(Arc::new) else {
+        return;
+    };
+    let address = testkit::free_address();
+    let pooler = database.files.pooler(address, database.address);
+    let _pooler = database.spawn(&pooler.expect("its files"));
+    conforms(database.clone(), address).await;
+    assert_eq!(database.sql("SELECT count(*) FROM rebalanser_watches"), "0");
+}
+
+async fn concurrent_first_clients_create_one_registry(database: &Database) {
+    let mut clients = JoinSet::new();
+    for _ in 0..8 {
+        let client = database.client();
+        clients.spawn(async move { client.identity().await.expect("an identity") });
+    }
+    let identities = clients.join_all().await;
+    assert!(identities.iter().all(|it| *it == identities[0]));
+}
+
+async fn keys_may_exceed_the_size_of_an_index_entry(database: &Database) {
+    let registry = &*database.client();
+    // PostgreSQL would compress repeated text.
+    let long: String = (1..800_u64)
+        .map(|n| format!("{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)))
+        .collect();
+    let mut watch = registry.watch(format!("{long}/").into(), read(registry, &long).await.0);
+    let keys = ["-\0", "/a", "0"].map(|end| format!("{long}{end}"));
+    let revision = written(registry, keys.iter().map(|key| put(key, "x")).collect()).await;
+    let (_, entries) = read(registry, &long).await;
+    assert!(entries.iter().map(|entry| &*entry.key).eq(&keys));
+    assert_eq!(read(registry, &format!("{long}/")).await.1.len(), 1);
+    assert_put(&mut watch, &format!("{long}/a=x"), revision).await;
+}
+
+async fn only_watched_writes_notify_and_a_client_has_one_connection(database: &Database) {
+    let url = format!(
+        "postgres://app@{}/app?application_name=counted",
+        database.address
+    );
+    let registry = &*open(&url).expect("a valid URL");
+    let mut watch = registry.watch("seen/".into(), read(registry, "seen/").await.0);
+    let first = written(registry, vec![put("seen/1", "x")]).await;
+    assert_put(&mut watch, "seen/1=x", first).await;
+    let notifies = |key: &str| {
+        let call = format!(
+            "LISTEN rebalanser; CALL rebalanser_request('write', 0, NULL, NULL, '{{}}', '{{}}', '{{{key}}}', \
+             '{{x}}', '', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SELECT"
+        );
+        database.sql(&call).contains("Asynchronous notification")
+    };
+    assert_eq!([notifies("seen/2"), notifies("unseen/2")], [true, false]);
+    let count = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'counted'";
+    assert_eq!(database.sql(count), "1");
+}
+
+async fn a_dropped_schema_is_a_new_registry(database: &Database) {
+    let registry = &*database.client();
+    let before = registry.identity().await.expect("an identity");
+    let mut watch = registry.watch("wiped".into(), read(registry, "wiped").await.0);
+    database
+        .sql("BEGIN; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION app; COMMIT");
+    assert_eq!(next(&mut watch).await, Some(Notice::Gap));
+    written(registry, vec![Change::Put("wiped".into(), [].into())]).await;
+    let (_, entries) = read(registry, "").await;
+    assert_eq!(entries.iter().map(text).collect::<Vec<_>>(), [""]);
+    assert_ne!(registry.identity().await, Ok(before));
+
+    database.sql("UPDATE rebalanser_meta SET version = 2");
+    assert!(
+        refusal(&*database.client())
+            .await
+            .to_string()
+            .contains("upgrade this client")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unrelated_postgres_servers_in_one_url_are_refused() {
+    let (Some(one), Some(other)) = (Database::start(""), Database::start("")) else {
+        return;
+    };
+    for database in [&one, &other] {
+        until_ready(&*database.client()).await;
+    }
+    let both = client(&[one.address, other.address]);
+    assert!(
+        refusal(&*both)
+            .await
+            .to_string()
+            .contains("list only one primary")
+    );
+    other.stop();
+    until_ready(&*both).await;
+    // The other database must not replace the registry while that is down.
+    one.stop();
+    other.restart();
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert!(
+        refusal(&*both)
+            .await
+            .to_string()
+            .contains("list only one primary")
+    );
+}

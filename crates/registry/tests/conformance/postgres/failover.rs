@@ -1,0 +1,123 @@
+//! Promoted replicas and restored backups, which have lost acknowledged writes.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use registry::{Notice, Registry, Reply, Revision};
+use tokio::time::sleep;
+
+use super::{Database, client, refusal};
+use crate::fixture::until_ready;
+use crate::relay::Relay;
+use crate::steps::{next, op, put, read, text, written};
+
+/// Repeats a write until it is accepted.
+async fn until_written(registry: &dyn Registry) -> Revision {
+    let until = Instant::now() + Duration::from_secs(60);
+    loop {
+        match registry
+            .submit(op(Vec::new(), vec![put("later", "")]))
+            .await
+        {
+            Ok(Reply::Written(revision)) => return revision,
+            other => assert!(Instant::now() < until, "{other:?}"),
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}
+
+async fn assert_paused(registry: &dyn Registry, seconds: u32) {
+    until_ready(registry).await;
+    let refusal = refusal(registry).await.to_string();
+    assert!(
+        refusal.contains(&format!("writes pause for {seconds} s")),
+        "{refusal}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_leave_the_old_primary()
+{
+    let Some(database) = Database::start("") else {
+        return;
+    };
+    let (old, new, files) = (database.address, testkit::free_address(), &database.files);
+    let departed = database.client();
+    departed.register_lease(Duration::from_secs(6));
+    written(&*departed, vec![put("key", "replicated")]).await;
+    files.replicate("replica", old).expect("a replica");
+    let _replica = database.serve("replica", new);
+    let cut = "ALTER SYSTEM SET primary_conninfo = ''; SELECT pg_reload_conf()";
+    files.sql(new, cut).expect("a reload");
+    files
+        .wait_until(new, "SELECT count(*) = 0 FROM pg_stat_wal_receiver")
+        .expect("no replication");
+
+    let both = client(&[new, old]);
+    let lost = written(&*both, vec![put("key", "lost")]).await;
+    assert_eq!(text(&read(&*both, "key").await.1[0]), "lost");
+    let mut watch = both.watch("key".into(), lost);
+    let began = Instant::now();
+    files.sql(new, "SELECT pg_promote()").expect("a promotion");
+    // An address that moves, as a virtual IP address does.
+    let relay = Relay::new(new.port(), Duration::ZERO).await;
+    let moving = client(&[([127, 0, 0, 1], relay.port).into()]);
+    assert_paused(&*moving, 11).await;
+    // The replica has never seen this lease, and the longer period applies to all clients.
+    both.register_lease(Duration::from_secs(8));
+    assert_eq!(next(&mut watch).await, Some(Notice::Gap));
+    assert_paused(&*both, 13).await;
+    assert_paused(&*moving, 13).await;
+    assert_eq!(text(&read(&*both, "key").await.1[0]), "replicated");
+    let warnings = both.warnings().await.expect("warnings").join("\n");
+    assert!(
+        warnings.contains("has failed over") && warnings.contains("superseded"),
+        "{warnings}"
+    );
+
+    let last_on_old = written(&*departed, vec![put("key", "lost too")]).await;
+    assert!(until_written(&*moving).await.0 > last_on_old.0 + 1_000_000_000);
+    assert!(began.elapsed() > Duration::from_secs(13));
+    written(&*client(&[old, new]), vec![put("key", "new")]).await;
+    assert_eq!(text(&read(&*both, "key").await.1[0]), "new");
+    relay.switch(old.port());
+    sleep(Duration::from_millis(200)).await;
+    assert!(refusal(&*moving).await.to_string().contains("superseded"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_postgres_snapshot_or_dump_counts_as_a_failover() {
+    let Some(database) = Database::start("") else {
+        return;
+    };
+    let running = database.client();
+    written(&*running, vec![put("key", "saved")]).await;
+    let dump = database.files.dump(database.address).expect("a dump");
+    let shell = |script: &str| {
+        database.stop();
+        let mut command = Command::new("sh");
+        let status = command
+            .args(["-c", script])
+            .current_dir(&database.folder)
+            .status();
+        assert!(status.expect("a shell").success());
+        database.restart();
+    };
+    shell("cp -a data snapshot");
+    until_ready(&*running).await;
+    let lost = written(&*running, vec![put("key", "lost")]).await;
+    let mut watch = running.watch("key".into(), lost);
+    shell("rm -r data && mv snapshot data");
+    assert_eq!(next(&mut watch).await, Some(Notice::Gap));
+    assert_paused(&*running, 10).await;
+    let (after_snapshot, _) = read(&*running, "key").await;
+    assert!(after_snapshot > lost);
+    drop(running);
+
+    // No client has to remember anything for a dump to be detected.
+    database.sql(&format!("BEGIN;\n{dump}\nCOMMIT"));
+    let fresh = database.client();
+    assert_paused(&*fresh, 10).await;
+    let (revision, entries) = read(&*fresh, "key").await;
+    assert!(revision > after_snapshot && text(&entries[0]) == "saved");
+}
