@@ -1,6 +1,9 @@
-//! Runs a registry of three servers on this machine, which can be killed, paused and restarted.
+//! Runs the servers of a registry on this machine, which can be killed, paused and restarted.
 //!
 //! The fault tests of `rebalanser-cli` include this file too.
+
+#[path = "ensemble/postgres.rs"]
+mod postgres;
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -23,12 +26,14 @@ const JAR: &str = "/usr/share/java/zookeeper.jar";
 /// The timeout of a status query.
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Three servers of one registry. Dropping it kills them.
+/// The servers of one registry. Dropping it kills them.
 #[derive(Debug)]
 pub struct Ensemble {
     /// The URL for `registry::open`.
     pub url: String,
     servers: Vec<Server>,
+    /// The files of PostgreSQL, and the index of its primary.
+    postgres: Option<(testkit::Postgres, usize)>,
     _folder: TempDir,
 }
 
@@ -51,6 +56,8 @@ enum Kind {
     Log,
     Etcd,
     ZooKeeper,
+    Postgres,
+    PgBouncer,
 }
 
 impl Ensemble {
@@ -178,6 +185,7 @@ impl Ensemble {
         let mut ensemble = Self {
             url: format!("{scheme}://{}", addresses.join(",")),
             servers,
+            postgres: None,
             _folder: folder,
         };
         for at in 0..ensemble.servers.len() {
@@ -224,9 +232,17 @@ impl Ensemble {
 
     /// Sends a signal, for example to pause or resume a server.
     pub fn signal(&self, at: usize, signal: Signal) {
-        if let Some(child) = &self.servers[at].running {
-            let _ = kill_process(Pid::from_child(child), signal);
+        match (&self.servers[at].running, self.servers[at].kind) {
+            (Some(child), Kind::Postgres) => postgres::signal(child, signal),
+            (Some(child), _) => kill_process(Pid::from_child(child), signal).unwrap_or(()),
+            (None, _) => {}
         }
+    }
+
+    /// The number of servers.
+    #[must_use]
+    pub const fn size(&self) -> usize {
+        self.servers.len()
     }
 
     /// The output of a server so far.
@@ -256,6 +272,7 @@ impl Ensemble {
         let mut all = self.servers.iter();
         match self.servers.first()?.kind {
             Kind::Log => log(),
+            Kind::Postgres | Kind::PgBouncer => self.postgres.as_ref().map(|(_, primary)| *primary),
             Kind::Etcd => all.position(|server| {
                 let request = "POST /v3/maintenance/status HTTP/1.0\r\nContent-Length: 2\r\n\r\n{}";
                 let response = server.query(request).unwrap_or_default();
@@ -306,6 +323,11 @@ impl Server {
 impl Drop for Ensemble {
     fn drop(&mut self) {
         for at in 0..self.servers.len() {
+            // Unlike SIGKILL, an immediate shutdown frees PostgreSQL's shared memory segment.
+            if matches!(self.servers[at].kind, Kind::Postgres) {
+                self.signal(at, Signal::CONT);
+                self.end(at, Signal::QUIT);
+            }
             self.end(at, Signal::KILL);
         }
     }

@@ -22,7 +22,7 @@ pub(crate) enum Name {
     Probes,
     /// CPU time of HTTP, TCP, ICMP and DNS probes, compared with blackbox_exporter
     Exporter,
-    /// Rebalanser handovers with 100 members on the in-memory, log, etcd and ZooKeeper backends
+    /// Rebalanser handovers with 100 members on each registry
     Groups,
     /// Failure detection in simulated time, with up to 1,000 members
     MembershipSim,

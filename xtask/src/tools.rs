@@ -19,7 +19,7 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 16] = [
+pub(crate) const TOOLS: [Tool; 17] = [
     Tool {
         name: "chromium",
         programs: &["chromium"],
@@ -116,6 +116,12 @@ pub(crate) const TOOLS: [Tool; 16] = [
         package: "postgresql",
         variable: "ROUNDSMAN_TEST_INITDB",
     },
+    Tool {
+        name: "pgbouncer",
+        programs: &["pgbouncer"],
+        package: "pgbouncer",
+        variable: "ROUNDSMAN_TEST_PGBOUNCER",
+    },
 ];
 
 /// The tools that only the campaign needs.
@@ -172,7 +178,8 @@ fn has(name: &str) -> bool {
 
 /// The Cargo features that enable every registry.
 const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
-    rebalanser-registry/zookeeper,rebalanser-cli/etcd,rebalanser-cli/zookeeper";
+    rebalanser-registry/postgres,rebalanser-registry/zookeeper,rebalanser-cli/etcd,\
+    rebalanser-cli/zookeeper";
 
 /// A cargo command for the whole workspace, with etcd and ZooKeeper where `protoc` is there to build
 /// them. All tests go through it, because each other set of features costs minutes of building.

@@ -1,7 +1,7 @@
 //! Measures handovers on each registry after a join, a leave and a crash.
 //!
 //! The members and the checker run in this process. Each member has its own connection to a
-//! registry of three servers. Start reading at [`measure`].
+//! registry of three servers, or to a PostgreSQL primary and its replica. Start reading at [`measure`].
 #![expect(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -29,12 +29,12 @@ use tokio::runtime::{Builder, Runtime};
 /// Measures handovers in a group, on each registry.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// The rows to measure: memory, log, etcd or zookeeper, with three servers each. NAME@MS adds a
+    /// The rows to measure: memory, log, etcd, zookeeper, postgres or pgbouncer. NAME@MS adds a
     /// round-trip time in milliseconds between the servers, and between members and servers
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "memory,log,etcd,zookeeper,log@50,etcd@50"
+        default_value = "memory,log,etcd,zookeeper,postgres,pgbouncer,log@50,etcd@50,postgres@50"
     )]
     rows: Vec<Row>,
     /// Measures only the row at this index, in a network namespace that the parent has created
@@ -57,6 +57,8 @@ enum Kind {
     Log,
     Etcd,
     Zookeeper,
+    Postgres,
+    Pgbouncer,
 }
 
 /// One line of the table.
@@ -90,7 +92,9 @@ impl Kind {
     /// The members' TTL, which is longer than the registry's own failover.
     const fn ttl(self) -> Duration {
         match self {
-            Self::Memory | Self::Log | Self::Etcd => Duration::from_secs(10),
+            Self::Memory | Self::Log | Self::Etcd | Self::Postgres | Self::Pgbouncer => {
+                Duration::from_secs(10)
+            }
             Self::Zookeeper => Duration::from_secs(20),
         }
     }
@@ -151,6 +155,8 @@ fn start_servers(row: &Row) -> Result<(Option<Ensemble>, Option<Network>)> {
         Kind::Log => Some(Ensemble::log(&sibling("rebalanser")?, hosts)?),
         Kind::Etcd => Some(Ensemble::etcd(hosts)?),
         Kind::Zookeeper => Some(Ensemble::zookeeper(Duration::from_secs(2), hosts)?),
+        Kind::Postgres => Some(Ensemble::postgres(hosts, false)?),
+        Kind::Pgbouncer => Some(Ensemble::postgres(hosts, true)?),
     };
     Ok((ensemble, network))
 }
@@ -321,6 +327,10 @@ impl Registry for Counted {
 
     fn watch(&self, prefix: Key, after: Revision) -> Watch {
         self.registry.watch(prefix, after)
+    }
+
+    fn register_lease(&self, ttl: Duration) {
+        self.registry.register_lease(ttl);
     }
 }
 

@@ -40,8 +40,8 @@ pub(crate) enum LogFormat {
 /// A group and its registry.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Location {
-    /// The registry's URL: log://HOST:PORT,… (see `rebalanser serve`), etcd://… or zookeeper://…;
-    /// use logs://… or etcds://… for TLS
+    /// The registry's URL: postgres://USER@HOST/DATABASE, log://HOST:PORT,… (see `rebalanser serve`),
+    /// etcd://… or zookeeper://…; use logs://… or etcds://… for TLS
     #[arg(
         long,
         value_name = "URL",

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use registry::without_login;
+use registry::{password_variable, without_login};
 
 const REGISTRY: &str = "REBALANSER_REGISTRY";
 
@@ -21,12 +21,20 @@ pub(crate) fn overrides(
         // Another variable holds the URL after `--registry "$URL"`.
         let cleaned = if name == REGISTRY {
             without_login(&value)
+        } else if password_variable(url).is_some_and(|secret| name == secret) {
+            // libpq treats an empty password as none.
+            String::new()
         } else {
             value.replace(url, &public)
         };
         (cleaned != value).then(|| (name, cleaned.into()))
     };
     inherited.filter_map(clean).collect()
+}
+
+/// Whether the URL or the environment holds a login for the registry at `url`.
+pub(crate) fn has_login(url: &str) -> bool {
+    without_login(url) != url || password_variable(url).and_then(std::env::var_os).is_some()
 }
 
 /// Stops other processes of the same user from reading this one's environment and memory through `/proc`.

@@ -51,9 +51,7 @@ fn prepare(run: &Run) -> Result<(), Failure> {
             "/proc is not mounted for this PID namespace, so processes that a command leaves behind cannot be found and killed"
         );
     }
-    if registry::without_login(&run.location.registry) != run.location.registry
-        && !run.pass_registry_login
-    {
+    if environment::has_login(&run.location.registry) && !run.pass_registry_login {
         environment::hide_own();
     }
     Ok(())

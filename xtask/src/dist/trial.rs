@@ -77,13 +77,13 @@ pub(super) fn rebalanser(program: &Path, archive: &Path) -> Result<String> {
     ))
 }
 
-/// Fails unless this `rebalanser` was built with etcd and ZooKeeper.
+/// Fails unless this `rebalanser` was built with PostgreSQL, etcd and ZooKeeper.
 fn has_every_registry(program: &Path) -> Result<()> {
-    for scheme in ["etcd", "zookeeper"] {
+    for start in ["postgres://trial@", "etcd://", "zookeeper://"] {
         // The address is checked before the command, and both before anything is connected.
         let refused = Command::new(program)
             .args(["run", "--group", "trial", "--registry"])
-            .arg(format!("{scheme}://{}", free_address()?))
+            .arg(format!("{start}{}", free_address()?))
             .args(["--", "/no/such/command"])
             .output()?;
         let stderr = String::from_utf8_lossy(&refused.stderr);

@@ -24,6 +24,9 @@ pub(crate) enum Kind {
     Log,
     Etcd,
     ZooKeeper,
+    Postgres,
+    /// PostgreSQL behind PgBouncer in transaction mode.
+    PgBouncer,
 }
 
 impl Kind {
@@ -35,7 +38,13 @@ impl Kind {
                 Self::Log => true,
                 Self::Etcd => has("ROUNDSMAN_TEST_ETCD", "etcd"),
                 Self::ZooKeeper => has("ROUNDSMAN_TEST_ZOOKEEPER", "/usr/share/java/zookeeper.jar"),
+                Self::Postgres | Self::PgBouncer => testkit::Postgres::is_installed(),
             }
+    }
+
+    /// Whether the servers replace a failed leader by themselves.
+    pub(crate) const fn elects(self) -> bool {
+        !matches!(self, Self::Postgres | Self::PgBouncer)
     }
 }
 
@@ -46,7 +55,7 @@ pub(crate) struct Member {
 }
 
 pub(crate) struct Cluster {
-    kind: Kind,
+    pub(crate) kind: Kind,
     /// The program that new members run.
     pub(crate) program: PathBuf,
     pub(crate) ensemble: Ensemble,
@@ -68,7 +77,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three servers and three members, and returns once all resources are in use.
+    /// Starts the servers and three members, and returns once all resources are in use.
     pub(crate) fn start(kind: Kind, seed: u64, program: &Path) -> Result<Self> {
         let network = Network::new(3 + MAX_MEMBERS)?;
         let hosts = [0, 1, 2].map(|at| network.hosts[at]);
@@ -77,6 +86,8 @@ impl Cluster {
             Kind::Etcd => Ensemble::etcd(hosts)?,
             // A silent leader is replaced after 2.5 s instead of 10.
             Kind::ZooKeeper => Ensemble::zookeeper(Duration::from_millis(500), hosts)?,
+            Kind::Postgres => Ensemble::postgres(hosts, false)?,
+            Kind::PgBouncer => Ensemble::postgres(hosts, true)?,
         };
         let folder = TempDir::new()?;
         let mut cluster = Self {
@@ -106,7 +117,7 @@ impl Cluster {
     /// A little more than the shortest TTL that the program accepts for this registry.
     pub(crate) const fn ttl(&self) -> Duration {
         match self.kind {
-            Kind::Log | Kind::Etcd => Duration::from_secs(4),
+            Kind::Log | Kind::Etcd | Kind::Postgres | Kind::PgBouncer => Duration::from_secs(4),
             Kind::ZooKeeper => Duration::from_secs(12),
         }
     }
@@ -326,7 +337,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.folder.disable_cleanup(true);
-            for at in 0..3 {
+            for at in 0..self.ensemble.size() {
                 let file = self.folder.path().join(format!("server{at}.txt"));
                 let _ = fs::write(file, self.ensemble.output(at));
             }

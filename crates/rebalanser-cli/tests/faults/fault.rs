@@ -22,7 +22,8 @@ pub(crate) enum Fault {
     Join,
     /// A member receives SIGTERM and hands over, unless only two are left.
     Leave,
-    /// SIGKILL to the registry's leader, which restarts after the group has recovered.
+    /// SIGKILL to the registry's leader, which restarts after the group has recovered. A
+    /// PostgreSQL primary restarts once all leases have expired.
     KillLeader,
     /// The registry's leader is stopped for longer than its failover.
     PauseLeader,
@@ -40,6 +41,10 @@ pub(crate) enum Fault {
     Latency { round_trip_ms: u64 },
     /// The registry replaces a killed leader at a round-trip time of 200 ms.
     KillLeaderWithLatency,
+    /// A PostgreSQL replica that lacks writes is promoted, while a member reaches only the old primary.
+    FailOverWithStrandedMember,
+    /// The same while all members reach both servers, but nobody stops the old primary.
+    FailOverWithoutFencing,
 }
 
 impl Cluster {
@@ -67,6 +72,8 @@ impl Cluster {
                 Ok(())
             })?,
             Fault::KillLeaderWithLatency => self.with_latency(200, Self::kill_leader)?,
+            Fault::FailOverWithStrandedMember => self.fail_over_with_stranded_member()?,
+            Fault::FailOverWithoutFencing => self.fail_over_without_fencing()?,
         }
         let since = match fault {
             Fault::KillMember => began,
@@ -138,8 +145,12 @@ impl Cluster {
         let at = self.leader();
         self.note(&format!("SIGKILL to the registry's leader, server {at}"));
         self.ensemble.end(at, Signal::KILL);
-        self.wait_for_other_leader(at);
-        self.wait("all are in use", self.bound(), Self::is_served);
+        if self.kind.elects() {
+            self.wait_for_other_leader(at);
+            self.wait("all are in use", self.bound(), Self::is_served);
+        } else {
+            sleep(self.ttl());
+        }
         self.note(&format!("server {at} starts again"));
         self.ensemble.start(at)
     }
@@ -161,7 +172,7 @@ impl Cluster {
     }
 
     fn restart_server(&mut self) -> Result<()> {
-        let at = self.draw(3);
+        let at = self.draw(self.ensemble.size());
         self.note(&format!("server {at} restarts"));
         self.ensemble.end(at, Signal::TERM);
         self.ensemble.start(at)

@@ -1,6 +1,6 @@
 //! Crashes, pauses, partitions and latency, checked by the resources themselves.
 //!
-//! Members are `rebalanser run`, and each registry has three real servers. Every process runs on its
+//! Members are `rebalanser run`, and each registry has real servers. Every process runs on its
 //! own host (a network namespace), and the checker sees every use of a resource with its token. After
 //! each fault, all resources must be in use again within [`Cluster::bound`]. Two processes must never
 //! use one resource, and tokens must never fall. Start reading at [`Cluster::inject`].
@@ -12,8 +12,10 @@ mod checker;
 mod cluster;
 #[path = "../../../../bench/src/ensemble.rs"]
 pub mod ensemble;
+mod failover;
 mod fault;
 mod frozen;
+mod login;
 #[path = "../../../../bench/src/network.rs"]
 pub mod network;
 mod packaging;
@@ -26,8 +28,8 @@ use cluster::{Cluster, Kind};
 use fault::Fault;
 use partition::Direction::{Both, Inbound, Outbound};
 
-/// Every fault. The long runs draw from this list; CI spreads most of it over the three registries.
-const ALL: [Fault; 19] = [
+/// The faults of every registry. The long runs draw from these lists; CI spreads most of them over the registries.
+const ANY: [Fault; 14] = [
     Fault::KillMember,
     Fault::PauseMember,
     Fault::FreezeMember,
@@ -36,17 +38,25 @@ const ALL: [Fault; 19] = [
     Fault::KillLeader,
     Fault::PauseLeader,
     Fault::RestartServer,
+    Fault::IsolateMember(Both),
+    Fault::IsolateMember(Inbound),
+    Fault::IsolateMember(Outbound),
+    Fault::Latency { round_trip_ms: 50 },
+    Fault::Latency { round_trip_ms: 200 },
+    Fault::KillLeaderWithLatency,
+];
+/// The further faults of registries that elect their leader.
+const ELECTIONS: [Fault; 5] = [
     Fault::IsolateLeader(Both),
     Fault::IsolateLeader(Inbound),
     Fault::IsolateLeader(Outbound),
     Fault::IsolateFollower,
-    Fault::IsolateMember(Both),
-    Fault::IsolateMember(Inbound),
-    Fault::IsolateMember(Outbound),
     Fault::HideLeader,
-    Fault::Latency { round_trip_ms: 50 },
-    Fault::Latency { round_trip_ms: 200 },
-    Fault::KillLeaderWithLatency,
+];
+/// The further faults of PostgreSQL.
+const PROMOTIONS: [Fault; 2] = [
+    Fault::FailOverWithStrandedMember,
+    Fault::FailOverWithoutFencing,
 ];
 
 #[expect(clippy::print_stderr, reason = "progress and summary of a manual run")]
@@ -102,15 +112,32 @@ fn zookeeper_survives_faults() {
     survive(Kind::ZooKeeper, 3, |_| faults.to_vec());
 }
 
-/// Injects a third of `ROUNDSMAN_FAULTS`. Each round has every fault once, in random order.
+#[test]
+fn postgres_survives_faults() {
+    let faults = [Fault::KillLeader, Fault::FailOverWithStrandedMember];
+    survive(Kind::Postgres, 8, |_| faults.to_vec());
+}
+
+#[test]
+fn pgbouncer_survives_faults() {
+    let faults = [Fault::PauseLeader, Fault::IsolateMember(Both)];
+    survive(Kind::PgBouncer, 9, |_| faults.to_vec());
+}
+
+/// Injects a fifth of `ROUNDSMAN_FAULTS`. Each round has every fault once, in random order.
 fn survive_many(kind: Kind, seed: u64) {
-    let total = std::env::var("ROUNDSMAN_FAULTS").map_or(Ok(200), |set| set.parse::<usize>());
-    let count = total.expect("ROUNDSMAN_FAULTS is a number").div_ceil(3);
+    let total = std::env::var("ROUNDSMAN_FAULTS").map_or(Ok(335), |set| set.parse::<usize>());
+    let count = total.expect("ROUNDSMAN_FAULTS is a number").div_ceil(5);
     survive(kind, seed, |cluster| {
         let mut round = Vec::new();
         let next = |_| {
             if round.is_empty() {
-                round = ALL.to_vec();
+                let further: &[Fault] = if kind.elects() {
+                    &ELECTIONS
+                } else {
+                    &PROMOTIONS
+                };
+                round = [&ANY, further].concat();
             }
             round.swap_remove(cluster.draw(round.len()))
         };
@@ -134,4 +161,16 @@ fn etcd_survives_many_faults() {
 #[ignore = "takes a quarter of an hour"]
 fn zookeeper_survives_many_faults() {
     survive_many(Kind::ZooKeeper, 6);
+}
+
+#[test]
+#[ignore = "takes ten minutes"]
+fn postgres_survives_many_faults() {
+    survive_many(Kind::Postgres, 10);
+}
+
+#[test]
+#[ignore = "takes ten minutes"]
+fn pgbouncer_survives_many_faults() {
+    survive_many(Kind::PgBouncer, 11);
 }

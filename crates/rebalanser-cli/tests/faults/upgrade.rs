@@ -1,4 +1,4 @@
-//! A rolling upgrade from the released program, on the same data directories.
+//! A rolling upgrade from each released program, on the same data directories.
 //!
 //! After every replaced process, both versions remove and add resources. The names are reused, so
 //! the checker also compares the tokens from before a removal with those after it.
@@ -10,11 +10,9 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 
+use self::Step::{Member, Server};
 use crate::cluster::{Cluster, Kind};
 use crate::fault::Fault;
-
-/// The release that must be able to upgrade to this version.
-const RELEASE: &str = "bc4e453";
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -23,25 +21,38 @@ enum Step {
     Member,
 }
 
+const SERVERS_FIRST: [[Step; 3]; 2] = [[Server(0), Server(1), Server(2)], [Member; 3]];
+const MEMBERS_FIRST: [[Step; 3]; 2] = [[Member; 3], [Server(2), Server(1), Server(0)]];
+
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_of_servers_first_keeps_exclusion_and_service() {
-    let servers = [0, 1, 2].map(Step::Server);
-    upgrade(&[servers, [Step::Member; 3]].concat()).unwrap();
+fn a_rolling_upgrade_from_bc4e453_with_servers_first_keeps_exclusion_and_service() {
+    upgrade("bc4e453", SERVERS_FIRST.as_flattened()).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
-fn a_rolling_upgrade_of_members_first_keeps_exclusion_and_service() {
-    let servers = [2, 1, 0].map(Step::Server);
-    upgrade(&[[Step::Member; 3], servers].concat()).unwrap();
+fn a_rolling_upgrade_from_bc4e453_with_members_first_keeps_exclusion_and_service() {
+    upgrade("bc4e453", MEMBERS_FIRST.as_flattened()).unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn a_rolling_upgrade_from_f063056_with_servers_first_keeps_exclusion_and_service() {
+    upgrade("f063056", SERVERS_FIRST.as_flattened()).unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn a_rolling_upgrade_from_f063056_with_members_first_keeps_exclusion_and_service() {
+    upgrade("f063056", MEMBERS_FIRST.as_flattened()).unwrap();
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
-fn upgrade(steps: &[Step]) -> Result<()> {
+fn upgrade(release: &str, steps: &[Step]) -> Result<()> {
     // The build may need the network, so it comes first.
     let cache = env!("CARGO_TARGET_TMPDIR");
-    let old = testkit::released(cache, RELEASE, "rebalanser-cli", "rebalanser");
+    let old = testkit::released(cache, release, "rebalanser-cli", "rebalanser");
     let new = Path::new(testkit::rebalanser!());
     ensure!(fs::read(&old)? != fs::read(new)?, "both programs are equal");
     if !Kind::Log.is_installed() || !testkit::enter_network() {
@@ -52,8 +63,8 @@ fn upgrade(steps: &[Step]) -> Result<()> {
     for (round, &step) in steps.iter().enumerate() {
         cluster.note(&format!("upgrade: {step:?}"));
         match step {
-            Step::Server(at) => cluster.ensemble.replace(at, new)?,
-            Step::Member => {
+            Server(at) => cluster.ensemble.replace(at, new)?,
+            Member => {
                 let name = cluster.stop_member(0);
                 cluster.start_member_as(&name);
             }
