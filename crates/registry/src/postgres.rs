@@ -1,6 +1,6 @@
 //! The PostgreSQL backend.
 //!
-//! Every request is one call of a stored procedure, and `postgres/schema.sql` has the semantics. A
+//! Every request is one call of a stored routine, and `postgres/schema.sql` has the semantics. A
 //! failover can lose acknowledged writes, so the new primary refuses writes until all leases have expired.
 
 mod connect;

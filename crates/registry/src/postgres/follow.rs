@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::broadcast::Receiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::request::{Outcome, Request};
 use super::servers::Servers;
@@ -23,18 +23,28 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
     let mut identity = servers.identity();
     feed::fed(after, |feed| async move {
         let (head, mut pause) = (head(&prefix), BUSY_POLL);
+        let mut verified_until = Instant::now();
         loop {
             let mut wakeups = servers.wakeups.subscribe();
-            let Ok(response) = servers
-                .request(&Request::Events(prefix.clone(), after))
-                .await
-            else {
+            let is_verified = Instant::now() < verified_until;
+            let request = match is_verified {
+                true => Request::MoreEvents(prefix.clone(), after),
+                false => Request::Events(prefix.clone(), after),
+            };
+            let Ok(response) = servers.request(&request).await else {
                 sleep(IDLE_POLL).await;
                 continue;
             };
             let own = response.position.identity;
-            if response.outcome == Outcome::Gap || *identity.get_or_insert(own) != own {
-                return;
+            let has_gap = response.outcome == Outcome::Gap || *identity.get_or_insert(own) != own;
+            match (has_gap, is_verified) {
+                (true, false) => return,
+                (true, true) => {
+                    verified_until = Instant::now();
+                    continue;
+                }
+                (false, false) => verified_until = Instant::now() + SAFETY_POLL,
+                (false, true) => {}
             }
             after = response.revision();
             pause = match (response.notifies, response.rows.is_empty()) {

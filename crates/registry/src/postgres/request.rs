@@ -1,4 +1,4 @@
-//! The arguments and results of the procedure `rebalanser_request` in `schema.sql`.
+//! The arguments and results of `rebalanser_request` and `rebalanser_follow` in `schema.sql`.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use crate::{Change, Compare, Entry, Event, Identity, Key, Op, Revision};
 
 const CALL: &str = "CALL rebalanser_request($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, \
                     NULL, NULL, NULL, NULL, NULL, NULL, NULL)";
+const FOLLOW: &str = "SELECT * FROM rebalanser_follow($1, $2, $3, $4)";
 
 #[derive(Clone, Debug)]
 pub(super) enum Request {
@@ -17,6 +18,9 @@ pub(super) enum Request {
     Op(Op),
     /// The events of a prefix after a revision.
     Events(Key, Revision),
+    /// A cheaper form of `Events`, which neither detects a failover nor renews the subscription. Its
+    /// [`Outcome::Gap`] only means that the full form is needed.
+    MoreEvents(Key, Revision),
 }
 
 /// What every request tells the server about its client.
@@ -95,6 +99,10 @@ impl Request {
     ) -> Result<Response, Failure> {
         let (mut compares, mut changes): (&[Compare], &[Change]) = (&[], &[]);
         let (action, prefix, after) = match self {
+            Self::MoreEvents(prefix, after) => match caller.known {
+                Some(known) => return follow(client, known, prefix, *after, listens).await,
+                None => ("events", &**prefix, after.0),
+            },
             Self::Status => ("status", "", 0),
             Self::Op(Op::Read { prefix }) => ("read", &**prefix, 0),
             Self::Op(Op::Write {
@@ -127,6 +135,33 @@ impl Request {
         ];
         Response::of(&client.query_typed_one(CALL, &arguments).await?, listens)
     }
+}
+
+async fn follow(
+    client: &Client,
+    known: Position,
+    prefix: &str,
+    after: Revision,
+    notifies: bool,
+) -> Result<Response, Failure> {
+    let arguments: [(&(dyn ToSql + Sync), Type); 4] = [
+        (&known.identity.to_string(), Type::TEXT),
+        (&known.epoch, Type::INT8),
+        (&prefix.as_bytes(), Type::BYTEA),
+        (&after.0.cast_signed(), Type::INT8),
+    ];
+    let row = client.query_typed_one(FOLLOW, &arguments).await?;
+    let (outcome, revision) = match row.try_get("latest")? {
+        Some(latest) => (Outcome::Done, latest),
+        None => (Outcome::Gap, known.revision),
+    };
+    Ok(Response {
+        outcome,
+        position: Position { revision, ..known },
+        waiting: None,
+        rows: rows(&row)?,
+        notifies,
+    })
 }
 
 fn compare(compare: &Compare) -> (&[u8], Option<i64>) {
@@ -167,21 +202,6 @@ impl Response {
             }),
             _ => None,
         };
-        let rows = array::<&[u8]>(row, "keys")?.into_iter();
-        let rows = rows.zip(array::<Option<&[u8]>>(row, "payloads")?);
-        let rows = rows.zip(array::<i64>(row, "revisions")?);
-        let rows = rows.map(|((key, value), revision)| {
-            let key = String::from_utf8_lossy(key).into();
-            let revision = Revision(revision.cast_unsigned());
-            match value.map(Into::into) {
-                Some(value) => Event::Put(Entry {
-                    key,
-                    value,
-                    revision,
-                }),
-                None => Event::Deleted { key, revision },
-            }
-        });
         Ok(Self {
             outcome,
             position: Position {
@@ -192,7 +212,7 @@ impl Response {
                 revision,
             },
             waiting,
-            rows: rows.collect(),
+            rows: rows(row)?,
             notifies,
         })
     }
@@ -211,6 +231,25 @@ impl Response {
         entries.sort_by(|one, other| one.key.cmp(&other.key));
         entries
     }
+}
+
+fn rows(row: &Row) -> Result<Vec<Event>, Failure> {
+    let rows = array::<&[u8]>(row, "keys")?.into_iter();
+    let rows = rows.zip(array::<Option<&[u8]>>(row, "payloads")?);
+    let rows = rows.zip(array::<i64>(row, "revisions")?);
+    let rows = rows.map(|((key, value), revision)| {
+        let key = String::from_utf8_lossy(key).into();
+        let revision = Revision(revision.cast_unsigned());
+        match value.map(Into::into) {
+            Some(value) => Event::Put(Entry {
+                key,
+                value,
+                revision,
+            }),
+            None => Event::Deleted { key, revision },
+        }
+    });
+    Ok(rows.collect())
 }
 
 /// An aggregate of no rows is NULL.

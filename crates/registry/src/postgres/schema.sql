@@ -212,6 +212,23 @@ BEGIN
     END IF;
 END $$;
 
+-- Returns the events of a prefix after a revision, or NULL if this epoch of this registry lacks some.
+--
+-- Every watcher fetches each change, so clients also call this directly, at a fraction of the procedure's cost.
+CREATE OR REPLACE FUNCTION rebalanser_follow(
+    known_identity text, known_epoch bigint, wanted bytea, after bigint,
+    OUT latest bigint, OUT keys bytea[], OUT payloads bytea[], OUT revisions bigint[]
+) LANGUAGE plpgsql
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '2s' AS $$
+BEGIN
+    SELECT revision, events.* INTO latest, keys, payloads, revisions FROM rebalanser_meta, (
+        SELECT array_agg(key), array_agg(value), array_agg(revision) FROM (
+            SELECT * FROM rebalanser_events WHERE revision > after AND substring(key FOR length(wanted)) = wanted
+            ORDER BY revision, position) ordered) events
+    WHERE identity = known_identity AND epoch = known_epoch AND after BETWEEN oldest AND revision
+        AND NOT pg_is_in_recovery();
+END $$;
+
 -- Executes one request: 'status', 'read', 'write', 'events', or 'subscribe', which also returns events.
 --
 -- This is a procedure so that it can choose its isolation level, and commit before it responds. A client
@@ -261,12 +278,10 @@ BEGIN
         IF action = 'subscribe' THEN
             PERFORM rebalanser_subscribe(head);
         END IF;
-        SELECT CASE WHEN after BETWEEN oldest AND revision THEN 'done' ELSE 'gap' END, revision, events.*
-        INTO outcome, latest, keys, payloads, revisions FROM rebalanser_meta, LATERAL (
-            SELECT array_agg(key), array_agg(value), array_agg(revision) FROM (
-                SELECT * FROM rebalanser_events
-                WHERE revision > after AND after >= oldest AND substring(key FOR length(wanted)) = wanted
-                ORDER BY revision, position) ordered) events;
+        SELECT * INTO latest, keys, payloads, revisions FROM rebalanser_follow(registry, place[3], wanted, after);
+        IF latest IS NULL THEN
+            outcome := 'gap';
+        END IF;
     ELSIF action = 'write' THEN
         IF waiting[1] < waiting[2] THEN
             outcome := 'waiting';
@@ -281,7 +296,7 @@ BEGIN
             latest := rebalanser_apply(changed, contents, own_ttl);
         END IF;
     END IF;
-    place[4] := latest;
+    place[4] := coalesce(latest, place[4]);
     COMMIT;
 END $$;
 

@@ -78,7 +78,8 @@ impl Session {
         until: Instant,
     ) -> Result<Response, Failure> {
         self.run(until, |session| async move {
-            let listens = matches!(request, Request::Events(..)) && !session.is_pooled();
+            let is_watch = matches!(request, Request::Events(..) | Request::MoreEvents(..));
+            let listens = is_watch && !session.is_pooled();
             if listens {
                 let listen = || session.client.batch_execute("LISTEN rebalanser");
                 session.listening.get_or_try_init(listen).await?;
