@@ -26,9 +26,6 @@ use witnesses::{Rank, Tests, Witnesses};
 
 /// After the uplink returns, timeouts count only for checks that start at least this much later.
 const STEADY: Duration = Duration::from_secs(2);
-/// A requested uplink test starts within this time. If the first passing test started later than this after
-/// the request, an earlier test must have failed.
-const TEST_DELAY_MAX: Duration = Duration::from_millis(1_200);
 /// If a target responds this many times in a row while the uplink's witnesses are silent, the target does not
 /// depend on the uplink, and its timeouts count without a test.
 const RESPONSES_MIN: i8 = 4;
@@ -59,8 +56,6 @@ pub(crate) enum Input {
     Inherited(u64),
     /// The uplink may be lost, so test it.
     Suspicion,
-    /// Like `Suspicion`, but if the next test fails, timeouts of the checks running now do not count.
-    StrongSuspicion,
     /// Test the uplink as soon as possible, because the verdict on a failure other than a timeout is waiting.
     Urgent,
     /// A target timed out here, but peers reached it and outvoted this node. `is_routed` is whether the
@@ -149,12 +144,9 @@ struct Path {
     /// When a router that resets all connections was last known to have no uplink. A refused check that
     /// started before this time does not count as a failure.
     resets_until: Time,
-    /// When the first [`Input::StrongSuspicion`] after the last passed test arrived, and whether a test has
-    /// failed since that time.
-    doubted: Option<(Time, bool)>,
-    /// The end of the last outage that was found after an [`Input::StrongSuspicion`]. Timeouts of checks that
-    /// started before this time do not count. This field catches short outages that `is_lost` misses because
-    /// the witnesses time out at different times.
+    /// The start of the first passed test after a round in which no witness passed. Timeouts of checks that
+    /// started before this time do not count. This field catches short outages that `is_lost` misses, because
+    /// a witness is new or its test is still waiting for a timeout.
     silent_until: Time,
     hosts: Hosts,
 }
@@ -193,10 +185,7 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
-        let has_changed = !matches!(
-            input,
-            Input::Suspicion | Input::StrongSuspicion | Input::Urgent | Input::Tick
-        );
+        let has_changed = !matches!(input, Input::Suspicion | Input::Urgent | Input::Tick);
         let has_new_witnesses =
             has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted { .. });
         match input {
@@ -212,12 +201,6 @@ impl Uplink {
             }
             Input::Inherited(servers) => self.responded_servers = Some(servers),
             Input::Suspicion => self.witnesses.request(),
-            Input::StrongSuspicion => {
-                for path in &mut self.paths {
-                    path.doubted.get_or_insert((now, false));
-                }
-                self.witnesses.request();
-            }
             Input::Urgent => self.witnesses.request_urgently(),
             Input::Outvoted { is_routed } => {
                 self.outvoted = self.outvoted.saturating_add(1);
@@ -311,13 +294,10 @@ impl Uplink {
                 path.restored = Some(now);
             }
             path.accepted = tests.clone().filter_map(Tests::accepted).max();
-            if let Some((_, has_failed)) = &mut path.doubted {
-                *has_failed |= tests.clone().any(|it| it.last.is_some() && !it.is_prompt());
-            }
-            path.proven = tests.filter_map(|tests| tests.proven).max();
-            if let Some(proven) = path.proven
-                && let Some((doubted, true)) = path.doubted.take_if(|it| it.0 <= proven)
-                && proven.since(doubted) > TEST_DELAY_MAX
+            let proven = tests.clone().filter_map(|tests| tests.proven).max();
+            let before = std::mem::replace(&mut path.proven, proven);
+            if let Some(proven) = proven
+                && tests.clone().any(|it| it.missed_between(before, proven))
             {
                 path.silent_until = proven;
             }

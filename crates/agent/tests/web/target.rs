@@ -78,7 +78,10 @@ async fn the_chart_shades_outages_and_past_maintenance() {
     // An older release sets the flag on complete periods too.
     let cells = Message::Cells(vec![record(period, 600_000), record(period + 1, 3_600_000)]);
     handle.history.receive("bob".into(), cells.encode());
-    let shades = &chart(&router, &format!("{DOWN}?over=24h")).await["shades"];
+    // Reads and messages from peers take turns, so only the second read is certain to follow the message.
+    let path = format!("{DOWN}?over=24h");
+    chart(&router, &path).await;
+    let shades = &chart(&router, &path).await["shades"];
     let texts = column(shades, "text");
     assert_eq!(texts[0], "Maintenance in this period");
     assert_eq!(

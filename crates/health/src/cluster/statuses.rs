@@ -13,6 +13,13 @@ impl Cluster {
         (best.map(|(entry, _)| entry), siblings)
     }
 
+    /// All concurrent writes of a target's status.
+    pub(crate) fn held_statuses(&self, name: &str) -> Vec<StatusEntry> {
+        let held = self.store.entries(&status_key(name));
+        let values = held.iter().filter_map(|held| held.value);
+        Vec::from_iter(values.filter_map(|value| StatusEntry::decode(value).ok()))
+    }
+
     /// Like [`Self::held_status`], but also returns the store version of the write that holds the status.
     pub(crate) fn held_write(&self, name: &str) -> (Option<(StatusEntry, Version)>, usize) {
         let held = self.store.entries(&status_key(name));

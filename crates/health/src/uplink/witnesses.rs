@@ -119,6 +119,8 @@ pub(super) struct Tests {
     running: Option<Time>,
     /// The start of the latest test that passed, which means that the witness responded promptly.
     pub(super) proven: Option<Time>,
+    /// The start of the latest test that was the witness's first, or that followed a passed one.
+    series: Option<Time>,
     pub(super) last: Option<Connection>,
     acceptance: Acceptance,
     has_accepted: bool,
@@ -154,6 +156,12 @@ impl Tests {
     pub(super) fn accepted(&self) -> Option<Time> {
         self.proven
             .filter(|_| matches!(self.acceptance, Acceptance::Accepts | Acceptance::Unknown))
+    }
+
+    /// Whether this witness stopped responding in a round between two consecutive passed tests of its path.
+    /// No witness passed in such a round.
+    pub(super) fn missed_between(&self, earlier: Option<Time>, later: Time) -> bool {
+        self.series > earlier && self.series.is_some_and(|at| later.since(at) >= ROUND_EVERY)
     }
 
     pub(super) const fn is_lossy(&self) -> bool {
@@ -193,6 +201,7 @@ impl Witnesses {
                     rank: Some(rank),
                     running: None,
                     proven: None,
+                    series: None,
                     last: None,
                     acceptance: match rank.is_server() {
                         true => Acceptance::Accepts,
@@ -260,6 +269,9 @@ impl Witnesses {
             let is_due = is_round || !tests.is_prompt() || tests.rank == Some(Rank::Configured);
             if is_due && tests.rank.is_some() && tests.running.is_none() {
                 tests.running = Some(now);
+                if tests.is_prompt() || tests.last.is_none() {
+                    tests.series = Some(now);
+                }
                 started.push(witness.clone());
             }
         }

@@ -49,7 +49,7 @@ impl Verdicts {
     /// network may not be back yet.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
-            self.uplink.handle(now, uplink::Input::StrongSuspicion);
+            self.uplink.handle(now, uplink::Input::Suspicion);
         }
     }
 
@@ -60,7 +60,7 @@ impl Verdicts {
                 if due > cx.now {
                     return;
                 }
-                self.uplink.handle(cx.now, uplink::Input::StrongSuspicion);
+                self.uplink.handle(cx.now, uplink::Input::Suspicion);
             }
             self.decisive.pop_front();
         }

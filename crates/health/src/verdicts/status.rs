@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::outcome::Reason;
 use crate::row::Row;
-use crate::status::{State, Status};
+use crate::status::{State, Status, Transition};
 use crate::status_entry::StatusEntry;
 use crate::verdict::Counters;
 
@@ -101,6 +101,9 @@ impl Verdicts {
         };
         let is_about_outage =
             status.is_outage() || status.transition > 1 && self.newest(cx, slot).is_outage();
+        if !is_about_outage {
+            self.end_replaced_outages(cx, slot, &status);
+        }
         self.ahead.insert(slot, status);
         cx.cluster.write(now, key, Some(entry.encode()));
         if is_about_outage {
@@ -118,6 +121,9 @@ impl Verdicts {
         let waits = self.ahead.contains_key(&slot);
         if siblings > 1 && !waits && !Defect::NoCollapse.is_in(cx.defect) {
             let now = cx.now;
+            if !entry.status.is_outage() {
+                self.end_replaced_outages(cx, slot, &entry.status);
+            }
             self.ahead.insert(slot, entry.status.clone());
             let chosen = StatusEntry {
                 is_chosen: true,
@@ -127,6 +133,18 @@ impl Verdicts {
                 .write(now, status_key(&name), Some(chosen.encode()));
             self.effects
                 .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
+        }
+    }
+
+    /// Ends the outages in concurrent statuses that `next` replaces. No transition of `next` would end an
+    /// outage that began after all of them.
+    fn end_replaced_outages(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {
+        for mut lost in cx.cluster.held_statuses(cx.row(slot).name()) {
+            let covers = |it: &Transition| (lost.status.since..cx.wall()).contains(&it.at);
+            if lost.status.is_outage() && !next.recent.iter().any(covers) {
+                lost.status = (lost.status).changed(next.state, cx.wall(), next.reason, None, 0);
+                self.effects.push_back(Effect::Outage(slot, Box::new(lost)));
+            }
         }
     }
 

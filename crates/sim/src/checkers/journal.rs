@@ -32,16 +32,28 @@ fn listed(record: &NodeRecord, target: usize, at: Time) -> &[StoredIncident] {
     all.map_or(&[], Vec::as_slice)
 }
 
-/// The transitions of each target, each with the node that first published it.
+/// The transitions of each target, each with the node that first published it. An older transition appears
+/// again if it replaces an outage on the node that declared it.
 fn transitions(truth: &Truth<'_>) -> BTreeMap<usize, Vec<(usize, Event)>> {
     let mut by_target = BTreeMap::<_, Vec<_>>::new();
     for (node, event) in truth.transitions() {
-        by_target
-            .entry(event.target)
-            .or_default()
-            .push((node, event));
+        let of_target = by_target.entry(event.target).or_default();
+        if let Some(last) = of_target.last().copied() {
+            of_target.extend(replacement(truth, last).filter(|it| it.1.at < event.at));
+        }
+        of_target.push((node, event));
+    }
+    for events in by_target.values_mut() {
+        events.extend(events.last().and_then(|last| replacement(truth, *last)));
     }
     by_target
+}
+
+/// The next event of the node that declared `outage`, if that is no outage and has an earlier timestamp.
+fn replacement(truth: &Truth<'_>, (node, outage): (usize, Event)) -> Option<(usize, Event)> {
+    let mut events = truth.record.nodes[node].events.iter();
+    let next = events.find(|it| it.target == outage.target && it.at > outage.at)?;
+    (is_outage(&outage) && !is_outage(next) && next.stamp < outage.stamp).then_some((node, *next))
 }
 
 pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations) {
@@ -143,7 +155,10 @@ fn ends_with(incident: &StoredIncident, last: Option<&Event>) -> bool {
                 State::Paused => "paused",
                 _ => "unknown",
             };
-            how == expected && stamp == last.stamp
+            // An older status from another node ends the outage when it arrives, not at its own timestamp.
+            let is_arrival = last.stamp < incident.began
+                && time(stamp).max(last.at).since(time(stamp).min(last.at)) <= SECOND;
+            how == expected && (stamp == last.stamp || is_arrival)
         }
     })
 }
