@@ -5,6 +5,7 @@ mod blocked;
 mod churn;
 mod forget;
 mod interface;
+mod serving;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
