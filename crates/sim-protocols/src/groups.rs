@@ -14,4 +14,4 @@ mod server;
 
 pub use checker::{Invariant, Violation};
 pub use run::{Report, minimize, run};
-pub use scenario::{Action, Kind, Scenario};
+pub use scenario::{Action, Kind, Lists, Scenario};

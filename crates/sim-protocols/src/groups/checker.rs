@@ -1,7 +1,7 @@
 //! Checks rebalanser's invariants after every step.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
@@ -21,8 +21,12 @@ pub enum Invariant {
     NoOverlap,
     /// Every start has a larger token than all earlier ones on that resource.
     TokensRise,
-    /// After the faults have ended, exactly one member works on each resource.
+    /// After the faults have ended, exactly one member makes progress on each resource, and the status shows it.
     Served,
+    /// The status shows a resource as served only after the application has acknowledged its start.
+    HonestStatus,
+    /// After the faults have ended, the group has every declared resource, and no other if the lists are equal.
+    Declared,
     /// After the faults have ended, the members' resource counts differ by at most one.
     Even,
     /// Work on a resource that does not move is not stopped.
@@ -60,6 +64,7 @@ struct Run {
     token: u64,
     round: u64,
     stops: bool,
+    hangs: bool,
 }
 
 pub(super) struct Checker {
@@ -69,6 +74,9 @@ pub(super) struct Checker {
     keys: Keys,
     works: BTreeMap<Name, Vec<Run>>,
     tokens: BTreeMap<Name, u64>,
+    acknowledged: BTreeSet<(Name, u64)>,
+    /// The list that the member on each host declares.
+    lists: Vec<Option<Vec<String>>>,
     sessions: BTreeMap<SessionId, (Host, u64)>,
     /// The registry's entries at the last check, and the view that was parsed from them.
     parsed: RefCell<(Vec<registry::Entry>, Rc<View>)>,
@@ -89,6 +97,8 @@ impl Checker {
             keys: Keys::new(&scenario.config.group),
             works: BTreeMap::new(),
             tokens: BTreeMap::new(),
+            acknowledged: BTreeSet::new(),
+            lists: Vec::from_iter((0..scenario.plan.hosts).map(|at| scenario.list(Host(at)))),
             sessions: BTreeMap::new(),
             parsed: RefCell::default(),
             next_check: Time::ZERO,
@@ -122,16 +132,39 @@ impl Checker {
         }
         self.next_check = step.at + CHECK_INTERVAL;
         let view = self.registry_view();
-        let stale_session = self.stale_session(world, &view);
+        let found = (self.stale_session(world, &view)).or_else(|| self.served_early(&view));
         // The end of a backoff moves a resource, like a fault does.
         let mut resources = view.resources.keys();
         if resources.any(|name| view.failing_on(name).next().is_some()) {
             self.settled = self.settled.max(step.at + self.bound);
         }
-        if stale_session.is_some() || step.at < self.settled {
-            return stale_session;
+        if found.is_some() || step.at < self.settled {
+            return found;
         }
-        self.unserved(&view).or_else(|| self.garbage(&view))
+        (self.undeclared(&view))
+            .or_else(|| self.unserved(&view))
+            .or_else(|| self.garbage(&view))
+    }
+
+    fn served_early(&self, view: &View) -> Option<Violation> {
+        let mut served = view.locks.iter().filter(|(name, _)| view.is_served(name));
+        let (name, _) = served.find(|(name, it)| {
+            !self
+                .acknowledged
+                .contains(&((*name).clone(), it.value.token))
+        })?;
+        Some(violation(Invariant::HonestStatus, name.to_string()))
+    }
+
+    fn undeclared(&self, view: &View) -> Option<Violation> {
+        let sessions = view.cards.values().filter_map(|card| card.value.life);
+        let lists =
+            sessions.filter_map(|it| self.lists[self.sessions.get(&it)?.0.index()].as_ref());
+        let lists = BTreeSet::from_iter(lists);
+        let declared = BTreeSet::from_iter(lists.iter().copied().flatten().map(String::as_str));
+        let listed = BTreeSet::from_iter(view.resources.keys().map(|name| &**name));
+        let holds = declared.is_subset(&listed) && (lists.len() != 1 || declared == listed);
+        (!holds).then(|| violation(Invariant::Declared, format!("{listed:?} for {lists:?}")))
     }
 
     /// Whether the stable group has been checked for a second.
@@ -155,6 +188,7 @@ impl Checker {
         let is_garbage = |key: &&str| match key[shared.len()..].split_once('/') {
             None | Some(("member" | "resource", _)) => false,
             Some(("stopped", member)) => !view.cards.contains_key(member),
+            Some(("lost", resource)) => view.resources.contains_key(resource),
             Some((_, resource)) => !view.resources.contains_key(resource),
         };
         let mut keys = shared_state.state.entries(&shared).map(|entry| &*entry.key);
@@ -193,10 +227,21 @@ impl Checker {
                     token: *token,
                     round: *round,
                     stops: false,
+                    hangs: false,
                 };
                 let violation = self.started(resource, run, *planned);
                 self.works.entry(resource.clone()).or_default().push(run);
                 violation
+            }
+            Observation::Acknowledged(name, token) => {
+                self.acknowledged.insert((name.clone(), *token));
+                None
+            }
+            Observation::Hangs(name, token) => {
+                let runs = self.works.entry(name.clone()).or_default();
+                runs.iter_mut()
+                    .for_each(|run| run.hangs |= run.token == *token);
+                None
             }
             Observation::StopRequested(name) => {
                 self.stops(host, name);
@@ -301,16 +346,15 @@ impl Checker {
         let mut counts: BTreeMap<Host, usize> = BTreeMap::new();
         for name in view.resources.keys() {
             let runs = self.works.get(name).map_or(&[][..], |runs| runs);
-            let [
-                Run {
-                    host, stops: false, ..
-                },
-            ] = runs
-            else {
-                let seen = format!("{name}: {runs:?}, planned {:?}", view.targets.get(name));
-                return Some(violation(Invariant::Served, seen));
-            };
-            *counts.entry(*host).or_default() += 1;
+            match runs {
+                [run] if !run.stops && !run.hangs && view.is_served(name) => {
+                    *counts.entry(run.host).or_default() += 1;
+                }
+                _ => {
+                    let seen = format!("{name}: {runs:?}, planned {:?}", view.targets.get(name));
+                    return Some(violation(Invariant::Served, seen));
+                }
+            }
         }
         let members = view.cards.len();
         let most = counts.values().max().copied().unwrap_or(0);

@@ -7,13 +7,13 @@ use std::rc::Rc;
 
 use base::{Duration, Rng, Time, Way};
 use rebalanser::protocol::{
-    BootInfo, Config, Input, LogEvent, Member, Name, Output, Request, Response, SessionId, Silence,
-    Ticket,
+    BootInfo, Config, Input, LogEvent, Member, Name, Options, Output, Request, ResourceList,
+    Response, SessionId, Silence, Ticket,
 };
 use registry::{Event, Key, Op, Revision};
 
 use super::messages::{Connection, Message, MessageTable};
-use super::scenario::{FAULT_PHASE, Scenario, WorkBehaviour};
+use super::scenario::{FAULT_PHASE, PROGRESS_DEADLINE, Scenario, WorkBehaviour};
 use super::server::Server;
 use world::{Boot, Effect, Node};
 
@@ -28,6 +28,8 @@ pub(super) enum Call {
     BackUp,
     /// The registry is restored from the backup, or wiped if the flag is set.
     Restore(bool),
+    /// The member's watch delivers nothing for this long.
+    StallWatch(Duration),
     /// The member receives a request to leave.
     Leave,
 }
@@ -43,6 +45,10 @@ pub(super) enum Observation {
         /// Whether the member's view of the plan assigns it the resource.
         planned: bool,
     },
+    /// The application acknowledges the start of work.
+    Acknowledged(Name, u64),
+    /// Work makes no more progress.
+    Hangs(Name, u64),
     /// Work is asked to stop, although the member may work and its plan assigns it the resource.
     StoppedNeedlessly(Name),
     /// Work is asked to stop for a valid reason.
@@ -67,6 +73,8 @@ pub(super) enum Process {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     Prepared(Name),
+    Starts(Name, u64),
+    Progress,
     Ends(Name, u64),
     WatchAgain,
 }
@@ -89,11 +97,13 @@ pub(super) struct MemberProcess {
     pending: VecDeque<(Ticket, Time)>,
     timeout: Duration,
     watch: Option<(Key, Revision)>,
+    stalled_until: Time,
     work: WorkBehaviour,
     /// How much faster its clock runs, in millionths.
     drift: i64,
     rng: Rng,
-    works: BTreeSet<(Name, u64)>,
+    /// The running work, and whether it hangs.
+    works: BTreeMap<(Name, u64), bool>,
     timers: BTreeMap<(Time, u64), Timer>,
     count: u64,
     leaving: bool,
@@ -131,7 +141,12 @@ impl MemberProcess {
             seed: boot.seed,
             wall_micros: (boot.wall_ms - boot.skew_ms - behind) * 1_000,
         };
-        let core = Member::new(config, boot_info).expect("scenarios have valid configs");
+        let mut options = Options::default();
+        options.acknowledges_starts = true;
+        options.progress_deadline = (scenario.work.hangs > 0).then_some(PROGRESS_DEADLINE);
+        let list = scenario.list(boot.host).map(ResourceList::new);
+        options.resources = list.map(|list| list.expect("the names are valid"));
+        let core = Member::with_options(config, boot_info, options).expect("the config is valid");
         let mut rng = Rng::new(boot.seed ^ 0x5e11);
         let mut member = Self {
             core,
@@ -145,15 +160,19 @@ impl MemberProcess {
             pending: VecDeque::new(),
             timeout,
             watch: None,
+            stalled_until: Time::ZERO,
             work: scenario.work,
             rng,
-            works: BTreeSet::new(),
+            works: BTreeMap::new(),
             leaving: false,
             timers: BTreeMap::new(),
             count: 0,
             gone: false,
             effects: VecDeque::new(),
         };
+        if scenario.work.hangs > 0 {
+            member.later(boot.now, Timer::Progress);
+        }
         member.perform_outputs(boot.now);
         member
     }
@@ -166,10 +185,19 @@ impl MemberProcess {
         self.core.name()
     }
 
-    fn handle(&mut self, now: Time, input: Input) {
+    /// The time on the member's drifting clock.
+    fn clock(&self, now: Time) -> Duration {
         let micros = now.0.cast_signed();
-        let own = micros + micros * self.drift / MILLION;
-        let own = Duration::from_micros(own.unsigned_abs());
+        Duration::from_micros((micros + micros * self.drift / MILLION).unsigned_abs())
+    }
+
+    fn request(&mut self, now: Time, request: Request) {
+        self.core.request(self.clock(now), request);
+        self.perform_outputs(now);
+    }
+
+    fn handle(&mut self, now: Time, input: Input) {
+        let own = self.clock(now);
         self.core.handle(own, input);
         self.sessions.borrow_mut().insert(self.core.session());
         let card = self.core.view().cards.get(self.core.name());
@@ -254,7 +282,10 @@ impl MemberProcess {
         let target = view.targets.get(&resource).map(|seen| &seen.value.to);
         let planned = target == Some(self.core.name()) && view.resources.contains_key(&resource);
         let round = self.core.round();
-        self.works.insert((resource.clone(), token));
+        self.works.insert((resource.clone(), token), false);
+        let micros = u64::try_from(self.work.starts_within.as_micros()).expect("seconds");
+        let takes = Duration::from_micros(self.rng.below(micros + 1));
+        self.later(now + takes, Timer::Starts(resource.clone(), token));
         if self.work.ends_itself > 0 && self.rng.chance(self.work.ends_itself) {
             let after = Duration::from_millis(self.rng.below(3_000));
             if now + after < Time::ZERO + FAULT_PHASE {
@@ -269,11 +300,33 @@ impl MemberProcess {
         });
     }
 
+    fn acknowledge(&mut self, now: Time, resource: Name, token: u64) {
+        let Some(hangs) = self.works.get_mut(&(resource.clone(), token)) else {
+            return;
+        };
+        *hangs = now < Time::ZERO + FAULT_PHASE && self.rng.chance(self.work.hangs);
+        if *hangs {
+            self.report(Observation::Hangs(resource.clone(), token));
+        }
+        self.report(Observation::Acknowledged(resource.clone(), token));
+        self.request(now, Request::Started(resource, token));
+    }
+
+    fn report_progress(&mut self, now: Time) {
+        for ((resource, token), hangs) in self.works.clone() {
+            if !hangs {
+                self.request(now, Request::Progress(resource, token));
+            }
+        }
+        self.later(now + PROGRESS_DEADLINE / 6, Timer::Progress);
+    }
+
     fn stop(&mut self, now: Time, resource: Name, token: u64) {
         let view = self.core.view();
         let target = view.targets.get(&resource).map(|seen| &seen.value.to);
         let mine = target == Some(self.core.name()) && view.resources.contains_key(&resource);
-        let observation = if mine && !self.leaving && self.core.may_work() {
+        let hangs = self.works.get(&(resource.clone(), token)) == Some(&true);
+        let observation = if mine && !hangs && !self.leaving && self.core.may_work() {
             Observation::StoppedNeedlessly(resource.clone())
         } else {
             Observation::StopRequested(resource.clone())
@@ -290,13 +343,13 @@ impl MemberProcess {
         if self.works.is_empty() {
             self.report(Observation::Left);
         }
-        for (name, token) in self.works.clone() {
+        for (name, token) in self.works.clone().into_keys() {
             self.stop(now, name, token);
         }
     }
 
     fn ended(&mut self, now: Time, name: Name, token: u64) {
-        if !self.works.remove(&(name.clone(), token)) {
+        if self.works.remove(&(name.clone(), token)).is_none() {
             return;
         }
         self.report(Observation::Ended(name.clone(), token));
@@ -331,7 +384,7 @@ impl MemberProcess {
                 self.handle(now, Input::Answered(ticket, Response::Reply(reply)));
             }
             Some(Message::Events(connection, from, to, events))
-                if connection == self.connection =>
+                if connection == self.connection && now >= self.stalled_until =>
             {
                 self.apply_events(now, from, to, events);
             }
@@ -350,6 +403,8 @@ impl MemberProcess {
         {
             match first.remove() {
                 Timer::Prepared(name) => self.handle(now, Input::Prepared(name)),
+                Timer::Starts(name, token) => self.acknowledge(now, name, token),
+                Timer::Progress => self.report_progress(now),
                 Timer::Ends(name, token) => self.ended(now, name, token),
                 Timer::WatchAgain => {
                     self.request_watch();
@@ -385,6 +440,7 @@ impl Node for Process {
             (Self::Server(server), Call::LoseLeader(span)) => server.lose_leader(now, span),
             (Self::Server(server), Call::BackUp) => server.back_up(),
             (Self::Server(server), Call::Restore(wiped)) => server.restore(wiped),
+            (Self::Member(member), Call::StallWatch(span)) => member.stalled_until = now + span,
             (Self::Member(member), Call::Leave) => {
                 member.leaving = true;
                 member.handle(now, Input::Leave);

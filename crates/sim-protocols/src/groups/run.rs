@@ -202,6 +202,7 @@ impl Driver {
                 self.away[host.index()] = away;
                 self.world.call_at(now, host, Call::Leave);
             }
+            Action::StallWatch(host, span) => self.world.call_at(now, host, Call::StallWatch(span)),
             Action::LoseLeader(span) => {
                 for server in all {
                     let call = Call::LoseLeader(span);

@@ -38,6 +38,11 @@ pub struct WorkBehaviour {
     pub stops_within: Duration,
     /// The percentage of runs of work that end by themselves, until the faults end.
     pub ends_itself: u64,
+    /// The longest time until the application acknowledges a start.
+    pub starts_within: Duration,
+    /// The percentage of runs of work that hang, until the faults end. If it is not 0, members have a progress
+    /// deadline.
+    pub hangs: u64,
 }
 
 /// A fault or an operator's action.
@@ -51,12 +56,25 @@ pub enum Action {
     Remove(u32),
     /// A member leaves, and rejoins after this delay.
     Leave(Host, Duration),
+    /// A member's watch silently delivers nothing for this long, which may outlast the other faults.
+    StallWatch(Host, Duration),
     /// The registry has no leader for a while.
     LoseLeader(Duration),
     /// The registry is backed up.
     BackUp,
     /// The registry is restored from the backup, or wiped if the flag is set.
     Restore(bool),
+}
+
+/// The lists of resources that the members declare.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lists {
+    /// Only the operator changes the resources.
+    Undeclared,
+    /// All members declare the same list.
+    Equal,
+    /// The first member declares another list than the rest, as in a rollout that never ends.
+    Different,
 }
 
 /// The settings and actions of one run.
@@ -78,6 +96,8 @@ pub struct Scenario {
     pub duplicate_names: bool,
     /// Whether the members' wall clocks are up to an hour apart, so that only the registry orders tokens.
     pub skewed: bool,
+    /// What the members declare.
+    pub lists: Lists,
     /// The behaviour of the members' work.
     pub work: WorkBehaviour,
     /// The faults and operator actions, ordered by time.
@@ -89,6 +109,8 @@ const TTL: Duration = Duration::from_secs(2);
 pub(super) const FAULT_PHASE: Duration = Duration::from_secs(16);
 /// The longest that a resource stays away from a member on which it failed: the backoff doubles once during the faults.
 const BACKOFF: Duration = Duration::from_secs(24);
+/// It exceeds the TTL, so a pause that makes healthy work miss it has also ended the lease.
+pub(super) const PROGRESS_DEADLINE: Duration = Duration::from_secs(3);
 /// The number of registry servers.
 const SERVERS: u32 = 2;
 
@@ -109,9 +131,12 @@ impl Scenario {
             named: true,
             duplicate_names: false,
             skewed: false,
+            lists: Lists::Undeclared,
             work: WorkBehaviour {
                 stops_within: Duration::from_millis(200),
                 ends_itself: 0,
+                starts_within: Duration::ZERO,
+                hangs: 0,
             },
             actions: Vec::new(),
         };
@@ -184,6 +209,37 @@ impl Scenario {
             let resource = below(rng, self.resources);
             self.actions.push((at, Action::Remove(resource)));
         }
+        self.work.starts_within = Duration::from_millis(rng.below(2) * rng.below(1_000));
+        if rng.chance(15) {
+            self.work.hangs = 30;
+        }
+        if rng.chance(25) {
+            self.lists = if rng.chance(50) {
+                Lists::Equal
+            } else {
+                Lists::Different
+            };
+        }
+        let stalls = if rng.chance(25) { 70 } else { 0 };
+        for host in self.servers..self.plan.hosts {
+            if rng.chance(stalls) {
+                let at = Time(rng.below(micros(FAULT_PHASE)));
+                let span = Duration::from_secs(if rng.chance(50) { 3_600 } else { rng.below(8) });
+                self.actions
+                    .push((at, Action::StallWatch(Host(host), span)));
+            }
+        }
+    }
+
+    /// The resources that the member on `host` declares. No list has the operator's first resource.
+    pub(super) fn list(&self, host: Host) -> Option<Vec<String>> {
+        let own = match self.lists {
+            Lists::Undeclared => return None,
+            Lists::Different if host.0 == self.servers => "new",
+            Lists::Equal | Lists::Different => "old",
+        };
+        let common = (1..self.resources).map(|at| format!("r{at}"));
+        Some(common.chain([own.to_owned()]).collect())
     }
 
     fn randomize_config(&mut self, rng: &mut Rng) {
@@ -258,7 +314,8 @@ impl Scenario {
     /// A dead member is evicted after its TTL and one heartbeat read. An evicted member rejoins
     /// after another TTL. Moving resources must then stop, possibly twice in a row. Work that
     /// repeatedly ended by itself is delayed for up to 13 s. Writes that a restored registry has
-    /// lost are detected by a full read, within ten TTLs.
+    /// lost are detected by a full read, within ten TTLs. A stalled watch is detected within a TTL, and
+    /// polling slows down each step. Work may hang for its progress deadline.
     #[must_use]
     pub fn bound(&self) -> Duration {
         let opens = if self.config.wary {
@@ -268,7 +325,11 @@ impl Scenario {
         };
         let restored = if self.kind == Kind::Restored { 10 } else { 0 };
         let held_back = if self.work.ends_itself > 0 { 13 } else { 0 };
-        self.config.ttl * (3 + restored)
+        let mut actions = self.actions.iter();
+        let stalls = actions.any(|(_, action)| matches!(action, Action::StallWatch(..)));
+        self.config.ttl * (3 + restored + 2 * u32::from(stalls))
+            + PROGRESS_DEADLINE * 2 * u32::from(self.work.hangs > 0)
+            + self.work.starts_within
             + self.work.stops_within * 3
             + self.config.grace
             + opens

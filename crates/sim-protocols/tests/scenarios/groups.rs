@@ -37,7 +37,13 @@ fn describe(seed: u64, violation: &Violation) -> String {
         minimal.actions.len(),
         scenario.actions.len(),
         minimal.actions,
-        (minimal.kind, minimal.named, minimal.work, &minimal.config),
+        (
+            minimal.kind,
+            minimal.named,
+            minimal.lists,
+            minimal.work,
+            &minimal.config
+        ),
         again.trace
     )
 }

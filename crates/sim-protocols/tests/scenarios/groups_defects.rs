@@ -212,3 +212,23 @@ fn late_join(seed: u64) -> Scenario {
 fn joining_with_the_first_write_lets_an_ended_session_reappear() {
     is_caught_on(Defect::JoinsAtOnce, late_join, Invariant::OneLife);
 }
+
+#[test]
+fn counting_a_lock_as_served_before_the_start_is_detected() {
+    is_caught(Defect::ServedEarly, Kind::NoFaults, Invariant::HonestStatus);
+}
+
+#[test]
+fn ignoring_the_progress_deadline_leaves_a_resource_unserved() {
+    is_caught(Defect::IgnoresHangs, Kind::NoFaults, Invariant::Served);
+}
+
+#[test]
+fn trusting_a_stalled_watch_leaves_a_resource_unserved() {
+    is_caught(Defect::TrustsWatch, Kind::ShortPauses, Invariant::Served);
+}
+
+#[test]
+fn enforcing_the_own_list_during_a_rollout_removes_declared_resources() {
+    is_caught(Defect::EnforcesOwnList, Kind::NoFaults, Invariant::Declared);
+}
