@@ -25,6 +25,7 @@
 //!
 //! | Feature | URL for [`registry::open`] | Notes |
 //! |---|---|---|
+//! | `postgres` | `postgres://USER@HOST,…/DATABASE` | Requires no extension; work pauses during a failover |
 //! | `log` | `log://HOST:7440,…` | Served by `rebalanser serve`, or embedded with `registry::log::Member` |
 //! | `etcd` | `etcd://HOST:2379,…` | Requires `protoc` at build time |
 //! | `zookeeper` | `zookeeper://HOST:2181,…` | Requires ZooKeeper 3.6 or later |
@@ -33,8 +34,10 @@
 //!
 //! ```no_run
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = rebalanser::registry::open("etcd://a:2379,b:2379,c:2379")?;
-//! let member = rebalanser::Group::new(registry, "orders").join(|work| async move {
+//! let registry = rebalanser::registry::open("postgres://app@db/app")?;
+//! let queues = rebalanser::ResourceList::new(["q1", "q2", "q3"])?;
+//! let group = rebalanser::Group::new(registry, "orders").with_resources(queues);
+//! let member = group.join(|work| async move {
 //!     work.stopped().await;
 //! })?;
 //! member.ended().await;
@@ -50,7 +53,8 @@
 //!    seen is safe from a process that resumes after a pause of any length. See [`Work::token`].
 //! 3. **Every resource is served, and the load is even**, once the registry responds. After a crash
 //!    this takes [`Config::ttl`], 1.5 s and about ten round trips to the registry, plus two per 60
-//!    resources. Work that keeps failing on one member moves to another ([`Work::mark_failed`]).
+//!    resources. Work that keeps failing or hanging on one member moves to another ([`Work::mark_failed`],
+//!    [`Group::with_progress_deadline`]).
 //!
 //! A garbage collector, a suspend or the migration of a virtual machine can pause a process beyond
 //! the stop budget. No library can keep the first guarantee then, because the process cannot detect
