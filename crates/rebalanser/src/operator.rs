@@ -184,7 +184,14 @@ impl Group {
         &self,
         resources: impl IntoIterator<Item = (R, u32)>,
     ) -> Result<usize, Error> {
-        self.put(&self.view().await?, resources).await
+        // The member records are a small part of a large group, and suffice unless the list is declared.
+        let keys = self.keys();
+        let members = self.read(keys.at(&RecordId::Member("".into()))).await?;
+        let mut view = View::of(&keys, &members);
+        if view.is_declared() {
+            view = self.view().await?;
+        }
+        self.put(&view, resources).await
     }
 
     async fn put<R: AsRef<str>>(

@@ -70,8 +70,8 @@ pub struct View {
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
     /// The resources that members have recorded as lost. Some may have been added again.
     pub(crate) lost: Records<Resource>,
-    /// The resources whose locks have a holder that has not acknowledged the start.
-    unstarted: BTreeSet<Name>,
+    /// The resources whose locks each session holds without having acknowledged the start.
+    unstarted: BTreeMap<SessionId, BTreeSet<Name>>,
     /// The revision at which each lock was deleted. Without this entry, a late response could restore an
     /// older version of the lock, which might name this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
@@ -104,7 +104,7 @@ impl View {
             self.remove(&RecordId::Lock(name), at);
         }
         for (name, record) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            let started = !old.unstarted.contains(&name);
+            let started = is_started(&old.unstarted, &name, &record.value);
             self.put_lock(name, record, started);
         }
         for (name, record) in old.targets.into_iter().filter(|(_, s)| newer(&s.revision)) {
@@ -149,7 +149,8 @@ impl View {
 
     /// Whether the holder of the resource's lock has acknowledged the start.
     pub(crate) fn is_started(&self, resource: &str) -> bool {
-        !self.unstarted.contains(resource)
+        let lock = self.locks.get(resource);
+        lock.is_none_or(|seen| is_started(&self.unstarted, resource, &seen.value))
     }
 
     /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
@@ -199,8 +200,10 @@ impl View {
             .filter_map(|session| self.held.get(session));
         let held: usize = held.map(BTreeSet::len).sum();
         let fails = |name: &&Name| self.holder(name).is_some() && !self.is_served(name);
-        let started = self.failing.keys().filter(|name| self.is_started(name));
-        let failing = started.chain(&self.unstarted).filter(fails).count();
+        let unstarted = (self.unstarted.iter()).filter(|(it, _)| self.traits(**it).acknowledges);
+        let unstarted = unstarted.flat_map(|(_, names)| names);
+        let suspects = BTreeSet::from_iter(unstarted.chain(self.failing.keys()));
+        let failing = suspects.into_iter().filter(fails).count();
         self.resources.len().saturating_sub(held - failing)
     }
 
@@ -353,13 +356,12 @@ impl View {
         if newer {
             if let Some(session) = old.and_then(|old| old.value.holder) {
                 forget(&mut self.held, &session, &name);
-            }
-            if started || holder.is_none() {
-                self.unstarted.remove(&name);
-            } else {
-                self.unstarted.insert(name.clone());
+                forget(&mut self.unstarted, &session, &name);
             }
             if let Some(session) = holder {
+                if !started {
+                    (self.unstarted.entry(session).or_default()).insert(name.clone());
+                }
                 self.held.entry(session).or_default().insert(name);
             }
         }
@@ -390,7 +392,7 @@ impl View {
                 if let Some(session) = take(&mut self.locks, name, revision).and_then(|l| l.holder)
                 {
                     forget(&mut self.held, &session, name);
-                    self.unstarted.remove(name);
+                    forget(&mut self.unstarted, &session, name);
                 }
             }
             RecordId::Lost(name) => drop(take(&mut self.lost, name, revision)),
@@ -420,6 +422,11 @@ impl View {
         }
         ReplanTrigger::Nothing
     }
+}
+
+fn is_started(unstarted: &BTreeMap<SessionId, BTreeSet<Name>>, name: &str, lock: &Lock) -> bool {
+    let of_holder = lock.holder.and_then(|session| unstarted.get(&session));
+    of_holder.is_none_or(|names| !names.contains(name))
 }
 
 fn with<T: DeserializeOwned>(

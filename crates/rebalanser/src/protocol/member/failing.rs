@@ -31,6 +31,8 @@ const DOUBLINGS: u32 = 6;
 struct Streak {
     count: u32,
     longest_run: Duration,
+    /// How long it took to detect a hang, or zero if no failure was a hang.
+    detection: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -73,6 +75,13 @@ impl Failures {
             if self.mark(name) == *written {
                 self.unwritten.remove(name);
             }
+        }
+    }
+
+    /// Notes that the latest failure was a hang, which shows only after the progress `deadline`.
+    pub(super) fn hung(&mut self, name: &Name, deadline: Duration) {
+        if let Some(streak) = self.streaks.get_mut(name) {
+            streak.detection = deadline;
         }
     }
 
@@ -159,8 +168,7 @@ impl Member {
         // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
-        // A hang shows only after the progress deadline.
-        let healthy = healthy.saturating_add(self.options.progress_deadline.unwrap_or_default());
+        let healthy = healthy + streak.detection;
         if self.now.long < healthy {
             return self.work.wake_at(healthy, name);
         }

@@ -204,7 +204,7 @@ impl Member {
                 if !held
                     || !self.may_work()
                     || self.must_stop_now(name, planned_owner)
-                    || self.review_progress(name, since)
+                    || self.review_progress(name)
                 {
                     self.stop(name, token);
                 }
@@ -476,6 +476,7 @@ impl Member {
                 return false;
             }
             Silence::Wait => {
+                self.hangs_on(name);
                 self.log(LogEvent::Overdue(name.clone(), took));
                 let again = self.now.long + self.config.ttl;
                 self.work.timers.insert((again, name.clone()));

@@ -17,6 +17,8 @@ use crate::protocol::{Defect, LogEvent};
 
 /// How long acknowledgements wait for acquisitions and releases, on which the start of other work depends.
 const YIELDS_FOR: Duration = Duration::from_secs(1);
+/// How long a job that has completed still counts as served while its next start is not acknowledged.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -30,6 +32,7 @@ enum State {
 struct Run {
     token: u64,
     state: State,
+    since: Duration,
     /// When the work last reported progress, or was started.
     progress: Duration,
     /// When the progress deadline is checked next.
@@ -75,11 +78,15 @@ impl Member {
         let run = Run {
             token,
             state: State::Unacknowledged,
+            since: self.now.long,
             progress: self.now.long,
             timer: Duration::ZERO,
         };
         self.serving.runs.insert(name.clone(), run);
-        self.review_progress(name, self.now.long);
+        self.review_progress(name);
+        if self.view.is_started(name) {
+            self.work.wake_at(self.now.long + RESTART_TIMEOUT, name);
+        }
         if !self.options.acknowledges_starts || self.config.defect == Some(Defect::ServedEarly) {
             self.acknowledged(name, token);
         }
@@ -99,9 +106,16 @@ impl Member {
         }
     }
 
-    /// Returns whether work that has been running since `since` has missed its progress deadline, and counts
-    /// that as a failure.
-    pub(super) fn review_progress(&mut self, name: &Name, since: Duration) -> bool {
+    /// Makes the resource count as unserved, because its work does not continue or does not stop.
+    pub(super) fn hangs_on(&mut self, name: &Name) {
+        if let Some(run) = self.serving.runs.get_mut(name) {
+            run.state = State::Hanging;
+            self.review_lock(name);
+        }
+    }
+
+    /// Returns whether running work has missed its progress deadline, and counts that as a failure.
+    pub(super) fn review_progress(&mut self, name: &Name) -> bool {
         let (now, run) = (self.now.long, self.serving.runs.get_mut(name));
         let deadline = self.options.progress_deadline;
         let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs));
@@ -112,22 +126,22 @@ impl Member {
         let due = run.progress.saturating_add(allowed);
         if now < due {
             // Keep one timer per run, however often the work reports progress.
-            if run.timer <= now {
+            if run.timer <= now && due < Duration::MAX {
                 run.timer = due;
                 self.work.wake_at(due, name);
             }
             return false;
         }
-        run.state = State::Hanging;
-        let ran = run.progress.saturating_sub(since);
+        let ran = run.progress.saturating_sub(run.since);
         self.serving.hangs += 1;
         self.log(LogEvent::Trouble(format!(
             "work on {name} has reported no progress for {deadline:?}; restarting it"
         )));
         self.failed(name, ran);
+        self.failures.hung(name, deadline);
         // If the resource must move now, give the coordinator time to plan that before the next start.
         (self.work).hold_back(name, now + self.config.debounce + self.config.ttl / 10);
-        self.review_lock(name);
+        self.hangs_on(name);
         true
     }
 
@@ -137,9 +151,9 @@ impl Member {
         let token = lock.filter(|it| it.holder == Some(self.session));
         let run = token.and_then(|lock| self.serving.run(name, lock.token));
         let is_outdated = run.is_some_and(|run| match run.state {
-            State::Unacknowledged => false,
+            State::Unacknowledged if self.now.long < run.since + RESTART_TIMEOUT => false,
             State::Started => !self.view.is_started(name),
-            State::Hanging => self.view.is_started(name),
+            State::Unacknowledged | State::Hanging => self.view.is_started(name),
         });
         if is_outdated {
             self.serving.unwritten.insert(name.clone());

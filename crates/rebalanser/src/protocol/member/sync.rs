@@ -175,6 +175,12 @@ impl Member {
         if !self.sync.watching || events.is_empty() {
             return;
         }
+        // Nothing deletes the settings of a group that has members, except a wipe such as `etcdctl del`.
+        let settings = self.keys.at(&RecordId::Settings);
+        let is_wipe = |it: &Event| matches!(it, Event::Deleted { key, .. } if *key == settings);
+        if self.has_joined() && events.iter().any(is_wipe) {
+            return self.end_session(true);
+        }
         let mut strongest = ReplanTrigger::Nothing;
         for event in events {
             strongest = strongest.max(self.view.apply_event(&self.keys, event));

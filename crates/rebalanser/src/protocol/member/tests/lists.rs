@@ -108,6 +108,15 @@ fn a_lost_list_is_reported_until_it_is_added_again_even_by_later_members() {
 }
 
 #[test]
+fn deleting_all_keys_of_a_running_registry_is_reported_as_a_loss() {
+    let mut cluster = Cluster::pair(&["a", "b"]);
+    let keys = cluster.state.entries("").map(|it| it.key.clone());
+    cluster.write(keys.map(Change::Delete).collect());
+    cluster.advance(TTL * 3);
+    assert_eq!(lost(&cluster), "ab");
+}
+
+#[test]
 fn a_restore_loses_only_later_resources_and_a_removal_loses_none() {
     let mut cluster = Cluster::pair(&["a", "b"]);
     let backup = cluster.state.clone();

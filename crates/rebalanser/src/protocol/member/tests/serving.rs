@@ -64,6 +64,41 @@ fn a_job_that_completes_stays_served_between_its_runs() {
 }
 
 #[test]
+fn a_job_whose_next_start_is_never_acknowledged_is_not_served() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.acknowledges_starts = true;
+    cluster.fill(1, 1, |config| config);
+    let (name, token) = cluster.members[0].works.pop_first().unwrap();
+    cluster.request(0, Request::Started(name.as_str().into(), token));
+    cluster.request(0, Request::Completed(name.into(), token));
+    cluster.advance(SECOND * 5);
+    assert_eq!(served(&cluster), 0);
+}
+
+#[test]
+fn work_that_hangs_while_it_stops_is_not_served() {
+    let mut cluster = Cluster::of(2, 1, waits);
+    cluster.members[0].stops = false;
+    cluster.join(waits(config("new")));
+    cluster.advance(TTL + SECOND);
+    assert_eq!(served(&cluster), 1);
+}
+
+#[test]
+fn work_that_recovers_from_crashes_is_served_again_before_a_long_progress_deadline() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(Duration::MAX);
+    cluster.join(config("ann"));
+    cluster.members[0].fails = |_| true;
+    cluster.add(&["a"]);
+    cluster.advance(SECOND * 3);
+    cluster.members[0].fails = |_| false;
+    assert_eq!(served(&cluster), 0);
+    cluster.advance(SECOND * 20);
+    assert_eq!(served(&cluster), 1);
+}
+
+#[test]
 fn a_member_whose_watch_stalls_polls_within_seconds_whatever_the_ttl_and_then_recovers() {
     for (ttl, stalled) in [
         (TTL, 0..1),
