@@ -75,6 +75,12 @@ pub(crate) const TOOLS: [Tool; 17] = [
         variable: "ROUNDSMAN_TEST_NFT",
     },
     Tool {
+        name: "strace",
+        programs: &["strace"],
+        package: "strace",
+        variable: "ROUNDSMAN_TEST_STRACE",
+    },
+    Tool {
         name: "etcd",
         programs: &["etcd"],
         package: "etcd-server",

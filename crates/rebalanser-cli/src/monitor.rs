@@ -15,6 +15,7 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use registry::log::Histogram;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -217,6 +218,16 @@ impl Metrics {
     /// The name must end in `_total`.
     pub(crate) fn counter<'a>(&'a mut self, name: &'a str, help: &str) -> Family<'a> {
         self.family(name, "counter", help)
+    }
+
+    pub(crate) fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
+        let text = self.family(name, "histogram", help).text;
+        for (bound, count) in histogram.buckets() {
+            let _ = writeln!(text, "{name}_bucket{{le=\"{}\"}} {count}", bound.number());
+        }
+        let (count, sum) = (histogram.count(), histogram.sum().number());
+        let _ = writeln!(text, "{name}_bucket{{le=\"+Inf\"}} {count}");
+        let _ = writeln!(text, "{name}_sum {sum}\n{name}_count {count}");
     }
 
     fn family<'a>(&'a mut self, name: &'a str, kind: &str, help: &str) -> Family<'a> {

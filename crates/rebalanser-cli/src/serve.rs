@@ -178,6 +178,14 @@ impl Source for Report {
                 metrics.gauge("rebalanser_log_info", "The identity of this server's log.");
             info.labeled(&[("identity", &identity.to_string())], 1);
         }
+        let help = "The time to write and fsync one batch.";
+        metrics.histogram("rebalanser_log_fsync_duration_seconds", help, &it.fsyncs);
+        if let Some(free) = it.disk_free_bytes {
+            let help = "The free space on the file system of the data directory.";
+            metrics
+                .gauge("rebalanser_log_disk_free_bytes", help)
+                .value(free);
+        }
         let voters = || it.servers.iter().filter(|server| server.is_voter);
         let (all, reachable) = (
             voters().count(),
@@ -195,6 +203,11 @@ impl Source for Report {
             ("revision", it.revision.0, "The revision of this server's copy of the keys."),
             ("keys", it.keys, "Keys in the registry."),
             ("disk_bytes", it.disk_bytes, "The size of the data file."),
+            ("warnings", it.warnings.len() as u64, "Current warnings about a slow or almost full disk."),
+            ("queued_writes", it.queued_writes, "Writes that were accepted and are not complete."),
+            ("queued_bytes", it.queued_bytes, "The size of the queued writes."),
+            ("refused_writes_total", it.refused_writes, "Writes refused because the queue was full."),
+            ("dropped_writes_total", it.dropped_writes, "Writes discarded because they expired or their client disconnected."),
             ("connections", it.connections, "Open connections from clients and peers."),
             ("leader_changes_total", it.leader_changes, "Leader changes that this server has seen."),
             ("reads_total", it.reads, "Reads handled as the leader."),

@@ -16,6 +16,8 @@ mod multiplex;
 mod process;
 #[path = "program/progress.rs"]
 mod progress;
+#[path = "program/slow_disk.rs"]
+mod slow_disk;
 #[cfg(feature = "etcd")]
 #[path = "program/watch.rs"]
 mod watch;

@@ -8,11 +8,13 @@
 
 // Both sides, from the bottom: wire, transport, session, link, identity.
 // The client: router, client.
-// The server: disk, machine, peer, node, then the tasks timers, listener (with requests), form (with gate) and membership.
+// The server: disk, store, machine, peer, queue, node, then the tasks timers, listener (with requests), form (with
+// gate), membership and health.
 mod client;
 mod disk;
 mod form;
 mod gate;
+mod health;
 mod identity;
 mod link;
 mod listener;
@@ -21,10 +23,12 @@ mod member;
 mod membership;
 mod node;
 mod peer;
+mod queue;
 mod requests;
 mod router;
 mod session;
 mod statistics;
+mod store;
 mod timers;
 mod transport;
 mod wire;
@@ -34,7 +38,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use client::Log;
 pub use member::{Member, Settings, StartError};
-pub use statistics::{Server, Statistics};
+pub use statistics::{Histogram, Server, Statistics};
 
 use crate::{Op, Reply};
 

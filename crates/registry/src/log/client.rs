@@ -94,6 +94,10 @@ impl Log {
                     is_sent = false;
                     (io::Error::other(wire::NO_LEADER), leader)
                 }
+                // Retrying at once would add to the load.
+                Ok(Response::Overloaded(why)) => {
+                    return Err(Refusal::Unreachable(format!("{target}: {why}")).into());
+                }
                 Ok(Response::Failed(why)) => (io::Error::other(why), None),
                 Ok(response) => {
                     self.router.redirect(Some(&target.server));
@@ -255,7 +259,7 @@ impl Registry for Log {
     }
 
     fn warnings(&self) -> Answer<'_, Vec<String>> {
-        Box::pin(async { Ok(self.router.warnings()) })
+        Box::pin(async { Ok(self.router.warnings().await) })
     }
 }
 

@@ -1,31 +1,24 @@
 //! Stores a server's log, vote and last snapshot in a crash-safe file.
 
-use std::fmt::Debug;
-use std::io;
 use std::ops::RangeBounds;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{
-    AnyError, Entry, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError,
-    Vote,
-};
+use openraft::{AnyError, Entry, LogId, Vote};
 use redb::{
     Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::Types;
+use super::health::Fsyncs;
+use super::{Types, lock};
 
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 const ABOUT: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("about");
 const FORMAT: u32 = 1;
-/// The target size of one append request, which must arrive within its timeout on a slow link.
-const APPEND_BYTES: usize = 256 << 10;
 /// redb's default of 1 GiB would keep the whole file in memory.
 const CACHE_BYTES: usize = 8 << 20;
 
@@ -33,6 +26,19 @@ const CACHE_BYTES: usize = 8 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     database: Arc<Database>,
+    fsyncs: Arc<Mutex<Fsyncs>>,
+}
+
+/// One change in a batch.
+pub(super) enum Edit {
+    Append(Entry<Types>),
+    /// Removes the entries from this index on.
+    Truncate(u64),
+    /// Removes the entries up to and including this one.
+    Purge(LogId<u64>),
+    Vote(Vote<u64>),
+    /// An encoded snapshot.
+    Snapshot(Vec<u8>),
 }
 
 /// A storage error. The engine stops the server on any such error.
@@ -44,6 +50,7 @@ impl Disk {
         let database = create(path)?;
         let disk = Self {
             database: Arc::new(database),
+            fsyncs: Arc::default(),
         };
         disk.write(|write| {
             write.open_table(LOG)?;
@@ -89,21 +96,49 @@ impl Disk {
         })
     }
 
+    /// Applies the edits atomically, with one fsync.
+    pub(super) fn commit(&self, edits: Vec<Edit>) -> Result<(), Failure> {
+        self.write(|write| {
+            let (mut log, mut about) = (write.open_table(LOG)?, write.open_table(ABOUT)?);
+            for edit in edits {
+                match edit {
+                    Edit::Append(entry) => {
+                        log.insert(entry.log_id.index, &*postcard::to_stdvec(&entry)?)?;
+                    }
+                    Edit::Truncate(from) => log.retain_in(from.., |_, _| false)?,
+                    Edit::Purge(upto) => {
+                        log.retain_in(..=upto.index, |_, _| false)?;
+                        about.insert("purged", &*postcard::to_stdvec(&upto)?)?;
+                    }
+                    Edit::Vote(vote) => {
+                        about.insert("vote", &*postcard::to_stdvec(&vote)?)?;
+                    }
+                    Edit::Snapshot(encoded) => {
+                        about.insert("snapshot", &*encoded)?;
+                    }
+                }
+            }
+            Ok(())
+        })
+    }
+
+    pub(super) fn fsyncs(&self) -> MutexGuard<'_, Fsyncs> {
+        lock(&self.fsyncs)
+    }
+
     fn write(
         &self,
         change: impl FnOnce(&WriteTransaction) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let write = self.database.begin_write()?;
-        change(&write)?;
-        Ok(write.commit()?)
+        let began = self.fsyncs().begin();
+        let written = change(&write).and_then(|()| Ok(write.commit()?));
+        self.fsyncs().end(began);
+        written
     }
 
-    /// The id of the newest entry, even if that entry was purged.
-    pub(super) fn last_or_purged(&self) -> Result<Option<LogId<u64>>, Failure> {
-        Ok(self.last()?.max(self.read("purged")?))
-    }
-
-    fn last(&self) -> Result<Option<LogId<u64>>, Failure> {
+    /// The id of the newest entry.
+    pub(super) fn last(&self) -> Result<Option<LogId<u64>>, Failure> {
         let table = self.database.begin_read()?.open_table(LOG)?;
         let Some((_, bytes)) = table.last()? else {
             return Ok(None);
@@ -114,7 +149,7 @@ impl Disk {
     }
 
     /// Reads entries until `budget` bytes are exceeded, but at least one.
-    fn entries(
+    pub(super) fn entries(
         &self,
         range: impl RangeBounds<u64>,
         mut budget: usize,
@@ -153,112 +188,4 @@ pub(super) async fn aside<T: Send + 'static>(
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|error| Err(error.into()));
     done.map_err(|error| AnyError::error(error.to_string()))
-}
-
-impl RaftLogReader<Types> for Disk {
-    async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: R,
-    ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
-        let disk = self.clone();
-        let range = (range.start_bound().cloned(), range.end_bound().cloned());
-        let read = aside(move || disk.entries(range, usize::MAX)).await;
-        Ok(read.map_err(StorageIOError::read_logs)?)
-    }
-
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry<Types>>, StorageError<u64>> {
-        let disk = self.clone();
-        let read = aside(move || disk.entries(start..end, APPEND_BYTES)).await;
-        Ok(read.map_err(StorageIOError::read_logs)?)
-    }
-}
-
-impl RaftLogStorage<Types> for Disk {
-    type LogReader = Self;
-
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, StorageError<u64>> {
-        let disk = self.clone();
-        let read = aside(move || Ok((disk.read("purged")?, disk.last()?))).await;
-        let (purged, last) = read.map_err(StorageIOError::read_logs)?;
-        Ok(LogState {
-            last_purged_log_id: purged,
-            last_log_id: last.or(purged),
-        })
-    }
-
-    async fn get_log_reader(&mut self) -> Self {
-        self.clone()
-    }
-
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
-        let (disk, vote) = (self.clone(), *vote);
-        let kept = aside(move || disk.keep("vote", &vote)).await;
-        Ok(kept.map_err(StorageIOError::write_vote)?)
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
-        let disk = self.clone();
-        let read = aside(move || disk.read("vote")).await;
-        Ok(read.map_err(StorageIOError::read_vote)?)
-    }
-
-    async fn append<I>(
-        &mut self,
-        entries: I,
-        callback: LogFlushed<Types>,
-    ) -> Result<(), StorageError<u64>>
-    where
-        I: IntoIterator<Item = Entry<Types>> + OptionalSend,
-        I::IntoIter: OptionalSend,
-    {
-        let disk = self.clone();
-        let entries: Vec<_> = entries.into_iter().collect();
-        let append = move |write: &WriteTransaction| {
-            let mut table = write.open_table(LOG)?;
-            for entry in &entries {
-                table.insert(entry.log_id.index, postcard::to_stdvec(entry)?.as_slice())?;
-            }
-            Ok(())
-        };
-        match aside(move || disk.write(append)).await {
-            Ok(()) => callback.log_io_completed(Ok(())),
-            Err(error) => {
-                callback.log_io_completed(Err(io::Error::other(error.to_string())));
-                Err(StorageIOError::write_logs(error))?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn truncate(&mut self, from: LogId<u64>) -> Result<(), StorageError<u64>> {
-        let disk = self.clone();
-        let remove = move |write: &WriteTransaction| {
-            write
-                .open_table(LOG)?
-                .retain_in(from.index.., |_, _| false)?;
-            Ok(())
-        };
-        let removed = aside(move || disk.write(remove)).await;
-        Ok(removed.map_err(StorageIOError::write_logs)?)
-    }
-
-    async fn purge(&mut self, upto: LogId<u64>) -> Result<(), StorageError<u64>> {
-        let disk = self.clone();
-        let remove = move |write: &WriteTransaction| {
-            write
-                .open_table(LOG)?
-                .retain_in(..=upto.index, |_, _| false)?;
-            let bytes = postcard::to_stdvec(&upto)?;
-            write
-                .open_table(ABOUT)?
-                .insert("purged", bytes.as_slice())?;
-            Ok(())
-        };
-        let removed = aside(move || disk.write(remove)).await;
-        Ok(removed.map_err(StorageIOError::write_logs)?)
-    }
 }

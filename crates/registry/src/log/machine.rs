@@ -7,12 +7,14 @@ use std::io::Cursor;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
-    BasicNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
+    AnyError, BasicNode, Entry, EntryPayload, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot,
     SnapshotMeta, StorageError, StorageIOError, StoredMembership,
 };
+use tokio::sync::watch;
 
 use super::Types;
 use super::disk::{Disk, aside};
+use super::store::Store;
 use crate::replica::Replica;
 use crate::{Reply, State};
 
@@ -21,15 +23,15 @@ type Meta = SnapshotMeta<u64, BasicNode>;
 /// One member's copy.
 #[derive(Clone)]
 pub(super) struct Machine {
-    disk: Disk,
+    store: Store,
     replica: Replica,
-    applied: Option<LogId<u64>>,
+    applied: watch::Sender<Option<LogId<u64>>>,
     membership: StoredMembership<u64, BasicNode>,
 }
 
 /// A state on its way to the disk.
 pub(super) struct Builder {
-    disk: Disk,
+    store: Store,
     state: State,
     meta: Meta,
 }
@@ -43,9 +45,9 @@ impl Machine {
         };
         let replica = Replica::new(state);
         Ok(Self {
-            disk,
+            store: Store::new(disk, meta.last_log_id),
             replica,
-            applied: meta.last_log_id,
+            applied: watch::Sender::new(meta.last_log_id),
             membership: meta.last_membership,
         })
     }
@@ -53,19 +55,39 @@ impl Machine {
     pub(super) fn replica(&self) -> Replica {
         self.replica.clone()
     }
+
+    pub(super) fn store(&self) -> Store {
+        self.store.clone()
+    }
+
+    /// The last applied entry. The engine's metrics lag while a later entry waits for the disk.
+    pub(super) fn applied(&self) -> watch::Receiver<Option<LogId<u64>>> {
+        self.applied.subscribe()
+    }
+
+    async fn install(&self, meta: Meta, bytes: Vec<u8>) -> Result<State, AnyError> {
+        let last = meta.last_log_id;
+        let decoded = aside(move || {
+            let state: State = postcard::from_bytes(&bytes)?;
+            Ok((state, postcard::to_stdvec(&(meta, bytes))?))
+        });
+        let (state, encoded) = decoded.await?;
+        self.store.keep_snapshot(last, encoded).await?;
+        Ok(state)
+    }
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<u64>> {
-        let (disk, state, meta) = (self.disk.clone(), self.state.clone(), self.meta.clone());
-        let kept = aside(move || {
+        let (state, meta) = (self.state.clone(), self.meta.clone());
+        let failed = |error| StorageIOError::write_snapshot(None, error);
+        let encoded = aside(move || {
             let snapshot = (meta, postcard::to_stdvec(&state)?);
-            disk.keep("snapshot", &snapshot)?;
-            Ok(snapshot)
+            Ok((postcard::to_stdvec(&snapshot)?, snapshot))
         });
-        let (meta, bytes) = kept
-            .await
-            .map_err(|e| StorageIOError::write_snapshot(None, e))?;
+        let (encoded, (meta, bytes)) = encoded.await.map_err(failed)?;
+        let kept = self.store.keep_snapshot(meta.last_log_id, encoded).await;
+        kept.map_err(failed)?;
         Ok(Snapshot {
             meta,
             snapshot: Box::new(Cursor::new(bytes)),
@@ -79,7 +101,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn applied_state(
         &mut self,
     ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>), StorageError<u64>> {
-        Ok((self.applied, self.membership.clone()))
+        Ok((*self.applied.borrow(), self.membership.clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Reply>, StorageError<u64>>
@@ -89,7 +111,8 @@ impl RaftStateMachine<Types> for Machine {
     {
         let mut replies = Vec::new();
         for entry in entries {
-            self.applied = Some(entry.log_id);
+            let flushed = self.store.flushed(entry.log_id.index).await;
+            flushed.map_err(StorageIOError::write_logs)?;
             replies.push(match entry.payload {
                 EntryPayload::Normal(op) => self.replica.apply(&op),
                 EntryPayload::Blank => Reply::Written(self.replica.revision()),
@@ -98,21 +121,21 @@ impl RaftStateMachine<Types> for Machine {
                     Reply::Written(self.replica.revision())
                 }
             });
+            self.applied.send_replace(Some(entry.log_id));
         }
         Ok(replies)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        let at = self
-            .applied
-            .map_or_else(|| "0".to_owned(), |id| id.to_string());
+        let applied = *self.applied.borrow();
+        let at = applied.map_or_else(|| "0".to_owned(), |id| id.to_string());
         let meta = Meta {
-            last_log_id: self.applied,
+            last_log_id: applied,
             last_membership: self.membership.clone(),
             snapshot_id: at,
         };
         Builder {
-            disk: self.disk.clone(),
+            store: self.store.clone(),
             state: self.replica.state(),
             meta,
         }
@@ -129,23 +152,18 @@ impl RaftStateMachine<Types> for Machine {
         meta: &Meta,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError<u64>> {
-        let (disk, kept) = (self.disk.clone(), (meta.clone(), snapshot.into_inner()));
-        let installed = aside(move || {
-            let state: State = postcard::from_bytes(&kept.1)?;
-            disk.keep("snapshot", &kept)?;
-            Ok(state)
-        });
-        let state = installed
-            .await
-            .map_err(|e| StorageIOError::write_snapshot(None, e))?;
+        let installed = self.install(meta.clone(), snapshot.into_inner()).await;
+        // The engine's main loop is waiting for this snapshot in `Store::purge`.
+        let installed = installed.inspect_err(|error| self.store.fail(error.clone()));
+        let state = installed.map_err(|e| StorageIOError::write_snapshot(None, e))?;
         self.replica.replace(state);
-        self.applied = meta.last_log_id;
+        self.applied.send_replace(meta.last_log_id);
         self.membership = meta.last_membership.clone();
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>, StorageError<u64>> {
-        let disk = self.disk.clone();
+        let disk = self.store.disk().clone();
         let read = aside(move || disk.read::<(Meta, Vec<u8>)>("snapshot")).await;
         let kept = read.map_err(|e| StorageIOError::read_snapshot(None, e))?;
         Ok(kept.map(|(meta, bytes)| Snapshot {

@@ -19,7 +19,7 @@ use super::node::Node;
 use super::peer::Peers;
 use super::timers::{self, Timers};
 use super::wire::Caller;
-use super::{Statistics, listener, membership, transport};
+use super::{Statistics, health, listener, membership, transport};
 use crate::Tls;
 
 const FILE: &str = "log.redb";
@@ -103,7 +103,8 @@ impl Member {
                      can read and change all groups; specify --cacert, --cert and --key"
             );
         }
-        let node = Arc::new(open(&settings.folder, settings.join, tls).await?);
+        let (node, peers) = open(&settings.folder, settings.join, tls).await?;
+        let (node, file) = (Arc::new(node), settings.folder.join(FILE));
         let formation = Formation::new(node.clone(), address, &settings.listen);
         let mut timers = Timers::new(node.clone());
         // The first tick publishes the greeting, which the first connection needs.
@@ -113,10 +114,12 @@ impl Member {
             tokio::spawn(listener::listen(socket, node.clone())),
             tokio::spawn(formation.run()),
             tokio::spawn(membership::maintain(node.clone())),
+            tokio::spawn(health::monitor(node.clone(), file.clone())),
+            tokio::spawn(peers.announce_commits(node.raft.clone())),
         ];
         Ok(Self {
             address,
-            file: settings.folder.join(FILE),
+            file,
             tasks,
             node,
         })
@@ -183,7 +186,11 @@ impl Member {
     pub async fn failed(&self) -> String {
         let mut metrics = self.node.raft.metrics();
         let ended = metrics.wait_for(|metrics| metrics.running_state.is_err());
-        match ended.await.as_deref().map(|metrics| &metrics.running_state) {
+        let ended = tokio::select! {
+            ended = ended => ended,
+            error = self.node.store.failed() => return error.to_string(),
+        };
+        match ended.as_deref().map(|metrics| &metrics.running_state) {
             Ok(Err(fatal)) => fatal.to_string(),
             Ok(Ok(_)) | Err(_) => "the consensus engine has stopped".to_owned(),
         }
@@ -213,43 +220,51 @@ impl Drop for Member {
 }
 
 /// Opens the data directory and starts the engine.
-async fn open(folder: &Path, join: Vec<String>, tls: Option<Tls>) -> Result<Node, StartError> {
+async fn open(
+    folder: &Path,
+    join: Vec<String>,
+    tls: Option<Tls>,
+) -> Result<(Node, Peers), StartError> {
     let bad_folder = |why: &dyn ToString| StartError::Folder(folder.to_owned(), why.to_string());
     fs::create_dir_all(folder).map_err(|error| bad_folder(&error))?;
     let file = folder.join(FILE);
     let opened = aside(move || {
         let (disk, id) = Disk::open(&file)?;
         let log: Option<u128> = disk.read("identity")?;
-        let recovered = disk.last_or_purged()?;
-        Ok((Machine::open(disk.clone())?, disk, id, log, recovered))
+        Ok((Machine::open(disk.clone())?, disk, id, log))
     });
-    let (machine, disk, id, log, recovered) = opened.await.map_err(|error| bad_folder(&error))?;
+    let (machine, disk, id, log) = opened.await.map_err(|error| bad_folder(&error))?;
     let caller = Caller {
         id,
         log,
         ..Caller::default()
     };
     let links = Arc::new(Links::new(tls.clone(), Some(caller)));
-    let (replica, peers) = (machine.replica(), Peers::new(links.clone(), disk.clone()));
+    let (replica, store, applied) = (machine.replica(), machine.store(), machine.applied());
+    let peers = Peers::new(links.clone(), store.clone());
     let started = async {
-        let raft = Raft::new(id, Arc::new(timers::config()), peers, disk.clone(), machine).await?;
+        let config = Arc::new(timers::config());
+        let raft = Raft::new(id, config, peers.clone(), store.clone(), machine).await?;
         // The metrics show an empty log until the engine has handled a request.
         raft.is_initialized().await.map(|_| raft)
     };
     let raft = started.await;
-    Ok(Node {
+    let node = Node {
         id,
         raft: raft.map_err(|error| StartError::Engine(error.to_string()))?,
         disk,
+        store,
+        queue: Arc::default(),
         replica,
+        applied,
         links,
         tls,
         join,
         log: log.map_or_else(OnceLock::new, OnceLock::from),
-        recovered,
         greeting: Default::default(),
         state: Default::default(),
         changing: Default::default(),
         counters: Default::default(),
-    })
+    };
+    Ok((node, peers))
 }

@@ -12,6 +12,8 @@ use tracing::{info, warn};
 
 use super::disk::{Disk, aside};
 use super::link::Links;
+use super::queue::Queue;
+use super::store::Store;
 use super::wire::{Greeting, Status};
 use super::{Types, lock};
 use crate::replica::Replica;
@@ -26,15 +28,17 @@ pub(super) struct Node {
     pub(super) id: u64,
     pub(super) raft: Raft<Types>,
     pub(super) disk: Disk,
+    pub(super) store: Store,
+    pub(super) queue: Arc<Queue>,
     pub(super) replica: Replica,
+    /// The last entry that was applied to the replica.
+    pub(super) applied: watch::Receiver<Option<LogId<u64>>>,
     pub(super) links: Arc<Links>,
     pub(super) tls: Option<Tls>,
     /// The addresses given with `--join`.
     pub(super) join: Vec<String>,
     /// The log's identity, once it is stored on this server's disk.
     pub(super) log: OnceLock<u128>,
-    /// The last entry that was on the disk at startup.
-    pub(super) recovered: Option<LogId<u64>>,
     /// The response to pings, which [`super::timers`] keeps current.
     pub(super) greeting: watch::Sender<Greeting>,
     pub(super) state: Mutex<State>,
@@ -65,6 +69,11 @@ pub(super) struct State {
     pub(super) waiting: Option<String>,
     /// Why this server must not serve its log.
     pub(super) refusal: Option<String>,
+    /// Whether this leader sends no heartbeats because its disk has stalled.
+    pub(super) is_yielding: bool,
+    /// The free space on this server's disk.
+    pub(super) free_bytes: Option<u64>,
+    pub(super) disk_warnings: Vec<String>,
     /// When each kind of warning was last logged.
     warned: BTreeMap<&'static str, Instant>,
 }

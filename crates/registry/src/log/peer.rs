@@ -11,11 +11,12 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, LogId, RaftLogReader, RaftNetwork, RaftNetworkFactory, Vote};
+use openraft::{BasicNode, LogId, Raft, RaftLogReader, RaftNetwork, RaftNetworkFactory, Vote};
+use tokio::sync::watch;
 
-use super::disk::Disk;
 use super::link::Links;
 use super::session::UNRESPONSIVE;
+use super::store::Store;
 use super::wire::{Request, Response};
 use super::{Types, lock};
 
@@ -28,7 +29,9 @@ const RETRY: Duration = Duration::from_millis(300);
 #[derive(Clone)]
 pub(super) struct Peers {
     links: Arc<Links>,
-    disk: Disk,
+    store: Store,
+    /// The index of the last commit that was not announced because it was not on this server's disk yet.
+    withheld: watch::Sender<u64>,
     /// For each server that voted for this one, the vote and the last entry of that server's log.
     ballots: Arc<Mutex<BTreeMap<u64, Ballot>>>,
 }
@@ -41,12 +44,25 @@ pub(super) struct Peer {
 }
 
 impl Peers {
-    pub(super) fn new(links: Arc<Links>, disk: Disk) -> Self {
+    pub(super) fn new(links: Arc<Links>, store: Store) -> Self {
         let ballots = Arc::default();
         Self {
             links,
-            disk,
+            store,
+            withheld: watch::Sender::new(0),
             ballots,
+        }
+    }
+
+    /// Announces withheld commits as soon as possible, so that watches on followers need not wait for a heartbeat.
+    pub(super) async fn announce_commits(self, raft: Raft<Types>) {
+        let mut withheld = self.withheld.subscribe();
+        while withheld.changed().await.is_ok() {
+            let index = *withheld.borrow_and_update();
+            if self.store.flushed(index).await.is_err() || raft.trigger().heartbeat().await.is_err()
+            {
+                return;
+            }
         }
     }
 }
@@ -93,7 +109,7 @@ impl Peer {
         }
         let ours = self
             .peers
-            .disk
+            .store
             .try_get_log_entries(theirs.index..=theirs.index);
         let ours = ours.await.unwrap_or_default();
         ours.first().is_some_and(|entry| entry.log_id == theirs)
@@ -107,11 +123,16 @@ fn unexpected(response: Response) -> Unreachable {
 impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        mut request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Fault> {
         if self.has_already(&request).await {
             return Ok(AppendEntriesResponse::Success);
+        }
+        let durable = self.peers.store.limit(request.leader_commit);
+        if let Some(commit) = request.leader_commit.filter(|it| Some(*it) != durable) {
+            self.peers.withheld.send_replace(commit.index);
+            request.leader_commit = durable;
         }
         match self.call(Request::Append(request)).await? {
             Response::Append(response) => Ok(response),

@@ -1,17 +1,19 @@
 //! Executes the requests of one connection. Start reading at [`Node::serve`].
 //!
-//! A follower forwards operations to the leader. `Elsewhere` guarantees that an operation was not executed, so once a
-//! write may have reached the leader's log, every failure is reported as `Failed`.
+//! A follower forwards operations to the leader. `Elsewhere` and `Overloaded` guarantee that an operation was not
+//! executed, so once a write may have reached the leader's log, every failure is reported as `Failed`.
 
 use std::io;
 use std::time::Duration;
 
 use openraft::error::{InstallSnapshotError, RaftError};
 use openraft::raft::AppendEntriesResponse;
+use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::node::{Node, count, leads};
+use super::queue::Slot;
 use super::transport::Stream;
 use super::wire::{self, Caller, Request, Response, differ};
 use super::{identity, lock};
@@ -26,7 +28,9 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    pub(super) async fn serve(&self, mut stream: Stream) -> io::Result<()> {
+    pub(super) async fn serve(&self, stream: Stream) -> io::Result<()> {
+        // One byte is enough to see the end of the stream without consuming a request.
+        let mut stream = BufReader::with_capacity(1, stream);
         // `None` for clients and for 0.1.0 servers.
         let mut peer: Option<Caller> = None;
         loop {
@@ -53,7 +57,7 @@ impl Node {
                     self.admit(id, address).await
                 }
                 // A request is forwarded at most once.
-                Request::Submit(op) => self.submit(op, peer.is_none()).await,
+                Request::Submit(op) => self.submit_for(&mut stream, op, peer.is_none()).await?,
                 Request::Remove(address) if self.leads() => self.remove(&address).await,
                 request @ Request::Remove(_) if peer.is_none() => self.forward(&request).await,
                 Request::Remove(_) => self.elsewhere(),
@@ -74,10 +78,18 @@ impl Node {
     async fn replicate(&self, request: Request) -> Result<Response, String> {
         match request {
             Request::Append(request) => {
+                let last = request.entries.last().map(|entry| entry.log_id);
+                let last = last.or(request.prev_log_id);
                 let response = self.raft.append_entries(request).await;
                 let response = response.map_err(|error| error.to_string())?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     lock(&self.state).leader_contact = Some(Instant::now());
+                }
+                // A heartbeat does not wait here: it refers to an entry that was acknowledged before.
+                if let Some(last) = last.filter(|_| response.is_success()) {
+                    let flushed = timeout(REQUEST_TIMEOUT, self.store.flushed(last.index)).await;
+                    let flushed = flushed.map_err(|_| "the disk has stalled")?;
+                    flushed.map_err(|error| error.to_string())?;
                 }
                 Ok(Response::Append(response))
             }
@@ -110,6 +122,35 @@ impl Node {
         Response::Elsewhere(found.map(|(target, _)| target.server.clone()))
     }
 
+    /// Like [`Self::submit`], but abandons the request when its client disconnects, as it does after a timeout.
+    async fn submit_for(
+        &self,
+        client: &mut BufReader<Stream>,
+        op: Op,
+        may_forward: bool,
+    ) -> io::Result<Response> {
+        let (is_write, mut has_started) = (matches!(op, Op::Write { .. }), false);
+        let disconnected = async {
+            if client.fill_buf().await.is_ok_and(|next| !next.is_empty()) {
+                std::future::pending::<()>().await;
+            }
+        };
+        let submitted = async {
+            has_started = true;
+            self.submit(op, may_forward).await
+        };
+        // After a pause of this server, the end of the stream may be waiting right behind the request.
+        tokio::select! {
+            biased;
+            () = disconnected => {}
+            response = submitted => return Ok(response),
+        }
+        if is_write && !has_started {
+            self.queue.count_dropped();
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+
     pub(super) async fn submit(&self, op: Op, may_forward: bool) -> Response {
         if let Err(refusal) = op.check() {
             return Response::Failed(refusal.to_string());
@@ -128,47 +169,70 @@ impl Node {
     }
 
     async fn execute(&self, op: Op) -> Response {
-        let is_read = matches!(op, Op::Read { .. });
-        count(if is_read {
-            &self.counters.reads
-        } else {
-            &self.counters.writes
-        });
-        let executed = async {
-            if is_read {
-                let confirmed = self.raft.ensure_linearizable().await;
-                confirmed.map_err(|error| error.to_string())?;
-                self.replayed().await?;
-                return Ok(self.replica.apply(&op));
+        if matches!(op, Op::Read { .. }) {
+            count(&self.counters.reads);
+            return match self.while_leading(self.read(&op)).await {
+                Ok(Some(reply)) => Response::Reply(reply),
+                Ok(None) | Err(_) => self.elsewhere(),
+            };
+        }
+        count(&self.counters.writes);
+        let slot = match self.while_leading(self.queue.enter(&op)).await {
+            Ok(Ok(slot)) => slot,
+            Ok(Err(why)) => {
+                if self.may_warn("overloaded") {
+                    warn!(event = "log_overloaded", "refused a write: {why}");
+                }
+                return Response::Overloaded(why);
             }
-            let written = self.raft.client_write(op).await;
-            written.map(|it| it.data).map_err(|error| error.to_string())
+            Err(_) => return self.elsewhere(),
         };
-        let mut greeting = self.greeting.subscribe();
-        let result = tokio::select! {
-            biased;
-            result = timeout(REQUEST_TIMEOUT, executed) => {
-                result.unwrap_or_else(|_| Err("the write was not committed in time".to_owned()))
-            }
-            _ = greeting.wait_for(|it| !leads(it)) => Err("the leader lost its quorum".to_owned()),
-        };
-        match result {
-            Ok(reply) => Response::Reply(reply),
-            Err(_) if is_read => self.elsewhere(),
+        match self.while_leading(self.write(op, slot)).await {
+            Ok(Ok(reply)) => Response::Reply(reply),
             // Another server may have the entry and become the leader.
-            Err(why) => Response::Failed(why),
+            Ok(Err(why)) | Err(why) => Response::Failed(why),
         }
     }
 
-    /// Waits until the state contains every write that this server may have acknowledged before it restarted.
-    ///
-    /// A restarted leader resumes its term with the state of its last snapshot and without its commit index, so
-    /// openraft's read barrier passes too early. Log ids are ordered by term first: if the recovered entry was
-    /// truncated, any entry of a later leader ends the wait.
-    async fn replayed(&self) -> Result<(), String> {
-        let mut metrics = self.raft.metrics();
-        let replayed = metrics.wait_for(|it| it.last_applied >= self.recovered);
-        replayed.await.map(drop).map_err(|error| error.to_string())
+    async fn while_leading<T>(&self, step: impl Future<Output = T>) -> Result<T, String> {
+        let mut greeting = self.greeting.subscribe();
+        tokio::select! {
+            biased;
+            result = timeout(REQUEST_TIMEOUT, step) => {
+                result.map_err(|_| "the write was not committed in time".to_owned())
+            }
+            _ = greeting.wait_for(|it| !leads(it)) => Err("the leader lost its quorum".to_owned()),
+        }
+    }
+
+    /// Returns `None` unless a quorum confirms that this server leads.
+    async fn read(&self, op: &Op) -> Option<Reply> {
+        // The confirmation would count as a heartbeat.
+        if lock(&self.state).is_yielding {
+            return None;
+        }
+        let (barrier, _) = self.raft.get_read_log_id().await.ok()?;
+        // No server has applied an entry that is not on the leader's disk, so the read need not wait for one.
+        let (barrier, mut applied) = (self.store.limit(barrier), self.applied.clone());
+        applied.wait_for(|it| *it >= barrier).await.ok()?;
+        Some(self.replica.apply(op))
+    }
+
+    async fn write(&self, op: Op, slot: Slot) -> Result<Reply, String> {
+        let mut roles = self.raft.server_metrics();
+        let vote = roles.borrow().vote;
+        let proposed = self.raft.client_write_ff(op).await;
+        let written = proposed.map_err(|error| error.to_string())?;
+        // The entry occupies the queue even if its request is abandoned.
+        let outcome = tokio::spawn(async move {
+            let _slot = slot;
+            tokio::select! {
+                biased;
+                Ok(written) = written => written.map(|it| it.data).map_err(|error| error.to_string()),
+                _ = roles.wait_for(|it| it.vote != vote) => Err("the leader changed".to_owned()),
+            }
+        });
+        outcome.await.map_err(|error| error.to_string())?
     }
 
     async fn forward(&self, request: &Request) -> Response {
@@ -201,7 +265,12 @@ impl Node {
     }
 
     /// Streams events from this server's copy of the state, for as long as the server is in contact with a quorum.
-    async fn watch(&self, mut stream: Stream, prefix: Key, after: Revision) -> io::Result<()> {
+    async fn watch(
+        &self,
+        mut stream: BufReader<Stream>,
+        prefix: Key,
+        after: Revision,
+    ) -> io::Result<()> {
         // Once this copy has caught up with a linearizable read, it contains all that the client has seen.
         let is_current = match self.submit(identity::read(), true).await {
             Response::Reply(Reply::Entries { revision, .. }) => {

@@ -2,6 +2,7 @@
 //!
 //! A server is eligible if it is responsive, is ready, and belongs to the log that [`Pinning`] has settled on.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -19,6 +20,8 @@ use crate::{Identity, Refusal, Tls};
 const RECHECK: Duration = Duration::from_millis(100);
 /// How long a request may continue after its session's control connection was closed.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
+/// How long a request for warnings waits for connections.
+const FIRST_CONTACT: Duration = Duration::from_secs(1);
 
 pub(super) struct Router {
     pub(super) addresses: Vec<String>,
@@ -59,9 +62,33 @@ impl Router {
         let _ = timeout(RECHECK, self.links.subscribe().changed()).await;
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
-        let _ = self.choose();
-        lock(&self.state).pinning.warnings()
+    /// The warnings about the addresses, and those that the servers report about their disks.
+    pub(super) async fn warnings(&self) -> Vec<String> {
+        // Members ask when they start, and then only once a minute.
+        let connected = async {
+            while matches!(self.choose(), Err(Refusal::Unreachable(_)))
+                || self
+                    .addresses
+                    .iter()
+                    .any(|it| self.links.views().is_connecting(it))
+            {
+                self.changed().await;
+            }
+        };
+        let _ = timeout(FIRST_CONTACT, connected).await;
+        let (state, views) = (lock(&self.state), self.links.views());
+        let mut warnings = state.pinning.warnings();
+        let mut seen = BTreeSet::new();
+        for (target, contact) in state.admitted(&views) {
+            if let Some(status) = contact
+                .status()
+                .filter(|_| seen.insert(contact.greeting.id))
+            {
+                let reported = status.disk.warnings.iter();
+                warnings.extend(reported.map(|warning| format!("{target}: {warning}")));
+            }
+        }
+        warnings
     }
 
     /// Whether a name has not had its first lookup result yet.

@@ -2,7 +2,9 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use super::lock;
 use super::node::Node;
 use super::wire::{Listed, Status};
 use crate::{Identity, Revision};
@@ -62,6 +64,59 @@ pub struct Statistics {
     pub forwarded_requests: u64,
     /// Reads and writes that it declined, or whose outcome is unknown.
     pub failed_requests: u64,
+    /// How long it took to write and fsync each batch.
+    pub fsyncs: Histogram,
+    /// The free space on the file system of its data directory, if known.
+    pub disk_free_bytes: Option<u64>,
+    /// Writes that it has accepted as the leader and not completed yet.
+    pub queued_writes: u64,
+    /// The size of those writes.
+    pub queued_bytes: u64,
+    /// Writes that it refused because the queue was full.
+    pub refused_writes: u64,
+    /// Writes that it discarded unexecuted because they had expired, their client had disconnected, or it had
+    /// stopped leading.
+    pub dropped_writes: u64,
+    /// Problems with its disk that an operator should fix, each with the remedy.
+    pub warnings: Vec<String>,
+}
+
+/// A distribution of durations.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Histogram {
+    /// Element `n` counts the durations of at most 2^n ms.
+    buckets: [u64; 14],
+    count: u64,
+    sum: Duration,
+}
+
+impl Histogram {
+    /// Returns ascending upper bounds, each with the number of durations that do not exceed it.
+    pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> {
+        Self::bounds().zip(self.buckets)
+    }
+
+    /// Returns the number of durations.
+    pub const fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// Returns the sum of all durations.
+    pub const fn sum(&self) -> Duration {
+        self.sum
+    }
+
+    pub(super) fn record(&mut self, duration: Duration) {
+        for (bucket, bound) in self.buckets.iter_mut().zip(Self::bounds()) {
+            *bucket += u64::from(duration <= bound);
+        }
+        self.count += 1;
+        self.sum += duration;
+    }
+
+    fn bounds() -> impl Iterator<Item = Duration> {
+        (0..u64::BITS).map(|exponent| Duration::from_millis(1 << exponent))
+    }
 }
 
 pub(super) fn servers(status: &Status) -> Vec<Server> {
@@ -82,6 +137,8 @@ impl Statistics {
         let metrics = node.raft.metrics().borrow().clone();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let end = metrics.last_log_index.map_or(0, |index| index + 1);
+        let (queue, fsyncs) = (node.queue.counts(), node.disk.fsyncs().histogram.clone());
+        let disk_free_bytes = lock(&node.state).free_bytes;
         Self {
             identity: status.log.map(Identity),
             is_ready: status.is_ready && status.log.is_some(),
@@ -101,6 +158,13 @@ impl Statistics {
             writes: read(&counters.writes),
             forwarded_requests: read(&counters.forwarded),
             failed_requests: read(&counters.failed),
+            fsyncs,
+            disk_free_bytes,
+            queued_writes: queue.writes as u64,
+            queued_bytes: queue.bytes as u64,
+            refused_writes: queue.refused,
+            dropped_writes: queue.dropped,
+            warnings: status.disk.warnings,
         }
     }
 }

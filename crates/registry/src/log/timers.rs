@@ -10,9 +10,8 @@ use openraft::{Config, LogId, SnapshotPolicy};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::disk::aside;
 use super::node::{Membership, Node, contains, count, is_quorum, voters};
-use super::wire::{Caller, Greeting, Listed, Status, differ};
+use super::wire::{Caller, DiskStatus, Greeting, Listed, Status, differ};
 use super::{identity, lock};
 
 const TICK: Duration = Duration::from_millis(50);
@@ -41,7 +40,7 @@ pub(super) fn config() -> Config {
         election_timeout_min: LEASE_MS - 1,
         election_timeout_max: LEASE_MS,
         install_snapshot_timeout: 30_000,
-        max_payload_entries: 512,
+        max_payload_entries: 2048,
         snapshot_max_chunk_size: 1 << 20,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(5000),
         max_in_snapshot_log_to_keep: 1000,
@@ -100,7 +99,7 @@ impl Timers {
         let mut addresses = [&node.join[..], &lock(&node.state).claimants].concat();
         addresses.extend(membership.nodes().map(|(_, it)| it.addr.clone()));
         node.links.maintain(&addresses);
-        let status = self.status(&membership, leader).await;
+        let status = self.status(&membership, leader);
         if leader == Some(node.id) {
             self.heartbeat(&membership);
         } else {
@@ -115,13 +114,28 @@ impl Timers {
         // A leader that was removed or has no quorum stays silent, so that its followers may vote for another.
         let may_lead =
             contains(membership, node.id) && is_quorum(membership, |id| node.is_reachable(id));
-        if may_lead && now >= self.next_heartbeat {
+        let is_yielding = self.should_yield(membership);
+        lock(&node.state).is_yielding = is_yielding;
+        if may_lead && !is_yielding && now >= self.next_heartbeat {
             self.next_heartbeat = now + HEARTBEAT;
             let raft = node.raft.clone();
             // Unlike openraft's heartbeat, this one does not queue behind replication, and it reports the result.
             let heartbeat = async move { raft.get_read_log_id().await.ok().map(|_| now) };
             self.heartbeats.spawn(heartbeat);
         }
+    }
+
+    /// Whether this leader's disk has stalled while a quorum of other servers could work without it.
+    ///
+    /// Heartbeats do not wait for the disk, so a leader whose disk hangs would otherwise never be replaced.
+    fn should_yield(&self, membership: &Membership) -> bool {
+        let node = &self.node;
+        let is_stalled = node.disk.fsyncs().is_stalled();
+        let is_healthy = |id| {
+            let contact = node.links.find(id).filter(|_| id != node.id);
+            contact.is_some_and(|it| it.status().is_none_or(|it| !it.disk.was_stalled))
+        };
+        is_stalled && is_quorum(membership, is_healthy)
     }
 
     /// Starts an election only if a quorum would grant its vote (pre-vote), so that a server that was partitioned or
@@ -160,15 +174,16 @@ impl Timers {
         let _ = node.raft.trigger().elect().await;
     }
 
-    async fn status(&self, membership: &Membership, leader: Option<u64>) -> Status {
+    fn status(&self, membership: &Membership, leader: Option<u64>) -> Status {
         let node = &self.node;
         let within = |at: Option<Instant>, limit| at.is_some_and(|at| at.elapsed() < limit);
-        let (contact, refusal, waiting) = {
+        let (contact, refusal, waiting, warnings) = {
             let state = lock(&node.state);
             (
                 state.leader_contact,
                 state.refusal.clone(),
                 state.waiting.clone(),
+                state.disk_warnings.clone(),
             )
         };
         let (has_live_leader, has_quorum) = if leader == Some(node.id) {
@@ -178,16 +193,19 @@ impl Timers {
         } else {
             let leader = leader.and_then(|id| node.links.find(id));
             let is_connected = within(contact, ELECTION) && leader.is_some_and(|it| it.is_ready());
-            (within(contact, SUSPICION), is_connected)
+            // A follower whose disk has stalled applies nothing, so its watches would fall behind.
+            let is_current = !node.disk.fsyncs().is_stalled();
+            (within(contact, SUSPICION), is_connected && is_current)
         };
-        let is_running = node.raft.metrics().borrow().running_state.is_ok();
+        let is_running =
+            node.raft.metrics().borrow().running_state.is_ok() && !node.store.has_failed();
         let may_serve = is_running && refusal.is_none() && contains(membership, node.id);
         let last_entry = if has_live_leader {
             None
         } else {
-            let disk = node.disk.clone();
-            aside(move || disk.last_or_purged()).await.ok().flatten()
+            node.raft.data_metrics().borrow().last_log
         };
+        let was_stalled = node.disk.fsyncs().was_stalled();
         Status {
             // Clients would otherwise refuse to work with the remaining servers.
             log: node.log().filter(|_| refusal.is_none()),
@@ -199,6 +217,10 @@ impl Timers {
             servers: self.servers(membership),
             named: self.named(),
             problem: refusal.or(waiting),
+            disk: Box::new(DiskStatus {
+                was_stalled,
+                warnings,
+            }),
         }
     }
 

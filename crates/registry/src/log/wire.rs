@@ -2,7 +2,7 @@
 //!
 //! Both sides begin with [`HELLO`]. Version 0.1.0 closes the connection on any other version and on an unknown
 //! request, but ignores bytes after a message. [`Caller`] and [`Status`] therefore travel as trailers of the
-//! greeting, and a missing trailer identifies a 0.1.0 peer.
+//! greeting, and a missing trailer identifies a 0.1.0 peer. Bytes after a trailer are ignored too.
 
 use std::io;
 
@@ -74,6 +74,9 @@ pub(super) enum Response {
     Removed,
     /// The removal was not executed, and repeating it will not help.
     Rejected(String),
+    /// The leader did not execute the write. Travels as `Elsewhere` with a trailer, so older clients retry it.
+    #[serde(skip)]
+    Overloaded(String),
 }
 
 /// A server's description of itself.
@@ -108,6 +111,16 @@ pub(super) struct Status {
     pub(super) named: Vec<u64>,
     /// Why it is not part of a working log, with the remedy.
     pub(super) problem: Option<String>,
+    #[serde(skip)]
+    pub(super) disk: Box<DiskStatus>,
+}
+
+/// The trailer of a [`Status`]. Older servers send none.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct DiskStatus {
+    /// Whether the current or the previous fsync has stalled.
+    pub(super) was_stalled: bool,
+    pub(super) warnings: Vec<String>,
 }
 
 /// A member of the log, as one server sees it.
@@ -131,6 +144,10 @@ pub(super) struct Caller {
 
 /// A request or a response.
 pub(super) trait Message: Serialize + DeserializeOwned {
+    /// The message that precedes the trailer.
+    fn body(&self) -> &Self {
+        self
+    }
     fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>>;
     fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()>;
 }
@@ -152,18 +169,35 @@ impl Message for Request {
 }
 
 impl Message for Response {
+    fn body(&self) -> &Self {
+        static ELSEWHERE: Response = Response::Elsewhere(None);
+        match self {
+            Self::Overloaded(_) => &ELSEWHERE,
+            _ => self,
+        }
+    }
+
     fn write_trailer(&self, frame: Vec<u8>) -> postcard::Result<Vec<u8>> {
         match self {
             Self::Greeted(Greeting {
                 status: Some(it), ..
-            }) => postcard::to_extend(it, frame),
+            }) => postcard::to_extend(&(it, &it.disk), frame),
+            Self::Overloaded(why) => postcard::to_extend(why, frame),
             _ => Ok(frame),
         }
     }
 
     fn read_trailer(&mut self, trailer: &[u8]) -> postcard::Result<()> {
-        if let Self::Greeted(greeting) = self {
-            greeting.status = Some(postcard::from_bytes(trailer)?);
+        match self {
+            Self::Greeted(greeting) => {
+                let (mut status, rest) = postcard::take_from_bytes::<Status>(trailer)?;
+                if !rest.is_empty() {
+                    status.disk = postcard::from_bytes(rest)?;
+                }
+                greeting.status = Some(status);
+            }
+            Self::Elsewhere(_) => *self = Self::Overloaded(postcard::from_bytes(trailer)?),
+            _ => {}
         }
         Ok(())
     }
@@ -173,7 +207,7 @@ impl Response {
     /// The error for a response that does not fit its request.
     pub(super) fn into_error(self) -> io::Error {
         io::Error::other(match self {
-            Self::Failed(why) | Self::Rejected(why) => why,
+            Self::Failed(why) | Self::Rejected(why) | Self::Overloaded(why) => why,
             Self::Elsewhere(_) => NO_LEADER.to_owned(),
             _ => "unexpected response".to_owned(),
         })
@@ -213,7 +247,7 @@ pub(super) fn invalid(why: impl ToString) -> io::Error {
 }
 
 pub(super) fn encode(message: &impl Message) -> io::Result<Vec<u8>> {
-    let frame = postcard::to_extend(message, vec![0; 4]);
+    let frame = postcard::to_extend(message.body(), vec![0; 4]);
     let frame = frame.and_then(|frame| message.write_trailer(frame));
     let mut frame = frame.map_err(io::Error::other)?;
     let length = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
