@@ -6,31 +6,67 @@
 
 use std::collections::BTreeMap;
 
-use super::plan::{Assignments, Candidate, Eligibility, Weights, plan};
+use super::plan::{Assignments, Candidate, Eligibility, Weights};
 use super::record::Name;
 
 /// For each resource, the members that have released it because its work kept failing, earliest first.
 pub(crate) type Released<'a> = BTreeMap<&'a Name, Vec<&'a Name>>;
 
-/// Computes the next plan as [`plan`] does. However, a resource is not given to a member on which its work
+/// [`plan`](super::plan::plan) or [`adopt`](super::plan::adopt).
+pub(crate) type Balance = fn(&[Candidate], &Weights, &Assignments) -> Assignments;
+
+/// Computes the next plan as `balance` does. However, a resource is not given to a member on which its work
 /// kept failing, unless no other member can take the resource.
 pub(crate) fn plan_around(
+    balance: Balance,
     candidates: &[Candidate],
     weights: &Weights,
     current: &Assignments,
     released: &Released<'_>,
 ) -> Assignments {
-    let mut placing = Placing::new(candidates, weights, released);
+    // A step balances the nominal owners, but cannot make the moves that failures or limits forbid, so the
+    // next step may try others. Accepting only improvements ends at a plan that the next call keeps.
+    let placing = Placing::new(candidates, weights, released);
+    let (mut best, mut lowest) = (current.clone(), placing.cost(current));
+    loop {
+        let next = step(placing.clone(), balance, candidates, &best);
+        let cost = placing.cost(&next);
+        if cost >= lowest {
+            return best;
+        }
+        (best, lowest) = (next, cost);
+    }
+}
+
+/// What is wrong with a plan, most important first.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Cost {
+    /// Assignments of unknown resources, to unknown members, or beyond a member's limit.
+    invalid: usize,
+    unassigned: usize,
+    /// Resources on members that are drained or leaving.
+    on_departing: usize,
+    /// Resources on members that have released them.
+    on_failing: usize,
+    /// The sum of the squared nominal loads, each divided by its member's share.
+    imbalance: u128,
+}
+
+/// Proposes the plan that follows `current`.
+fn step(
+    mut placing: Placing<'_>,
+    balance: Balance,
+    candidates: &[Candidate],
+    current: &Assignments,
+) -> Assignments {
+    let (weights, released) = (placing.weights, placing.released);
     let mut nominal = current.clone();
-    for (&name, members) in released {
-        if let Some(&first) = members
-            .iter()
-            .find(|to| placing.eligibility(to) == Eligibility::Open)
-        {
+    for &name in released.keys() {
+        if let Some(first) = placing.first_to_release(name) {
             nominal.insert(name.clone(), first.clone());
         }
     }
-    let balanced = plan(candidates, weights, &nominal);
+    let balanced = balance(candidates, weights, &nominal);
     // Members may reach their resource limits, so assign the resources in order of priority. First, resources
     // that have already moved off a failing member keep their new owner. Next, resources that need not move
     // keep their current owner.
@@ -53,12 +89,19 @@ pub(crate) fn plan_around(
         }
     }
     // Assign resources that have an owner before new ones. If an owned resource were left out of the plan,
-    // its work would keep running, and its owner could exceed its resource limit.
-    for has_owner in [true, false] {
-        let names = weights
-            .keys()
-            .filter(|name| current.contains_key(*name) == has_owner);
-        for name in names.clone() {
+    // its work would keep running, and its owner could exceed its resource limit. Resources of open members
+    // come first, because only their places can be given to other resources.
+    let mut by_priority: [Vec<&Name>; 3] = Default::default();
+    for name in weights.keys() {
+        let priority = match current.get(name).map(|owner| placing.eligibility(owner)) {
+            Some(Eligibility::Open) => 0,
+            Some(_) => 1,
+            None => 2,
+        };
+        by_priority[priority].push(name);
+    }
+    for names in by_priority {
+        for &name in &names {
             if let Some(to) = balanced
                 .get(name)
                 .filter(|to| placing.eligibility(to) == Eligibility::Open)
@@ -82,6 +125,7 @@ struct Load {
     free: u64,
 }
 
+#[derive(Clone)]
 struct Placing<'a> {
     weights: &'a Weights,
     released: &'a Released<'a>,
@@ -129,6 +173,44 @@ impl<'a> Placing<'a> {
         self.loads
             .get(member)
             .map_or(Eligibility::Out, |load| load.eligibility)
+    }
+
+    /// The member whose load the resource counts as, wherever it runs.
+    fn first_to_release(&self, name: &Name) -> Option<&'a Name> {
+        let mut members = self.released.get(name)?.iter().copied();
+        members.find(|member| self.eligibility(member) == Eligibility::Open)
+    }
+
+    /// Rates a plan. Must be called before any resource is placed.
+    fn cost(&self, plan: &Assignments) -> Cost {
+        let mut cost = Cost {
+            unassigned: self.weights.len(),
+            ..Cost::default()
+        };
+        let mut counts: BTreeMap<&Name, u64> = BTreeMap::new();
+        let mut nominal: BTreeMap<&Name, u128> = BTreeMap::new();
+        for (name, owner) in plan {
+            let (Some(&weight), Some(load)) = (self.weights.get(name), self.loads.get(owner))
+            else {
+                cost.invalid += 1;
+                continue;
+            };
+            let count = counts.entry(owner).or_default();
+            *count += 1;
+            cost.invalid += usize::from(*count > load.free);
+            cost.unassigned -= 1;
+            cost.on_departing += usize::from(load.eligibility == Eligibility::Out);
+            cost.on_failing += usize::from(self.has_released(name, owner));
+            let charged = self.first_to_release(name).unwrap_or(owner);
+            *nominal.entry(charged).or_default() += u128::from(weight.max(1));
+        }
+        for (member, load) in nominal {
+            // The scale keeps the quotient from rounding to zero for large shares.
+            let square = (load * load).saturating_mul(1 << u32::BITS);
+            let term = square / u128::from(self.loads[member].share);
+            cost.imbalance = cost.imbalance.saturating_add(term);
+        }
+        cost
     }
 
     fn has_released(&self, name: &Name, member: &Name) -> bool {
@@ -193,6 +275,24 @@ impl<'a> Placing<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::plan::{adopt, plan};
+
+    #[test]
+    fn without_balancing_only_the_failing_resource_moves_to_a_new_member() {
+        let candidates = ["ann", "ben"].map(|name| Candidate {
+            name: name.into(),
+            share: 1,
+            most: None,
+            door: Eligibility::Open,
+        });
+        let weights: Weights = (0..6).map(|at| (format!("r{at}").into(), 1)).collect();
+        let mut current = plan(&candidates[..1], &weights, &Assignments::new());
+        let failing = Name::from("r0");
+        let released = Released::from([(&failing, vec![&candidates[0].name])]);
+        let next = plan_around(adopt, &candidates, &weights, &current, &released);
+        current.insert(failing, "ben".into());
+        assert_eq!(next, current);
+    }
 
     /// Checks 2,000 random combinations of resources, resource limits and failures.
     #[test]
@@ -224,7 +324,7 @@ mod tests {
                         .map(|candidate| (name, vec![&candidate.name])),
                 );
             }
-            let next = plan_around(&candidates, &weights, &current, &released);
+            let next = plan_around(plan, &candidates, &weights, &current, &released);
             let most = |candidate: &Candidate| candidate.most.unwrap() as usize;
             let count =
                 |candidate: &Candidate| next.values().filter(|to| **to == candidate.name).count();

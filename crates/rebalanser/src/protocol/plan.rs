@@ -4,6 +4,11 @@
 //! up or down, and no equally even plan moves fewer resources. Otherwise, unowned resources go to
 //! the least loaded member, heaviest first. Single resources then move from the most loaded to the
 //! least loaded member, until no member is more than 5 % above its share or no move helps.
+//!
+//! Planning again from a plan never changes it.
+
+#[cfg(test)]
+mod stability;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +60,9 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
         planner.even_out();
     } else {
         planner.place_by_weight();
-        planner.level();
+        // A pass sets members aside that its later moves may make worth another look. Only a pass that
+        // moves nothing shows that the next plan, which starts with the same pass, moves nothing either.
+        while planner.level() {}
     }
     planner.shares(candidates, current)
 }
@@ -68,6 +75,11 @@ pub fn adopt(candidates: &[Candidate], weights: &Weights, current: &Assignments)
         planner.place_by_weight();
     }
     planner.shares(candidates, current)
+}
+
+/// A load divided by a share. The scale exceeds every share, so any change of the load changes the result.
+fn pressure(load: u64, share: u64) -> u128 {
+    (u128::from(load) << u32::BITS) / u128::from(share.max(1))
 }
 
 struct Item<'a> {
@@ -210,12 +222,11 @@ impl<'a> Planner<'a> {
         self.most[self.open[at]]
     }
 
-    /// A candidate's load divided by its share, in millionths.
-    fn pressure(&self, candidate: usize) -> u64 {
-        self.load[candidate].saturating_mul(1_000_000) / self.share[candidate]
+    fn pressure(&self, candidate: usize) -> u128 {
+        pressure(self.load[candidate], self.share[candidate])
     }
 
-    fn by_pressure(&self) -> BTreeSet<(u64, usize)> {
+    fn by_pressure(&self) -> BTreeSet<(u128, usize)> {
         let open = self.open.iter();
         open.map(|&candidate| (self.pressure(candidate), candidate))
             .collect()
@@ -240,34 +251,38 @@ impl<'a> Planner<'a> {
     }
 
     /// Moves single resources from the most to the least loaded candidate, as long as some candidate is more
-    /// than 5 % above its share of the load.
-    fn level(&mut self) {
+    /// than 5 % above its share of the load. Returns whether any resource moved.
+    ///
+    /// Each move leaves both candidates below the higher of their earlier pressures, so moves cannot cycle.
+    fn level(&mut self) -> bool {
         let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
         let (mut shares, mut load) = (total(&self.share), total(&self.load));
         let mut candidates = self.by_pressure();
         // `stuck` holds the overloaded candidates that no move can help, such as one with a single very heavy
         // resource. They are left out, and the other candidates are balanced among themselves.
         let mut stuck = BTreeSet::new();
-        for _ in 0..self.items.len() + self.open.len() {
-            let enough = load.saturating_mul(1_050_000) / shares.max(1);
+        let mut has_moved = false;
+        loop {
+            let enough = pressure(load.saturating_mul(105), shares.max(1) * 100);
             let mut loaded = candidates
                 .iter()
                 .rev()
                 .take_while(|(high, _)| *high > enough);
             let Some(&(high, from)) = loaded.find(|(_, candidate)| !stuck.contains(candidate))
             else {
-                return;
+                return has_moved;
             };
-            let free =
-                |&&(_, candidate): &&(u64, usize)| self.has[candidate].len() < self.most[candidate];
+            let free = |&&(_, candidate): &&(u128, usize)| {
+                self.has[candidate].len() < self.most[candidate]
+            };
             let Some(&(low, to)) = candidates.iter().find(free).filter(|(_, to)| *to != from)
             else {
-                return;
+                return has_moved;
             };
             let Some(at) = self.best_move(from, to, high) else {
                 stuck.insert(from);
                 shares -= self.share[from];
-                load -= self.load[from];
+                load = load.saturating_sub(self.load[from]);
                 continue;
             };
             candidates.remove(&(high, from));
@@ -275,6 +290,7 @@ impl<'a> Planner<'a> {
             let item = self.has[from].remove(at);
             self.load[from] -= self.items[item].weight;
             self.give(item, to);
+            has_moved = true;
             candidates.insert((self.pressure(from), from));
             candidates.insert((self.pressure(to), to));
         }
@@ -282,17 +298,17 @@ impl<'a> Planner<'a> {
 
     /// Picks the resource to move from `from` to `to`, as an index into `has[from]`. The best move leaves the
     /// two candidates most evenly loaded. A move must keep the `pressure` of `to` below `high`.
-    fn best_move(&self, from: usize, to: usize, high: u64) -> Option<usize> {
+    fn best_move(&self, from: usize, to: usize, high: u128) -> Option<usize> {
         let after = |item: usize| {
             let load = self.load[to] + self.items[item].weight;
-            load.saturating_mul(1_000_000) / self.share[to]
+            pressure(load, self.share[to])
         };
         let items = self.has[from].iter().enumerate();
         items
             .filter(|(_, item)| after(**item) < high)
             .max_by_key(|(at, item)| {
                 let left = self.load[from] - self.items[**item].weight;
-                let left = left.saturating_mul(1_000_000) / self.share[from];
+                let left = pressure(left, self.share[from]);
                 (std::cmp::Reverse(left.max(after(**item))), *at)
             })
             .map(|(at, _)| at)

@@ -122,10 +122,10 @@ impl View {
             .keys()
             .filter(|name| weights.contains_key(*name));
         let released: Released<'_> = failing.map(|name| (name, self.released_by(name))).collect();
+        let balance = if balances { plan } else { adopt };
         match released.is_empty() {
-            true if balances => plan(candidates, &weights, &current),
-            true => adopt(candidates, &weights, &current),
-            false => plan_around(candidates, &weights, &current, &released),
+            true => balance(candidates, &weights, &current),
+            false => plan_around(balance, candidates, &weights, &current, &released),
         }
     }
 
