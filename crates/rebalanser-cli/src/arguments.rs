@@ -1,6 +1,7 @@
 //! The command line and its help texts.
 
 use std::ffi::OsString;
+use std::ops::Deref;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -40,6 +41,25 @@ pub(crate) enum LogFormat {
 /// A group and its registry.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Location {
+    /// The group's name.
+    #[arg(long, short, value_name = "NAME", env = "REBALANSER_GROUP")]
+    pub(crate) group: String,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Deref for Location {
+    type Target = Connection;
+
+    fn deref(&self) -> &Connection {
+        &self.connection
+    }
+}
+
+/// A registry and the TLS files for it.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Connection {
     /// The registry's URL: postgres://USER@HOST/DATABASE, log://HOST:PORT,… (see `rebalanser serve`),
     /// etcd://… or zookeeper://…; use logs://… or etcds://… for TLS
     #[arg(
@@ -50,10 +70,6 @@ pub(crate) struct Location {
         default_value = "log://127.0.0.1:7440"
     )]
     pub(crate) registry: String,
-
-    /// The group's name.
-    #[arg(long, short, value_name = "NAME", env = "REBALANSER_GROUP")]
-    pub(crate) group: String,
 
     /// CA certificate (PEM) that verifies the servers, for TLS [env: ETCDCTL_CACERT] [default: the
     /// system's trust store]
@@ -69,7 +85,7 @@ pub(crate) struct Location {
     pub(crate) key: Option<PathBuf>,
 }
 
-impl Location {
+impl Connection {
     /// The TLS files. The variables of `etcdctl` apply only to URLs with TLS.
     pub(crate) fn tls(&self) -> Tls {
         let is_tls = ["etcds://", "https://"]
@@ -121,6 +137,28 @@ pub(crate) enum Command {
     Drain(Drain),
     #[command(flatten)]
     Operate(Operate),
+    /// List the groups in the registry
+    Groups(Connection),
+    /// Delete a group that has no live members, with its resources and settings
+    DeleteGroup {
+        #[command(flatten)]
+        connection: Connection,
+        /// The group's name; REBALANSER_GROUP is not used
+        name: String,
+    },
+    /// Save the resources, settings and largest fencing token of all groups in a file
+    Backup(BackupFile),
+    /// Add the groups in a backup to the registry, and raise their fencing tokens
+    ///
+    /// Resources and settings that exist are kept. Work that is running in these groups restarts
+    /// with larger tokens. An interrupted restore can be repeated.
+    Restore {
+        #[command(flatten)]
+        file: BackupFile,
+        /// Make all new tokens larger than this, in case a clock was wrong after the backup
+        #[arg(long, value_name = "TOKEN")]
+        min_token: Option<u64>,
+    },
     /// Runs a command for `run` and enforces its deadline.
     #[command(hide = true)]
     Guard {
@@ -149,9 +187,13 @@ pub(crate) enum Operate {
         #[command(flatten)]
         location: Location,
         /// Resource names, or `-` to read one name per line from standard input
-        #[arg(required = true)]
+        #[arg(required_unless_present = "lost")]
         resources: Vec<String>,
-        /// The relative load of each resource; also applies to resources that already exist
+        /// Add the resources that the registry has lost, with their weights; `status` lists them
+        #[arg(long, conflicts_with_all = ["resources", "weight"])]
+        lost: bool,
+        /// The relative load of each resource; also applies to resources that already exist. A line
+        /// that ends in ` weight=N` overrides it
         #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
         weight: Option<u32>,
     },
@@ -160,8 +202,11 @@ pub(crate) enum Operate {
         #[command(flatten)]
         location: Location,
         /// Resource names, or `-` to read one name per line from standard input
-        #[arg(required = true)]
+        #[arg(required_unless_present = "lost")]
         resources: Vec<String>,
+        /// Dismiss the resources that the registry has lost, which ends the warning about them
+        #[arg(long, conflicts_with = "resources")]
+        lost: bool,
     },
     /// Stop rebalancing; resources still move when their member fails, leaves or is drained
     Pause(Location),
@@ -191,6 +236,20 @@ pub(crate) enum Operate {
         #[arg(value_enum)]
         strategy: StrategyName,
     },
+}
+
+/// The arguments that `backup` and `restore` share.
+#[derive(Debug, Args)]
+pub(crate) struct BackupFile {
+    #[command(flatten)]
+    pub(crate) connection: Connection,
+
+    /// Only this group; REBALANSER_GROUP is not used [default: all groups]
+    #[arg(long, short, value_name = "NAME")]
+    pub(crate) group: Option<String>,
+
+    /// The backup file, or `-` for standard output or input
+    pub(crate) file: PathBuf,
 }
 
 /// The arguments of `drain`.

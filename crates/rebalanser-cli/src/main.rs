@@ -5,6 +5,8 @@
 //! deadline, even if this program is killed or paused. The library assigns resources to members.
 
 mod arguments;
+mod backup;
+mod catalog;
 mod child;
 mod deadline;
 mod declared;
@@ -30,12 +32,14 @@ mod spool;
 mod status;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::Parser;
 use rebalanser::Group;
+use registry::Registry;
 use tokio::runtime::{Builder, Runtime};
 
-use arguments::{Arguments, Command, Location};
+use arguments::{Arguments, Command, Connection, Location};
 
 /// An error message and the exit code for it.
 #[derive(Debug)]
@@ -87,6 +91,14 @@ fn perform(arguments: &Arguments) -> Result<ExitCode, Failure> {
         Command::Plan(location) => runtime()?.block_on(status::plan(&group(location)?, json)),
         Command::Operate(command) => runtime()?.block_on(operate::operate(command, json)),
         Command::Drain(drain) => runtime()?.block_on(drain::drain(drain, json)),
+        Command::Groups(connection) => runtime()?.block_on(catalog::groups(connection, json)),
+        Command::DeleteGroup { connection, name } => {
+            runtime()?.block_on(catalog::delete(connection, name, json))
+        }
+        Command::Backup(file) => runtime()?.block_on(backup::backup(file, json)),
+        Command::Restore { file, min_token } => {
+            runtime()?.block_on(backup::restore(file, *min_token, json))
+        }
         Command::Guard {
             files,
             piped,
@@ -115,7 +127,10 @@ pub(crate) fn group(location: &Location) -> Result<Group, Failure> {
             "the group name is empty; pass --group NAME or set REBALANSER_GROUP",
         ));
     }
-    let registry =
-        registry::open_with(&location.registry, &location.tls()).map_err(Failure::input)?;
-    Ok(Group::new(registry, &location.group))
+    Ok(Group::new(open(location)?, &location.group))
+}
+
+/// The registry that the arguments name. Nothing is connected yet.
+pub(crate) fn open(connection: &Connection) -> Result<Arc<dyn Registry>, Failure> {
+    registry::open_with(&connection.registry, &connection.tls()).map_err(Failure::input)
 }

@@ -1,5 +1,6 @@
 //! Subcommands that change a group.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -17,12 +18,24 @@ pub(crate) async fn operate(command: &Operate, json: bool) -> Result<ExitCode, F
     let (text, document) = match command {
         Operate::Add {
             location,
+            lost: true,
+            ..
+        } => add_lost(&group(location)?).await?,
+        Operate::Remove {
+            location,
+            lost: true,
+            ..
+        } => dismiss_lost(&group(location)?).await?,
+        Operate::Add {
+            location,
             resources,
             weight,
+            ..
         } => add(location, resources, *weight).await?,
         Operate::Remove {
             location,
             resources,
+            ..
         } => remove(location, resources).await?,
         Operate::Pause(location) => {
             require_group(location, group(location)?.pause(true).await)?;
@@ -65,7 +78,7 @@ async fn add(
             None => plain.push(name),
         }
     }
-    let set = group.upsert(weighted).await.map_err(explain)?;
+    let set = changed(&group, group.upsert(weighted).await).await?;
     if let Some(weight) = weight {
         let is_uniform = listed.iter().all(|(_, stated)| stated.is_none());
         let text = match is_uniform {
@@ -75,7 +88,7 @@ async fn add(
         let document = json!({ "set": set, "given": given, "weight": weight });
         return Ok((text, document));
     }
-    let added = group.add(&plain).await.map_err(explain)?;
+    let added = changed(&group, group.add(&plain).await).await?;
     let mut text = format!("added {added} of {}", plain.len());
     if added < plain.len() {
         text += "; the others already exist";
@@ -90,19 +103,57 @@ async fn add(
 
 async fn remove(location: &Location, resources: &[String]) -> Result<Done, Failure> {
     let group = group(location)?;
-    let known = group.view().await.map_err(explain)?.resources;
+    let view = group.view().await.map_err(explain)?;
+    let lost = view.lost().map(|(name, _)| name);
+    let known: BTreeSet<&str> = view
+        .resources
+        .keys()
+        .chain(lost)
+        .map(|name| &**name)
+        .collect();
     // The library takes any text for a name, also one that `names` would clean or refuse.
-    let listed = names::read(resources, |name| known.contains_key(name))?;
+    let listed = names::read(resources, |name| known.contains(name))?;
     let removed = group.remove(listed.iter().map(|(name, _)| name)).await;
-    let (removed, given) = (removed.map_err(explain)?, listed.len());
+    let (removed, given) = (changed(&group, removed).await?, listed.len());
     let text = format!("removed {removed} of {given}");
     Ok((text, json!({ "removed": removed, "given": given })))
 }
 
+async fn add_lost(group: &Group) -> Result<Done, Failure> {
+    let view = group.view().await.map_err(explain)?;
+    let added = changed(group, group.upsert(view.lost()).await).await?;
+    let text = format!("added {added} lost resources");
+    Ok((text, json!({ "added": added, "given": added })))
+}
+
+async fn dismiss_lost(group: &Group) -> Result<Done, Failure> {
+    let view = group.view().await.map_err(explain)?;
+    let removed = group.remove(view.lost().map(|(name, _)| name)).await;
+    let removed = changed(group, removed).await?;
+    let text = format!("dismissed {removed} lost resources");
+    Ok((text, json!({ "removed": removed, "given": removed })))
+}
+
+/// The result of a change to the resources. Changing a declared list is a usage error.
+async fn changed(group: &Group, result: Result<usize, Error>) -> Result<usize, Failure> {
+    match result {
+        Err(Error::Refused(Refusal::Invalid(why)))
+            if group.view().await.is_ok_and(|view| view.is_declared()) =>
+        {
+            Err(Failure::input(out::plain(&why)))
+        }
+        other => other.map_err(explain),
+    }
+}
+
 async fn forget(location: &Location, member: &str, force: bool) -> Result<Done, Failure> {
     let group = group(location)?;
+    let waits =
+        format!("waiting up to the TTL of {member} for a heartbeat; --force skips this check");
     let forgotten = match force {
-        false => forget_when_expired(&group, member).await.map_err(explain)?,
+        false => announce_wait(group.forget(member), &waits)
+            .await
+            .map_err(explain)?,
         true if group.declare_gone(member).await.map_err(explain)? => Forgotten::Removed,
         true => Forgotten::NoSuchMember,
     };
@@ -119,15 +170,13 @@ async fn forget(location: &Location, member: &str, force: bool) -> Result<Done, 
     }
 }
 
-/// Reports a long wait, which can last the member's TTL.
-async fn forget_when_expired(group: &Group, member: &str) -> Result<Forgotten, Error> {
-    let mut waiting = std::pin::pin!(group.forget(member));
+/// Prints `notice` if the operation takes long, as it does when it waits for a member's TTL.
+pub(crate) async fn announce_wait<T>(operation: impl Future<Output = T>, notice: &str) -> T {
+    let mut waiting = std::pin::pin!(operation);
     if let Ok(result) = tokio::time::timeout(Duration::from_millis(1_500), &mut waiting).await {
         return result;
     }
-    out::print_error(out::plain(&format!(
-        "waiting up to the TTL of {member} for a heartbeat; --force skips this check"
-    )));
+    out::print_error(out::plain(notice));
     waiting.await
 }
 

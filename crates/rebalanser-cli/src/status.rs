@@ -27,6 +27,16 @@ struct Status {
     warnings: Vec<String>,
     members: Vec<Member>,
     resources: Vec<Resource>,
+    /// Whether members declare the list of resources.
+    declared: bool,
+    /// The resources that vanished in a wipe or restore of the registry.
+    lost: Vec<Lost>,
+}
+
+#[derive(Debug, Serialize)]
+struct Lost {
+    name: Name,
+    weight: u32,
 }
 
 #[derive(Debug, Serialize)]
@@ -51,7 +61,7 @@ struct Resource {
     restarts: u32,
     /// The next owner, while it is moving.
     next: Option<Name>,
-    /// A live member holds it, and its command does not keep failing there.
+    /// A live member has started its command, which neither hangs nor keeps failing there.
     served: bool,
     /// The members on which its command keeps failing, or did until it was moved.
     failing_on: Vec<Name>,
@@ -78,6 +88,9 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
         status.members.len(),
         status.resources.len()
     ));
+    if status.declared {
+        out::print("the members declare the list of resources");
+    }
     for line in &status.warnings {
         out::print(out::plain(line));
     }
@@ -93,6 +106,12 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
             "RESOURCE", "MEMBER", "NEXT", "WEIGHT", "TOKEN", "STARTED", "RESTARTS", "STATE",
         ];
         out::table(headings, &rows);
+    }
+    if !status.lost.is_empty() {
+        out::print("");
+        let row = |lost: &Lost| [lost.name.to_string(), lost.weight.to_string()];
+        let rows: Vec<_> = status.lost.iter().map(row).collect();
+        out::table(["LOST", "WEIGHT"], &rows);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -150,6 +169,10 @@ impl Status {
                 .then(|| Progress::of(view, silent, name)),
         });
         let settings = view.charter.as_ref().map(|settings| &settings.value);
+        let lost = view.lost().map(|(name, weight)| Lost {
+            name: name.clone(),
+            weight,
+        });
         let mut status = Self {
             coordinator: lead.cloned(),
             paused: settings.is_some_and(|settings| settings.paused),
@@ -157,8 +180,11 @@ impl Status {
             warnings: Vec::new(),
             members: members.collect(),
             resources,
+            declared: view.is_declared(),
+            lost: lost.collect(),
         };
         status.warnings = status.group_warnings(silent);
+        status.warnings.extend(view.warnings());
         status
             .warnings
             .extend(status.members.iter().filter_map(Member::warning));

@@ -13,6 +13,8 @@ mod isolation;
 mod monitoring;
 #[path = "program/multiplex.rs"]
 mod multiplex;
+#[path = "program/operations.rs"]
+mod operations;
 mod process;
 #[path = "program/progress.rs"]
 mod progress;

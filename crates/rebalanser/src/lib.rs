@@ -68,7 +68,10 @@
 //! - For thousands of ownership changes per second, use a partitioned log.
 //! - If the registry is unreachable for longer than the TTL, all work stops.
 
+mod backup;
+mod catalog;
 mod clock;
+mod conditional;
 mod driver;
 mod events;
 mod group;
@@ -79,6 +82,8 @@ pub mod protocol;
 mod statistics;
 mod work;
 
+pub use backup::{Backup, InvalidBackup, Restored};
+pub use catalog::{Deletion, GroupSummary, groups};
 pub use events::{Event, Events};
 pub use group::{Group, Member};
 pub use operator::Forgotten;

@@ -96,7 +96,7 @@ pub(crate) fn starts(core: &Member, resource: &str, token: u64) {
 }
 
 pub(crate) fn must_stop(core: &Member, resource: &str, token: u64) {
-    info!(event = "work_stopping", member = %core.name(), resource, token, why = why(core, resource), "work must stop");
+    info!(event = "work_stopping", member = %core.name(), resource, token, why = why(core, resource, token), "work must stop");
 }
 
 pub(crate) fn has_ended(core: &Member, resource: &str, token: u64) {
@@ -104,7 +104,7 @@ pub(crate) fn has_ended(core: &Member, resource: &str, token: u64) {
 }
 
 /// Derives the reason for a stop from the member's current state.
-fn why(core: &Member, resource: &str) -> String {
+fn why(core: &Member, resource: &str, token: u64) -> String {
     let (view, name) = (core.view(), core.name());
     if !core.may_work() {
         return "this member's lease has expired".to_owned();
@@ -114,6 +114,9 @@ fn why(core: &Member, resource: &str) -> String {
     }
     if !view.resources.contains_key(resource) {
         return "the resource was removed".to_owned();
+    }
+    if (view.locks.get(resource)).is_some_and(|lock| lock.value.token > token) {
+        return "a restore has raised the resource's token".to_owned();
     }
     let cause = if core.is_leaving() {
         "this member is leaving"

@@ -13,14 +13,14 @@ use crate::protocol::{Name, SessionId, View, checked_name};
 use crate::{Ending, Group, Silence, Strategy};
 
 /// The number of attempts for a write that conflicts with concurrent writes.
-const TRIES: u32 = 20;
+pub(crate) const TRIES: u32 = 20;
 /// The number of resources per write.
 const BATCH_SIZE: usize = 60;
 /// The longest that [`Group::silent`] waits for one member's heartbeat, and for any heartbeat at all.
 const WAIT_FOR_ONE: Duration = Duration::from_secs(10);
 const WAIT_FOR_ANY: Duration = Duration::from_secs(30);
 /// The interval at which heartbeats are polled.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The result of [`Group::forget`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +42,11 @@ enum Lease {
 }
 
 impl Group {
-    fn keys(&self) -> Keys {
+    pub(crate) fn keys(&self) -> Keys {
         Keys::new(&self.name)
     }
 
-    async fn read(&self, prefix: Key) -> Result<Vec<Entry>, Error> {
+    pub(crate) async fn read(&self, prefix: Key) -> Result<Vec<Entry>, Error> {
         match self.registry.submit(Op::Read { prefix }).await? {
             Reply::Entries { entries, .. } => Ok(entries),
             other => Err(Error::Unknown(format!(
@@ -60,13 +60,7 @@ impl Group {
     pub async fn view(&self) -> Result<View, Error> {
         let keys = self.keys();
         let view = View::of(&keys, &self.read(keys.shared()).await?);
-        let ours = record::VERSION;
-        match view.charter.as_ref().map(|settings| settings.value.version) {
-            Some(theirs) if theirs != ours => {
-                Err(Refusal::Invalid(Ending::OtherVersion { theirs, ours }.to_string()).into())
-            }
-            _ => Ok(view),
-        }
+        check_version(&view).map(|()| view)
     }
 
     /// Returns the members that are listed but send no heartbeats, with their silence policies.
@@ -146,7 +140,9 @@ impl Group {
         Ok(Lease::Expired(vec![Compare::Absent(key)]))
     }
 
-    async fn heartbeats(&self) -> Result<BTreeMap<SessionId, (Revision, Heartbeat)>, Error> {
+    pub(crate) async fn heartbeats(
+        &self,
+    ) -> Result<BTreeMap<SessionId, (Revision, Heartbeat)>, Error> {
         let keys = self.keys();
         let entries = self.read(keys.heartbeats()).await?;
         let heartbeats = entries.iter().filter_map(|entry| {
@@ -395,7 +391,7 @@ impl Group {
 
 /// How long a heartbeat must stay at `revision` until its member's lease has expired. The group
 /// records a silence only after it has lasted a whole TTL.
-fn expires_within(
+pub(crate) fn expires_within(
     view: &View,
     session: SessionId,
     revision: Revision,
@@ -414,7 +410,17 @@ fn declared(resource: &str) -> Refusal {
     ))
 }
 
-fn conflict() -> Error {
+pub(crate) fn check_version(view: &View) -> Result<(), Error> {
+    let ours = record::VERSION;
+    match view.charter.as_ref().map(|settings| settings.value.version) {
+        Some(theirs) if theirs != ours => {
+            Err(Refusal::Invalid(Ending::OtherVersion { theirs, ours }.to_string()).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn conflict() -> Error {
     Error::Unknown(format!(
         "the write conflicted with concurrent changes to the group {TRIES} times; try again"
     ))

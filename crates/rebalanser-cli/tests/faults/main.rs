@@ -16,6 +16,7 @@ mod failover;
 mod fault;
 mod frozen;
 mod login;
+mod migration;
 #[path = "../../../../bench/src/network.rs"]
 pub mod network;
 mod packaging;

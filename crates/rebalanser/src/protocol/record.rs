@@ -73,6 +73,15 @@ pub struct Heartbeat {
     pub silence: Silence,
 }
 
+/// A [`Heartbeat`] as it is stored.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct StoredHeartbeat {
+    #[serde(flatten)]
+    pub heartbeat: Heartbeat,
+    /// The token that the member would give a new lock, for backups. Earlier releases do not write it.
+    pub next_token: Option<u64>,
+}
+
 /// The member record, which all members watch. It is created when a session joins and removed when
 /// it leaves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -291,12 +300,25 @@ pub(crate) enum RecordId {
 }
 
 impl Keys {
+    /// The prefix of the keys of all groups.
+    pub(crate) const ALL: &str = "rebalanser/";
+
     /// Returns the key builder for `group`.
     #[must_use]
     pub fn new(group: &str) -> Self {
         Self {
-            root: format!("rebalanser/{}/", encode(group)),
+            root: format!("{}{}/", Self::ALL, encode(group)),
         }
+    }
+
+    /// Returns the name of the group to which a key belongs.
+    pub(crate) fn group_of(key: &str) -> Option<Name> {
+        decode(key.strip_prefix(Self::ALL)?.split_once('/')?.0)
+    }
+
+    /// Returns the prefix of all keys of the group.
+    pub(crate) fn root(&self) -> Key {
+        self.root.as_str().into()
     }
 
     /// Returns the prefix of all heartbeats.

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use registry::{Change, Compare, Entry, Key, Op, Reply, Revision};
 
-use super::record::{Failing, Heartbeat, Keys, Name, SessionId, millis, read, write};
+use super::record::{
+    Failing, Heartbeat, Keys, Name, SessionId, StoredHeartbeat, millis, read, write,
+};
 use super::{Config, Defect, Response, Ticket};
 
 /// The purpose of a write, which determines how its outcome is handled.
@@ -196,13 +198,23 @@ impl WriteSequencer {
     }
 
     /// Builds the write that applies `request` and renews the lease.
-    pub(crate) fn write(&mut self, now: Duration, ticket: Ticket, request: WriteRequest) -> Op {
+    pub(crate) fn write(
+        &mut self,
+        now: Duration,
+        ticket: Ticket,
+        request: WriteRequest,
+        next_token: u64,
+    ) -> Op {
         self.count += 1;
         let heartbeat = Heartbeat {
             name: self.name.clone(),
             count: self.count,
             ttl_ms: millis(self.config.ttl),
             silence: self.config.silence,
+        };
+        let heartbeat = StoredHeartbeat {
+            heartbeat,
+            next_token: Some(next_token),
         };
         let mut compares = Vec::with_capacity(request.compares.len() + 1);
         if self.config.defect != Some(Defect::WritesUnguarded) {

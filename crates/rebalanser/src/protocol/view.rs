@@ -134,6 +134,12 @@ impl View {
         self.floor.as_ref().map_or(0, |floor| floor.value.token)
     }
 
+    /// Returns the largest fencing token that the group has issued.
+    pub(crate) fn largest_token(&self) -> u64 {
+        let tokens = self.locks.values().map(|lock| lock.value.token);
+        tokens.fold(self.floor(), u64::max)
+    }
+
     pub(crate) fn reads_floor(&self, session: SessionId) -> bool {
         self.traits(session).reads_floor
     }
@@ -143,7 +149,7 @@ impl View {
         self.traits(session).declares
     }
 
-    pub(super) fn traits(&self, session: SessionId) -> Traits {
+    pub(crate) fn traits(&self, session: SessionId) -> Traits {
         (self.sessions.get(&session)).map_or_else(Traits::default, |it| it.1)
     }
 

@@ -1,7 +1,9 @@
 //! Tests of the public API against an in-memory registry.
 
 mod aliases;
+mod backup;
 mod blocked;
+mod catalog;
 mod churn;
 mod forget;
 mod interface;

@@ -179,7 +179,7 @@ impl Member {
         let settings = self.view.charter.clone().filter(|c| !c.value.open);
         let Some(Versioned { value, revision }) = settings else {
             self.coordinator.closed = None;
-            return None;
+            return self.settings_creation();
         };
         let now = self.now.long;
         let known = self.coordinator.closed.filter(|(at, _)| *at == revision);

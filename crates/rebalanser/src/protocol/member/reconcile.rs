@@ -201,7 +201,9 @@ impl Member {
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token, since }) => {
                 self.review_running(name, since);
+                // A restore raises the tokens of held locks, because larger ones may have been in use.
                 if !held
+                    || self.view.locks[name].value.token > token
                     || !self.may_work()
                     || self.must_stop_now(name, planned_owner)
                     || self.review_progress(name)

@@ -69,7 +69,8 @@ impl Member {
             return;
         };
         let ticket = self.ticket();
-        let op = self.sequencer.write(self.now.long, ticket, write);
+        let token = self.next_token(0);
+        let op = self.sequencer.write(self.now.long, ticket, write, token);
         self.outputs.push_back(Output::Submit(ticket, op));
     }
 
@@ -271,22 +272,27 @@ impl Member {
                 write.compares.push(Compare::Absent(key));
             }
         }
-        if self.view.charter.is_none() {
-            let settings = GroupSettings {
-                version: VERSION,
-                strategy: self.config.strategy,
-                open: !self.config.wary,
-                paused: false,
-            };
-            write
-                .compares
-                .push(self.unchanged(&RecordId::Settings, None));
-            let key = self.keys.at(&RecordId::Settings);
-            write
-                .changes
-                .push(Change::Put(key, record::write(&settings)));
+        if let Some(creation) = self.settings_creation() {
+            write.compares.extend(creation.compares);
+            write.changes.extend(creation.changes);
         }
         Some(write)
+    }
+
+    /// Creates the settings of a new group, or of one that was deleted while this member joined.
+    pub(super) fn settings_creation(&self) -> Option<WriteRequest> {
+        let settings = GroupSettings {
+            version: VERSION,
+            strategy: self.config.strategy,
+            open: !self.config.wary,
+            paused: false,
+        };
+        let id = RecordId::Settings;
+        self.view.charter.is_none().then(|| WriteRequest {
+            purpose: Purpose::Housekeeping,
+            compares: vec![self.unchanged(&id, None)],
+            changes: vec![Change::Put(self.keys.at(&id), record::write(&settings))],
+        })
     }
 
     /// Leaves the group once all resources can be released.

@@ -1,0 +1,215 @@
+//! Writes a backup into a registry, with conditional writes that are safe while members run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use registry::{Change, Error, Refusal, Registry};
+
+use super::{Backup, Saved, Settings, in_group, micros, wall_clock};
+use crate::Group;
+use crate::conditional::Step;
+use crate::operator::{TRIES, conflict};
+use crate::protocol::record::{self, GroupSettings, Lock, RecordId, Resource};
+use crate::protocol::{Name, View};
+
+/// Covers differences between clocks, and the tokens that members issue during a restore.
+const MARGIN: Duration = Duration::from_secs(300);
+/// Tokens must stay below 2^53, so that a 64-bit floating-point number can represent them.
+const MAX_FLOOR: u64 = 9_000_000_000_000_000;
+
+/// What [`Backup::restore`] did to one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restored {
+    /// The group's name.
+    pub name: Name,
+    /// The number of resources that were added.
+    pub added: usize,
+    /// All new tokens are larger than this.
+    pub floor: u64,
+    /// The parts of the backup that were not applied, and the effects on running members.
+    pub warnings: Vec<String>,
+}
+
+impl Backup {
+    /// Adds the groups to a registry, and raises their fencing tokens above all that were issued before or
+    /// since the backup, and above `min_token`.
+    ///
+    /// Resources and settings that the registry already has are kept. Work that is running restarts with a
+    /// larger token. If the call fails or is cancelled, call it again.
+    ///
+    /// `min_token` is needed only if a clock was more than five minutes wrong in a way that the backup cannot
+    /// show: on a member that started later, or between the machines that take and restore the backup.
+    pub async fn restore(
+        &self,
+        registry: impl Registry,
+        min_token: Option<u64>,
+    ) -> Result<Vec<Restored>, Error> {
+        let (registry, mut all) = (Arc::new(registry), Vec::new());
+        for (name, saved) in &self.0.groups {
+            let floor = self.floor(saved, min_token)?;
+            let restored = Group::new(registry.clone(), name)
+                .restore(saved, floor)
+                .await;
+            let restored = restored.map_err(|error| in_group(name, error))?;
+            all.extend((!saved.deleted).then_some(restored));
+        }
+        Ok(all)
+    }
+
+    fn floor(&self, saved: &Saved, min_token: Option<u64>) -> Result<u64, Refusal> {
+        let (now, taken) = (micros(wall_clock()), self.0.time_micros);
+        if taken > now + micros(MARGIN) && min_token.is_none() {
+            return Err(Refusal::Invalid(format!(
+                "the backup's time is {} s ahead of this machine's clock, so its age is unknown; \
+                 correct the clock, or pass the largest token in use as the minimum token",
+                (taken - now) / 1_000_000
+            )));
+        }
+        let issued = saved.token.saturating_add(now.saturating_sub(taken));
+        let floor = issued.max(now).saturating_add(micros(MARGIN));
+        match floor.max(min_token.unwrap_or(0)) {
+            floor @ ..=MAX_FLOOR => Ok(floor),
+            floor => Err(Refusal::Invalid(format!(
+                "the token {floor} is too large (limit: {MAX_FLOOR}); tokens are microseconds since 1970"
+            ))),
+        }
+    }
+}
+
+impl Saved {
+    /// The resources that a restore adds. Members that declare the list would remove them again.
+    fn missing(&self, view: &View) -> BTreeMap<&Name, u32> {
+        let all = self.resources.iter().filter(|_| !view.is_declared());
+        let missing = all.filter(|(name, _)| !view.resources.contains_key(*name));
+        missing.map(|(name, weight)| (name, *weight)).collect()
+    }
+
+    fn warnings(&self, view: &View, floor: u64) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let (Some(saved), Some(kept)) = (self.settings, Settings::of(view))
+            && saved != kept
+        {
+            warnings.push(format!(
+                "kept the current settings ({kept}), not the backup's ({saved})"
+            ));
+        }
+        let differs = |(name, weight): &(&Name, &u32)| match view.resources.get(*name) {
+            Some(seen) => seen.value.weight != **weight,
+            None => view.is_declared(),
+        };
+        if let count @ 1.. = self.resources.iter().filter(differs).count() {
+            let why = match view.is_declared() {
+                true => "the members declare another list",
+                false => "they exist with another weight",
+            };
+            warnings.push(format!(
+                "skipped {count} of the backup's resources, because {why}"
+            ));
+        }
+        for (is_current, effect) in [
+            (true, "restarts with larger tokens"),
+            (
+                false,
+                "keeps its old tokens; restart the members of earlier releases",
+            ),
+        ] {
+            let members = view
+                .ranks()
+                .filter(|it| view.traits(*it).acknowledges == is_current);
+            let held = members.flat_map(|session| view.held_by(session));
+            let is_low = |name: &&Name| view.locks[*name].value.token <= floor;
+            if let count @ 1.. = held.filter(is_low).count() {
+                warnings.push(format!("the work on {count} resources {effect}"));
+            }
+        }
+        warnings
+    }
+}
+
+impl Group {
+    async fn restore(&self, saved: &Saved, floor: u64) -> Result<Restored, Error> {
+        let mut view = self.view().await?;
+        let restored = Restored {
+            name: self.name.clone(),
+            added: saved.missing(&view).len(),
+            floor: floor.max(view.floor()),
+            warnings: saved.warnings(&view, floor),
+        };
+        for _ in 0..TRIES {
+            // Only a view that has the new floor shows all resources that may get a lock below it.
+            let steps = match self.floor_step(&view, floor) {
+                Some(step) => vec![step],
+                None => self.restore_steps(saved, &view, floor),
+            };
+            if steps.is_empty() {
+                return Ok(restored);
+            }
+            self.apply(None, &steps).await?;
+            view = self.view().await?;
+        }
+        Err(conflict())
+    }
+
+    /// The changes that are still needed once the floor is raised.
+    fn restore_steps(&self, saved: &Saved, view: &View, floor: u64) -> Vec<Step> {
+        let keys = self.keys();
+        let create = |step: Step, id, value| step.change(None, Change::Put(keys.at(&id), value));
+        let mut steps = Vec::new();
+        if let Some(Settings { strategy, paused }) =
+            saved.settings.filter(|_| view.charter.is_none())
+        {
+            // Members of the lost registry may work for another TTL, which the startup delay waits out.
+            let settings = GroupSettings {
+                version: record::VERSION,
+                strategy,
+                open: false,
+                paused,
+            };
+            steps.push(create(
+                Step::default(),
+                RecordId::Settings,
+                record::write(&settings),
+            ));
+        }
+        // Drains come first, so that running members are not given resources that then move again.
+        for member in saved.drained.difference(&view.drained) {
+            steps.push(create(
+                Step::default(),
+                RecordId::Drain(member.clone()),
+                b"{}"[..].into(),
+            ));
+        }
+        let missing = saved.missing(view);
+        let known = view.locks.keys().chain(view.resources.keys());
+        for name in BTreeSet::from_iter(known.chain(missing.keys().copied())) {
+            let mut step = self.lock_step(view, name, floor);
+            if let Some(&weight) = missing.get(name) {
+                step = create(
+                    step,
+                    RecordId::Resource(name.clone()),
+                    record::write(&Resource { weight }),
+                );
+            }
+            steps.extend((!step.is_empty()).then_some(step));
+        }
+        steps
+    }
+
+    /// Raises the token in a resource's lock above `floor`, and keeps its holder. Members use the floor only
+    /// for new locks, and may not have seen it yet, so a resource without a lock gets a free one.
+    fn lock_step(&self, view: &View, name: &Name, floor: u64) -> Step {
+        let seen = view.locks.get(name);
+        if seen.is_some_and(|lock| lock.value.token > floor) {
+            return Step::default();
+        }
+        let lock = Lock {
+            holder: seen.and_then(|lock| lock.value.holder),
+            token: floor + 1,
+            restarts: 0,
+        };
+        let put = Change::Put(self.keys().lock(name), record::write(&lock));
+        Step::default().change(seen.map(|lock| lock.revision), put)
+    }
+}
