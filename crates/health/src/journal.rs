@@ -11,6 +11,7 @@ mod retention;
 mod tests;
 mod writer;
 
+pub(crate) use entry::is_outage;
 pub use entry::{Acknowledgement, Entry, Fact, Notification, Observation, RecordId};
 pub use incident::{Ending, Incident};
 pub use reader::{Cursor, Journal, Selection};

@@ -114,7 +114,7 @@ pub struct Acknowledgement {
     pub comment: Arc<str>,
 }
 
-pub(super) fn is_outage(transition: &Transition) -> bool {
+pub(crate) fn is_outage(transition: &Transition) -> bool {
     transition.to == State::Down || transition.reason == Reason::Unconfirmed
 }
 

@@ -11,6 +11,7 @@ use crate::cluster::{Cluster, LogEvent, status_key};
 use crate::cluster_view::Votes;
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::journal::is_outage;
 use crate::outcome::Reason;
 use crate::row::Row;
 use crate::status::{State, Status, Transition};
@@ -136,12 +137,14 @@ impl Verdicts {
         }
     }
 
-    /// Ends the outages in concurrent statuses that `next` replaces. No transition of `next` would end an
-    /// outage that began after all of them.
+    /// Ends the outages in concurrent statuses that `next` replaces, unless its own transitions have
+    /// ended an outage since.
     fn end_replaced_outages(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {
         for mut lost in cx.cluster.held_statuses(cx.row(slot).name()) {
-            let covers = |it: &Transition| (lost.status.since..cx.wall()).contains(&it.at);
-            if lost.status.is_outage() && !next.recent.iter().any(covers) {
+            let ends = |pair: &[Transition]| {
+                is_outage(&pair[0]) && !is_outage(&pair[1]) && pair[1].at >= lost.status.since
+            };
+            if lost.status.is_outage() && !next.recent.windows(2).any(ends) {
                 lost.status = (lost.status).changed(next.state, cx.wall(), next.reason, None, 0);
                 self.effects.push_back(Effect::Outage(slot, Box::new(lost)));
             }
