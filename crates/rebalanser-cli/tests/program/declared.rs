@@ -122,6 +122,7 @@ fn a_rollout_or_rollback_removes_resources_only_once_all_members_agree() {
     group.wait_for_metric(&http, "warnings", warnings + 1.0);
     group.wait_until_served(&["kept", "new", "old"]);
     group.wait_for_log("different lists");
+    group.wait_for_status("different lists");
     // The rollout is rolled back.
     assert!(bob.terminate());
     group.wait_until_served(&["kept", "old"]);
@@ -170,6 +171,7 @@ fn the_loss_of_an_undeclared_list_is_reported_even_after_all_members_have_restar
         reports(&member.1, 2.0);
     }
     group.wait_for_log("has lost resources");
+    group.wait_for_status("has lost resources");
     group.succeeds(&["add", "a"]);
     reports(&members[0].1.1, 1.0);
     group.succeeds(&["remove", "b"]);
