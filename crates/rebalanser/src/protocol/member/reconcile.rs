@@ -163,6 +163,12 @@ impl Member {
         self.work.all_dirty = true;
     }
 
+    /// Re-evaluates the resources that the view shows on this member.
+    pub(super) fn mark_own_dirty(&mut self) {
+        let own = self.view.held_by(self.session);
+        (self.work.dirty).extend(own.chain(self.view.share_of(&self.name)).cloned());
+    }
+
     /// Re-evaluates the resource to which a changed key belongs.
     pub(super) fn mark_dirty(&mut self, key: &str) {
         match self.keys.parse(key) {
@@ -181,14 +187,12 @@ impl Member {
 
     pub(super) fn reconcile(&mut self) {
         self.work.wake(self.now.long);
-        let mut names = std::mem::take(&mut self.work.dirty);
         if std::mem::take(&mut self.work.all_dirty) {
-            names.extend(self.work.runs.keys().cloned());
-            names.extend(self.view.held_by(self.session).cloned());
-            names.extend(self.view.share_of(&self.name).cloned());
-            names.extend(self.work.pending.keys().cloned());
+            self.mark_own_dirty();
+            let known = self.work.runs.keys().chain(self.work.pending.keys());
+            self.work.dirty.extend(known.cloned());
         }
-        for name in names {
+        for name in std::mem::take(&mut self.work.dirty) {
             self.reconcile_one(&name);
         }
     }

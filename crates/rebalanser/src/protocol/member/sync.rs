@@ -159,6 +159,8 @@ impl Member {
         }
         let snapshot = View::of(&self.keys, &entries);
         self.loss.compare(&self.view, known, &snapshot);
+        // No event reports the resources that the snapshot takes away from this member.
+        self.mark_own_dirty();
         self.view.apply_snapshot(snapshot, revision);
         self.view_advanced();
         self.sync.watching = true;
