@@ -27,8 +27,9 @@ pub enum Refusal {
     /// No server is reachable. A retry may succeed.
     #[error("the registry is unreachable: {0}")]
     Unreachable(String),
-    /// A server responds but cannot be used: a certificate is wrong or missing, only one side uses TLS, or the
-    /// addresses belong to different registries. An operator may fix this at any time, so retrying is useful.
+    /// A server responds but cannot be used: a certificate is wrong or missing, only one side uses TLS, the
+    /// addresses belong to different registries, or writes pause after a failover. This may end at any time, so
+    /// retrying is useful.
     #[error("the registry cannot be used: {0}")]
     Handshake(String),
 }

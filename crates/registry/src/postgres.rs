@@ -49,7 +49,7 @@ impl Postgres {
         match (response.outcome, response.waiting) {
             (Outcome::Done, _) => Ok(Reply::Written(revision)),
             (Outcome::Waiting, Some(waiting)) => {
-                Err(Refusal::Unreachable(warnings::failover(waiting)).into())
+                Err(Refusal::Handshake(warnings::failover(waiting)).into())
             }
             _ => {
                 let entries = response.into_entries();

@@ -16,7 +16,8 @@ const NOBODY: u32 = 65_534;
 const ACCESS: &str = "local all all trust\nhost replication all all trust\n\
                       host all postgres,app all trust\nhost all all all scram-sha-256\n";
 const SETTINGS: &str = "shared_buffers = 32MB\nmax_connections = 300\nwal_keep_size = 64MB\n\
-                        dynamic_shared_memory_type = mmap\nwal_retrieve_retry_interval = 500ms\n";
+                        dynamic_shared_memory_type = mmap\nwal_retrieve_retry_interval = 500ms\n\
+                        password_encryption = scram-sha-256\n";
 
 /// A folder for the data directories of PostgreSQL.
 #[derive(Debug)]

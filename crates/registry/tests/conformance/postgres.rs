@@ -8,7 +8,6 @@ use std::fs::File;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use registry::conformance::Suite;
 use registry::{Change, Error, Notice, Refusal, Registry, open};
@@ -114,6 +113,8 @@ fn client(servers: &[SocketAddr]) -> Arc<dyn Registry> {
 
 /// The reason why a write is refused.
 async fn refusal(registry: &dyn Registry) -> Refusal {
+    // On a connection that has just been closed, the outcome of a write would be unknown.
+    let _ = registry.identity().await;
     match registry
         .submit(op(Vec::new(), vec![put("refused", "")]))
         .await
@@ -210,8 +211,10 @@ async fn a_dropped_schema_is_a_new_registry(database: &Database) {
     let registry = &*database.client();
     let before = registry.identity().await.expect("an identity");
     let mut watch = registry.watch("wiped".into(), read(registry, "wiped").await.0);
-    database
-        .sql("BEGIN; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION app; COMMIT");
+    database.sql(
+        "BEGIN; LOCK rebalanser_meta; DROP SCHEMA public CASCADE;
+         CREATE SCHEMA public AUTHORIZATION app; COMMIT",
+    );
     assert_eq!(next(&mut watch).await, Some(Notice::Gap));
     written(registry, vec![Change::Put("wiped".into(), [].into())]).await;
     let (_, entries) = read(registry, "").await;
@@ -247,7 +250,6 @@ async fn unrelated_postgres_servers_in_one_url_are_refused() {
     // The other database must not replace the registry while that is down.
     one.stop();
     other.restart();
-    tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(
         refusal(&*both)
             .await

@@ -9,7 +9,8 @@ use crate::steps::{put, written};
 const ACCESS: &str = "local all all trust\nhost all postgres all trust\nhostssl all holder all cert\n\
                       hostnossl all app all trust\nhost all guest,secure all scram-sha-256\n";
 const ROLES: &str = "CREATE ROLE secure LOGIN PASSWORD 'p@ss w/rd' IN ROLE app;
-    CREATE ROLE holder LOGIN IN ROLE app; CREATE ROLE guest LOGIN PASSWORD 'guest'";
+    CREATE ROLE holder LOGIN IN ROLE app; CREATE ROLE guest LOGIN PASSWORD 'guest';
+    REVOKE CREATE ON SCHEMA public FROM PUBLIC; GRANT CREATE ON SCHEMA public TO app";
 
 /// Writes `NAME.crt` for a new CA, and a certificate and key for each pair of a file and a name.
 fn issue(database: &Database, name: &str, leaves: &[(&str, &str)]) {

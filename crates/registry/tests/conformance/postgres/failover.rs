@@ -81,7 +81,6 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     written(&*client(&[old, new]), vec![put("key", "new")]).await;
     assert_eq!(text(&read(&*both, "key").await.1[0]), "new");
     relay.switch(old.port());
-    sleep(Duration::from_millis(200)).await;
     assert!(refusal(&*moving).await.to_string().contains("superseded"));
 }
 
