@@ -218,14 +218,19 @@ async fn a_deletion_survives_a_cancellation_or_a_new_member_before_any_of_its_wr
 async fn a_member_whose_join_arrives_after_the_deletion_starts_work() {
     let (registry, tracker) = (Memory::new(), Tracker::default());
     let group = retired(&registry, &tracker, 1).await;
-    let ann = tracker.join_with(&group, eager(&group, "ann"));
-    ann.joined().await.unwrap();
+    let gate = Gate::new(&registry, 1);
+    let config = eager(&group, "ann").with_ttl(Duration::from_secs(600));
+    let ann = tracker.join_with(&Group::new(gate.clone(), "orders"), config);
+    gate.reached.notified().await;
     let settings = Change::Delete("rebalanser/orders/s/charter".into());
     let (compares, changes) = (Vec::new(), vec![settings]);
     registry
         .submit(Op::Write { compares, changes })
         .await
         .unwrap();
+    // The runtime has one thread, so the member sees the deletion before this task continues.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    gate.open();
     reuse(&group, &tracker, ann, 3).await;
 }
 
