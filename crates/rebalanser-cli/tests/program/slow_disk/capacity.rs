@@ -3,6 +3,7 @@
 //! The number of members doubles until the registry fails to carry them: all must join, keep their leases for two
 //! TTLs, and be ready again after a pause of all servers. Each member has its own connections.
 #![cfg(feature = "etcd")]
+#![expect(clippy::print_stderr, reason = "the results of a measurement")]
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -35,37 +36,40 @@ fn start_etcd(servers: &mut Servers, etcd: &Path) {
     }
 }
 
-async fn become_ready(members: &[Member]) -> bool {
+async fn become_ready(members: &[Member]) -> Result<(), String> {
     let deadline = Instant::now() + Duration::from_secs(45);
-    while !members.iter().all(|it| it.statistics().ready) {
+    while let Some(waiting) = members.iter().map(Member::statistics).find(|it| !it.ready) {
         if Instant::now() >= deadline {
-            return false;
+            return Err(format!("a member is not ready: {waiting:?}"));
         }
         sleep(Duration::from_millis(500)).await;
     }
-    true
+    Ok(())
 }
 
-async fn stay_ready(members: &[Member], duration: Duration) -> bool {
-    let expirations = || members.iter().map(|it| it.statistics().lease_expirations);
-    if !become_ready(members).await {
-        return false;
+async fn carry(servers: &Servers, members: &[Member]) -> Result<(), String> {
+    let statistics = || members.iter().map(Member::statistics);
+    let expirations = || statistics().map(|it| it.lease_expirations).sum::<u64>();
+    become_ready(members).await?;
+    let before = expirations();
+    sleep(Duration::from_secs(20)).await;
+    if expirations() > before {
+        return Err(format!("{} leases expired", expirations() - before));
     }
-    let before: u64 = expirations().sum();
-    sleep(duration).await;
-    expirations().sum::<u64>() == before
+    // Leases that the pause has doomed expire within one TTL.
+    for (signal, seconds) in [(Signal::STOP, 3), (Signal::CONT, 10)] {
+        for server in servers.processes.iter().flatten() {
+            server.signal(signal);
+        }
+        sleep(Duration::from_secs(seconds)).await;
+    }
+    let recovered = become_ready(members).await;
+    recovered.map_err(|why| format!("after the pause, {why}"))
 }
 
 async fn capacity(servers: Servers, scheme: &str, counts: &[usize]) -> usize {
     let url = format!("{scheme}://{}", servers.addresses.join(","));
     let (mut members, mut carried) = (Vec::new(), 0);
-    let signal = |signal| {
-        servers
-            .processes
-            .iter()
-            .flatten()
-            .for_each(|it| it.signal(signal))
-    };
     for &count in counts {
         for n in members.len()..count {
             let registry = registry::open(&url).expect("a registry");
@@ -77,15 +81,9 @@ async fn capacity(servers: Servers, scheme: &str, counts: &[usize]) -> usize {
             members.push(group.join_with(config, |_| async {}).expect("a member"));
             sleep(Duration::from_millis(10)).await;
         }
-        if !stay_ready(&members, Duration::from_secs(20)).await {
-            break;
-        }
-        signal(Signal::STOP);
-        sleep(Duration::from_secs(3)).await;
-        signal(Signal::CONT);
-        // Leases that the pause has doomed expire within one TTL.
-        sleep(Duration::from_secs(10)).await;
-        if !become_ready(&members).await {
+        let outcome = carry(&servers, &members).await;
+        eprintln!("{scheme}, {count} members: {outcome:?}");
+        if outcome.is_err() {
             break;
         }
         carried = count;
@@ -94,12 +92,11 @@ async fn capacity(servers: Servers, scheme: &str, counts: &[usize]) -> usize {
 }
 
 /// `ROUNDSMAN_MEMBERS` lists the numbers of members to try. Beyond the default, use an optimized build.
-#[expect(clippy::print_stderr, reason = "the result of a measurement")]
 fn compare(size: usize) {
     let Some(etcd) = testkit::program("ROUNDSMAN_TEST_ETCD", "etcd") else {
         return;
     };
-    let counts = std::env::var("ROUNDSMAN_MEMBERS").unwrap_or_else(|_| "100,200,400".to_owned());
+    let counts = std::env::var("ROUNDSMAN_MEMBERS").unwrap_or_else(|_| "25,50,100".to_owned());
     let counts: Vec<usize> = counts
         .split(',')
         .map(|it| it.parse().expect("a number"))

@@ -82,7 +82,9 @@ impl Servers {
 
     fn strace(&self, at: usize, delay_ms: u64) -> Command {
         let mut command = Command::new(&self.strace);
-        command.args(["-qq", "-f", "-e", "trace=fsync,fdatasync", "-e"]);
+        // strace stops a thread at every system call until it has made a traced one. New threads call the last two.
+        let traced = "trace=fsync,fdatasync,set_robust_list,sigaltstack";
+        command.args(["-qq", "-f", "-e", traced, "-e"]);
         command.arg(format!("inject=fsync,fdatasync:delay_enter={delay_ms}ms"));
         command.arg("-o").arg(self.trace(at));
         command
