@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -10,6 +11,9 @@ from typing import Any
 from ._channel import Channel
 from ._job import Job
 
+#: The seconds between checks of the tasks and threads that have outlived their function.
+_CHECK_INTERVAL_S = 0.02
+
 
 class Dispatcher:
     def __init__(self, channel: Channel, begin: Callable[[Job], None]) -> None:
@@ -17,6 +21,9 @@ class Dispatcher:
         self._begin = begin
         self._lock = threading.Lock()
         self._jobs: dict[tuple[str, int], Job] = {}
+        #: The jobs whose function has ended, but which still have users.
+        self._finished: set[Job] = set()
+        self._next_check = 0.0
         self._flush_interval: float | None = None
         self._next_flush = 0.0
         self._has_stopped_all = False
@@ -27,7 +34,8 @@ class Dispatcher:
         """Returns when the channel is shutting down and all jobs have ended."""
         while True:
             try:
-                for request in self._channel.receive(self._flush_progress()):
+                timeouts = [it for it in (self._flush_progress(), self._check_finished()) if it is not None]
+                for request in self._channel.receive(min(timeouts, default=None)):
                     self._apply(request)
             except Exception as error:
                 # The request may have been a stop, so no work may continue.
@@ -44,7 +52,7 @@ class Dispatcher:
 
     def _apply(self, request: dict[str, Any]) -> None:
         if request["type"] == "start":
-            job = Job(self._channel, request["resource"], request["token"], request.get("progress_ms"), self._remove)
+            job = Job(self._channel, request["resource"], request["token"], request.get("progress_ms"), self._update)
             if self._channel.is_shutting_down:
                 job.stop()
             with self._lock:
@@ -69,13 +77,32 @@ class Dispatcher:
                 job.flush_progress()
         return self._next_flush - now
 
+    def _check_finished(self) -> float | None:
+        """Checks the users of finished functions if that is due. Returns the time until the next call."""
+        with self._lock:
+            if not self._finished:
+                return None
+            finished = list(self._finished) if time.monotonic() >= self._next_check else []
+        if finished:
+            frames = sys._current_frames()
+            # A dictionary that holds the frame that refers to it would keep all frames until a garbage collection.
+            del frames[threading.get_ident()]
+            for job in finished:
+                job.check_users(frames)
+            self._next_check = time.monotonic() + _CHECK_INTERVAL_S
+        return max(0.0, self._next_check - time.monotonic())
+
     def _running(self) -> list[Job]:
         with self._lock:
             return list(self._jobs.values())
 
-    def _remove(self, job: Job) -> None:
+    def _update(self, job: Job) -> None:
         # The lock keeps `run` from returning, and the channel from being closed, before `wake` has ended.
         with self._lock:
-            self._jobs.pop((job.resource, job.token), None)
-            if not self._jobs:
+            if not job.has_ended:
+                self._finished.add(job)
+                self._channel.wake()
+                return
+            self._finished.discard(job)
+            if self._jobs.pop((job.resource, job.token), None) and not self._jobs:
                 self._channel.wake()

@@ -11,15 +11,11 @@ import asyncio
 import contextlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import Executor, Future
-from contextvars import ContextVar
 from typing import TypeVar
 
-from ._job import Job
+from ._job import current_job
 
 _T = TypeVar("_T")
-
-#: Tasks inherit it from the task that creates them.
-current_job: ContextVar[Job | None] = ContextVar("rebalanser_job", default=None)
 
 
 @contextlib.contextmanager

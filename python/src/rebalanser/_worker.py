@@ -15,8 +15,8 @@ from typing import Any, NoReturn
 
 from ._channel import Channel, NotMultiplexedError
 from ._dispatcher import Dispatcher
-from ._executors import current_job, track_executor_calls
-from ._job import Job
+from ._executors import track_executor_calls
+from ._job import Job, current_job
 from ._signals import on_sigterm
 from ._work import AsyncWork, Work
 
@@ -24,8 +24,8 @@ from ._work import AsyncWork, Work
 def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
     """Calls `function` for each resource of this member: a plain function in a thread, a coroutine function in a task.
 
-    The resource is released when the function returns or raises, so nothing that it started may use the resource
-    afterwards. Standard input becomes empty, and standard output is redirected to standard error.
+    When the function returns or raises, its work is stopped. The resource is released once the tasks and threads that
+    use the work object have ended too. Standard input becomes empty, and standard output goes to standard error.
 
     When the member exits or the process receives SIGTERM, stops all work and returns once it has ended. Exits with a
     message if the process was not started by `rebalanser run --multiplex`.
@@ -96,13 +96,14 @@ class _Worker:
                 threading.Thread(target=self._context.copy().run, args=(self._call, job), name=name).start()
         except Exception as error:
             job.fail(error)
-            job.release()
+            job.finish()
 
     def _call(self, job: Job) -> None:
+        current_job.set(job)
         with self._catching(job):
             if job.begin():
                 _reject_unstarted(self._function(Work(job)))
-        job.release()
+        job.finish()
 
     def _begin_task(self, job: Job) -> None:
         stopped: asyncio.Future[None] = self._loop.create_future()
@@ -119,7 +120,7 @@ class _Worker:
             self._tasks.remove(task)
             if task.cancelled():
                 job.fail(asyncio.CancelledError())
-            job.release()
+            job.finish()
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
         self._tasks.add(task)
