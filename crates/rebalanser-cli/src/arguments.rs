@@ -155,7 +155,7 @@ pub(crate) enum Command {
     Restore {
         #[command(flatten)]
         file: BackupFile,
-        /// Make all new tokens larger than this, in case a clock was wrong after the backup
+        /// Make all new tokens larger than this, in case a clock was wrong or an earlier restore used this flag
         #[arg(long, value_name = "TOKEN")]
         min_token: Option<u64>,
     },

@@ -24,6 +24,9 @@ pub(crate) async fn backup(arguments: &BackupFile, json: bool) -> Result<ExitCod
     let backup = backup.map_err(explain)?;
     // After a wipe, a scheduled backup must not replace the last good one with an empty one.
     require_groups(&backup, arguments, "the registry")?;
+    for warning in backup.warnings() {
+        out::print_error(out::plain(&format!("warning: {warning}")));
+    }
     if file == "-" {
         out::print(backup.to_string());
         return Ok(ExitCode::SUCCESS);

@@ -15,6 +15,9 @@ use crate::observe::Observer;
 use crate::{Failure, names};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time between the reads at startup. It is shorter, because it delays every restart.
+const STARTUP_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_STARTUP_READS: usize = 20;
 
 /// The file's bytes, or why it cannot be read.
 type Content = Result<Vec<u8>, String>;
@@ -31,13 +34,33 @@ pub(crate) struct ResourceFile {
 impl ResourceFile {
     /// Reads the list. Also returns the file, unless it can be read only once.
     pub(crate) fn open(path: &Path) -> Result<(ResourceList, Option<Self>), Failure> {
-        let file = Self {
+        Self::open_with(path, || std::thread::sleep(STARTUP_INTERVAL))
+    }
+
+    fn open_with(
+        path: &Path,
+        mut pause: impl FnMut(),
+    ) -> Result<(ResourceList, Option<Self>), Failure> {
+        let mut file = Self {
             path: path.to_owned(),
             content: read(path),
-            is_handled: true,
+            is_handled: false,
         };
-        let can_change = path.is_file() && path != Path::new("/dev/stdin");
-        Ok((file.parse()?, can_change.then_some(file)))
+        if !path.is_file() || path == Path::new("/dev/stdin") {
+            return Ok((file.parse()?, None));
+        }
+        // A sole member would remove the resources that a half-written file lacks.
+        for _ in 1..MAX_STARTUP_READS {
+            pause();
+            if file.has_settled(read_again(path)) {
+                return Ok((file.parse()?, Some(file)));
+            }
+        }
+        Err(Failure::input(format!(
+            "{} changed between each of {MAX_STARTUP_READS} reads; write the list to another file, \
+             and rename that into place",
+            path.display()
+        )))
     }
 
     /// Declares each new version of the list. Cancel safe.
@@ -112,6 +135,26 @@ fn read_again(path: &Path) -> Content {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_file_that_is_being_written_at_startup_is_read_until_it_is_complete() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let write = |text: &str| fs::write(&file, text).unwrap();
+        write("a\n");
+        let mut versions = ["", "a\nb\n"].into_iter();
+        let opened = ResourceFile::open_with(file.path(), || {
+            write(versions.next().unwrap_or("a\nb\nc\n"));
+        });
+        let complete = ResourceList::new(["a", "b", "c"]).unwrap();
+        assert_eq!(opened.unwrap().0, complete);
+
+        let mut text = String::new();
+        let endless = ResourceFile::open_with(file.path(), || {
+            text.push('x');
+            write(&text);
+        });
+        assert!(endless.unwrap_err().text.contains("rename"));
+    }
 
     #[test]
     fn a_content_counts_once_and_only_at_its_second_poll() {

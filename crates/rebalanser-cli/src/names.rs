@@ -27,12 +27,19 @@ struct Line<'a> {
     is_exact: bool,
 }
 
+/// Whether a `#` after whitespace starts a comment, given the text that follows it.
+type CommentRule = fn(&str) -> bool;
+/// `room #5` is a name.
+const IN_FILE: CommentRule = |rest| !rest.starts_with(|c: char| c.is_ascii_digit());
+/// Scripts pipe in names such as `team #ops`, which other programs print without quotes.
+const IN_PIPE: CommentRule = |rest| rest.starts_with(char::is_whitespace);
+
 /// Parses a list of resources with their weights. `source` names the list in error messages.
 ///
 /// Each name is returned once, in the order of the list.
 pub(crate) fn parse_list(bytes: &[u8], source: &str) -> Result<Vec<(String, u32)>, Failure> {
     let text = decode(bytes, source)?;
-    let lines = lines(&text, source, |_| false)?;
+    let (lines, _) = lines(&text, source, IN_FILE, |_| false)?;
     foreign::check_file(&lines, source)?;
     let first = first_mentions(&lines, source)?.into_iter();
     let weighted = |line: &Line<'_>| (line.name.clone(), line.weight.unwrap_or(1));
@@ -40,7 +47,7 @@ pub(crate) fn parse_list(bytes: &[u8], source: &str) -> Result<Vec<(String, u32)
 }
 
 /// Returns the given names, with `-` replaced by the list on standard input. An argument or a line
-/// for which `is_exact` holds is taken as it is.
+/// for which `is_exact` holds is taken as it is, and no other unquoted line may yield such a name.
 pub(crate) fn read(
     given: &[String],
     is_exact: impl Fn(&str) -> bool,
@@ -72,22 +79,34 @@ pub(crate) fn read(
 fn piped(bytes: &[u8], is_exact: impl Fn(&str) -> bool) -> Result<Vec<Listed>, Failure> {
     let source = "the list on standard input";
     let text = decode(bytes, source)?;
-    let lines = lines(&text, source, is_exact)?;
+    let (lines, comments) = lines(&text, source, IN_PIPE, &is_exact)?;
     foreign::check_piped(&lines, source)?;
     first_mentions(&lines, source)?;
+    // The whole line may be the name of a resource that has already been removed.
+    if let Some(line) = lines.iter().find(|it| !it.is_exact && is_exact(&it.name)) {
+        let why = "this is either one name, or an existing resource followed by a comment or a \
+                   weight; write only the name, or write it as name=\"…\"";
+        return Err(line.refuse(source, why));
+    }
+    if comments > 0 {
+        out::print_error(format!(
+            "skipped {comments} comment lines; write a name that starts with # as name=\"#…\""
+        ));
+    }
     let listed = |line: Line<'_>| (line.name, line.weight);
     Ok(lines.into_iter().map(listed).collect())
 }
 
-/// Returns the lines that name a resource.
+/// Returns the lines that name a resource, and the number of comment lines.
 fn lines<'a>(
     text: &'a str,
     source: &str,
+    rule: CommentRule,
     is_exact: impl Fn(&str) -> bool,
-) -> Result<Vec<Line<'a>>, Failure> {
+) -> Result<(Vec<Line<'a>>, usize), Failure> {
     let numbered = text.lines().flat_map(|line| line.split('\r')).zip(1..);
     let parts = numbered.flat_map(|(line, at)| line.split(BOM).map(move |part| (part.trim(), at)));
-    let mut lines = Vec::new();
+    let (mut lines, mut comments) = (Vec::new(), 0);
     for (text, number) in parts {
         let mut line = Line {
             number,
@@ -98,17 +117,18 @@ fn lines<'a>(
         };
         if !line.is_exact {
             if text.is_empty() || text.starts_with('#') {
+                comments += usize::from(!text.is_empty());
                 continue;
             }
-            line.parse().map_err(|why| line.refuse(source, &why))?;
+            line.parse(rule).map_err(|why| line.refuse(source, &why))?;
         }
         lines.push(line);
     }
-    Ok(lines)
+    Ok((lines, comments))
 }
 
 impl Line<'_> {
-    fn parse(&mut self) -> Result<(), String> {
+    fn parse(&mut self, rule: CommentRule) -> Result<(), String> {
         let rest = if self.text.starts_with("name=\"") {
             let quoted = &self.text["name=".len()..];
             let mut strings = serde_json::Deserializer::from_str(quoted).into_iter();
@@ -116,9 +136,9 @@ impl Line<'_> {
                 r#"the quoted name is invalid; end it with ", and write \" and \\ for " and \"#;
             self.name = strings.next().and_then(Result::ok).ok_or(invalid)?;
             self.is_exact = true;
-            without_comment(&quoted[strings.byte_offset()..])
+            without_comment(&quoted[strings.byte_offset()..], rule)
         } else {
-            let text = without_comment(self.text);
+            let text = without_comment(self.text, rule);
             let weight = word_starts(text).find(|&at| starts_with_weight(&text[at..]));
             let (name, rest) = text.split_at(weight.unwrap_or(text.len()));
             self.name = name.trim_end().to_owned();
@@ -148,12 +168,8 @@ fn word_starts(text: &str) -> impl Iterator<Item = usize> {
     std::iter::once(0).chain(spaces.map(|(at, space)| at + space.len()))
 }
 
-/// A `#` before a digit belongs to the name, as in `room #5`.
-fn without_comment(text: &str) -> &str {
-    let is_comment = |at: &usize| {
-        let comment = text[*at..].strip_prefix('#');
-        comment.is_some_and(|comment| !comment.starts_with(|c: char| c.is_ascii_digit()))
-    };
+fn without_comment(text: &str, rule: CommentRule) -> &str {
+    let is_comment = |at: &usize| text[*at..].strip_prefix('#').is_some_and(rule);
     text[..word_starts(text).find(is_comment).unwrap_or(text.len())].trim()
 }
 

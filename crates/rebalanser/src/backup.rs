@@ -27,6 +27,8 @@ const FORMAT_VERSION: u32 = 1;
 
 /// The resources, weights, strategy, pause, drains and largest fencing token of some groups.
 ///
+/// The resources include [lost](View::lost) ones, so that a backup taken after a wipe still restores them.
+///
 /// [`ToString`] and [`FromStr`] convert a backup to and from a JSON document.
 ///
 /// ```
@@ -62,6 +64,9 @@ struct Saved {
     settings: Option<Settings>,
     drained: BTreeSet<Name>,
     resources: BTreeMap<Name, u32>,
+    /// How many of the resources were [lost](View::lost).
+    #[serde(default)]
+    lost: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +107,17 @@ impl Backup {
         existing.map(|(name, saved)| (name, saved.resources.len()))
     }
 
+    /// Returns a warning for each group that had lost resources when the backup was taken.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let damaged = self.0.groups.iter().filter(|(_, saved)| saved.lost > 0);
+        damaged.map(|(name, Saved { lost, .. })| {
+            format!(
+                "group {name}: the backup includes {lost} resources that the registry has lost; \
+                 restore it, or an earlier backup if settings or other groups were lost too"
+            )
+        })
+    }
+
     /// Drops all other groups from the backup.
     #[must_use]
     pub fn only(mut self, group: &str) -> Self {
@@ -125,13 +141,16 @@ impl Saved {
             Some(stored.next_token?.saturating_add(micros(age)))
         });
         let resources = view.resources.iter();
+        let resources = resources.map(|(name, it)| (name, it.value.weight));
         Ok(Self {
             token: clocks.fold(view.largest_token(), u64::max),
             deleted: !exists(&keys, entries),
             settings: Settings::of(&view),
             resources: resources
-                .map(|(name, it)| (name.clone(), it.value.weight))
+                .chain(view.lost())
+                .map(|(name, weight)| (name.clone(), weight))
                 .collect(),
+            lost: view.lost().count(),
             drained: view.drained,
         })
     }

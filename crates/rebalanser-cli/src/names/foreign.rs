@@ -14,16 +14,25 @@ pub(super) fn check_file(lines: &[Line<'_>], source: &str) -> Result<(), Failure
     if let Some((line, format)) = unquoted.find_map(|line| Some((line, format_of(&line.name)?))) {
         return Err(refuse(line, format, source));
     }
+    check_column(lines, source)
+}
+
+/// Refuses a table with a single column, which has a header or a quoted cell but no separators.
+fn check_column(lines: &[Line<'_>], source: &str) -> Result<(), Failure> {
+    let is_cell = |line: &&Line<'_>| line.text.starts_with('"') && line.text.ends_with('"');
+    if let Some(cell) = lines.iter().filter(|line| !line.is_exact).find(is_cell) {
+        return Err(refuse(cell, CSV, source));
+    }
     let is_header = |line: &Line<'_>| HEADERS.iter().any(|h| h.eq_ignore_ascii_case(line.text));
     match lines {
-        [first, _, ..] if is_header(first) => {
+        [first, _, ..] if !first.is_exact && is_header(first) => {
             Err(refuse(first, "the header of a CSV file", source))
         }
         _ => Ok(()),
     }
 }
 
-/// Refuses a list in which at least half of the lines look like another format.
+/// Refuses a list in which at least half of the lines look like another format, or a single column.
 ///
 /// This is less strict than [`check_file`], because scripts pipe in names that another program has
 /// printed, and such a program does not quote the few names that contain a comma.
@@ -36,7 +45,7 @@ pub(super) fn check_piped(lines: &[Line<'_>], source: &str) -> Result<(), Failur
         Some((line, format)) if 2 * (1 + foreign.count()) >= lines.len() => {
             Err(refuse(line, format, source))
         }
-        _ => Ok(()),
+        _ => check_column(lines, source),
     }
 }
 

@@ -91,6 +91,8 @@ fn other_formats_are_refused_with_the_remedy() {
         ("sep=;\nq1;1\n", "CSV"),
         ("\"q1\"\n\"q2\"\n", "CSV"),
         ("\"name=\"\"a,b\"\"\"\n", "CSV"),
+        ("q1\r\nq2\r\n\"Smith, Ann\"\r\n", "CSV"),
+        ("Name\r\nq1\r\nq2\r\n", "header"),
         ("q1, q2, q3", "CSV"),
         ("q1,weight=2", "CSV"),
         ("http://a/?x=1,http://b/?x=2", "CSV"),
@@ -108,7 +110,6 @@ fn other_formats_are_refused_with_the_remedy() {
             assert!(is_helpful, "{text}: {error}");
         }
     }
-    assert!(from_file("Name\nq1\n").unwrap_err().contains("header"));
 }
 
 #[test]
@@ -130,4 +131,10 @@ fn a_line_that_names_an_existing_resource_is_taken_as_it_is() {
     let names = ["# old", "q1,1"];
     let listed = piped(b"# old\nq1,1\n# new\n", |name| names.contains(&name));
     assert_eq!(listed.unwrap(), names.map(|name| (name.to_owned(), None)));
+}
+
+#[test]
+fn a_piped_comment_needs_whitespace_on_both_sides() {
+    let names = from_pipe("team #ops\nroom #5\nkey #\nc# d\nq1 # busy\nq2\t#\tidle").unwrap();
+    assert_eq!(names, ["team #ops", "room #5", "key #", "c# d", "q1", "q2"]);
 }

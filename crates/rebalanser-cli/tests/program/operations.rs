@@ -76,9 +76,27 @@ fn a_piped_list_may_have_comments_and_weights_but_no_columns() {
         group.weights(),
         json!({ "a": 1, "b": 3, "host=c,port=1": 1 })
     );
+    let list = "# queues\na\nname=\"b\" weight=3 # busy\nhost=c,port=1\n";
     group.prints(&["remove", "-"], list, 0, "removed 3 of 3");
+    group.prints(&["remove", "-"], list, 0, "skipped 1 comment lines");
     group.succeeds(&["add", "# e", "f,1"]);
     group.prints(&["remove", "-"], "# e\nf,1\n", 0, "removed 2 of 2");
+}
+
+#[test]
+fn a_repeated_removal_never_removes_another_resource() {
+    let group = TestGroup::unopened();
+    group.succeeds(&["add", "orders"]);
+    for (name, code, part) in [
+        ("orders #old", 0, "removed 0 of 1"),
+        ("orders # old", 2, "write only the name"),
+        ("orders weight=2", 2, "write only the name"),
+    ] {
+        group.succeeds(&["add", name]);
+        group.prints(&["remove", "-"], name, 0, "removed 1 of 1");
+        group.prints(&["remove", "-"], name, code, part);
+        assert_eq!(group.weights(), json!({ "orders": 1 }));
+    }
 }
 
 #[test]
@@ -112,12 +130,16 @@ fn lost_resources_are_shown_until_they_are_added_or_dismissed() {
     .unwrap();
     group.wipe_registry();
     group.wait_for_status("LOST");
+    let warning = "includes 1 resources that the registry has lost";
+    group.prints(&["backup", "file"], "", 0, warning);
     assert_eq!(
         group.succeeds(&["remove", "--lost"]),
         "dismissed 1 lost resources\n"
     );
     assert!(!group.succeeds(&["status"]).contains("--lost"));
     assert_eq!(group.weights(), json!({}));
+    group.prints(&["restore", "file"], "", 0, "added 1 resources");
+    assert_eq!(group.weights(), json!({ "a": 3 }));
 }
 
 #[test]

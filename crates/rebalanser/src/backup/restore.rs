@@ -13,7 +13,8 @@ use crate::operator::{TRIES, conflict};
 use crate::protocol::record::{self, GroupSettings, Lock, RecordId, Resource};
 use crate::protocol::{Name, View};
 
-/// Covers differences between clocks, and the tokens that members issue during a restore.
+/// Covers differences between clocks, and the tokens that members issue during a restore. It is added only to
+/// the clock: a backup's token may already contain it, and an older backup would then give lower tokens.
 const MARGIN: Duration = Duration::from_secs(300);
 /// Tokens must stay below 2^53, so that a 64-bit floating-point number can represent them.
 const MAX_FLOOR: u64 = 9_000_000_000_000_000;
@@ -36,11 +37,12 @@ impl Backup {
     /// Adds the groups to a registry, and raises their fencing tokens above all that were issued before or
     /// since the backup, and above `min_token`.
     ///
-    /// Resources and settings that the registry already has are kept. Work that is running restarts with a
-    /// larger token. If the call fails or is cancelled, call it again.
+    /// Resources and settings that the registry already has are kept, and a group that has settings keeps its
+    /// drains as they are. Work that is running restarts with a larger token. The result omits only deleted
+    /// groups that were left unchanged. If the call fails or is cancelled, call it again.
     ///
-    /// `min_token` is needed only if a clock was more than five minutes wrong in a way that the backup cannot
-    /// show: on a member that started later, or between the machines that take and restore the backup.
+    /// `min_token` is required if tokens may be more than five minutes ahead of this machine's clock, because a
+    /// clock was wrong or an earlier restore was given a `min_token`.
     pub async fn restore(
         &self,
         registry: impl Registry,
@@ -50,10 +52,9 @@ impl Backup {
         for (name, saved) in &self.0.groups {
             let floor = self.floor(saved, min_token)?;
             let restored = Group::new(registry.clone(), name)
-                .restore(saved, floor)
+                .restore(saved, floor, min_token)
                 .await;
-            let restored = restored.map_err(|error| in_group(name, error))?;
-            all.extend((!saved.deleted).then_some(restored));
+            all.extend(restored.map_err(|error| in_group(name, error))?);
         }
         Ok(all)
     }
@@ -68,7 +69,7 @@ impl Backup {
             )));
         }
         let issued = saved.token.saturating_add(now.saturating_sub(taken));
-        let floor = issued.max(now).saturating_add(micros(MARGIN));
+        let floor = issued.max(now + micros(MARGIN));
         match floor.max(min_token.unwrap_or(0)) {
             floor @ ..=MAX_FLOOR => Ok(floor),
             floor => Err(Refusal::Invalid(format!(
@@ -86,8 +87,27 @@ impl Saved {
         missing.map(|(name, weight)| (name, *weight)).collect()
     }
 
+    /// The floor that is enough for a deleted group that was created again with larger tokens.
+    fn exceeded_floor(&self, view: &View, min_token: Option<u64>) -> Option<u64> {
+        let floor = self.token.max(min_token.unwrap_or(0));
+        let lowest = view.locks.values().map(|lock| lock.value.token).min()?;
+        (self.deleted && lowest > floor).then_some(floor)
+    }
+
+    fn skipped_drains(&self, view: &View) -> Option<String> {
+        let mut skipped = self.drained.difference(&view.drained);
+        let (first, count) = (skipped.next()?, 1 + skipped.count());
+        Some(format!(
+            "skipped {count} of the backup's drains, starting with {first}, because the group is \
+             already in use; run `rebalanser drain` for those that are still needed"
+        ))
+    }
+
     fn warnings(&self, view: &View, floor: u64) -> Vec<String> {
         let mut warnings = Vec::new();
+        if self.deleted {
+            warnings.push("the backup has only the token of this deleted group".to_owned());
+        }
         if let (Some(saved), Some(kept)) = (self.settings, Settings::of(view))
             && saved != kept
         {
@@ -129,22 +149,29 @@ impl Saved {
 }
 
 impl Group {
-    async fn restore(&self, saved: &Saved, floor: u64) -> Result<Restored, Error> {
+    async fn restore(
+        &self,
+        saved: &Saved,
+        floor: u64,
+        min_token: Option<u64>,
+    ) -> Result<Option<Restored>, Error> {
         let mut view = self.view().await?;
-        let restored = Restored {
+        let floor = saved.exceeded_floor(&view, min_token).unwrap_or(floor);
+        let mut restored = Restored {
             name: self.name.clone(),
             added: saved.missing(&view).len(),
             floor: floor.max(view.floor()),
             warnings: saved.warnings(&view, floor),
         };
-        for _ in 0..TRIES {
+        for writes in 0..TRIES {
             // Only a view that has the new floor shows all resources that may get a lock below it.
             let steps = match self.floor_step(&view, floor) {
                 Some(step) => vec![step],
                 None => self.restore_steps(saved, &view, floor),
             };
             if steps.is_empty() {
-                return Ok(restored);
+                restored.warnings.extend(saved.skipped_drains(&view));
+                return Ok((writes > 0 || !saved.deleted).then_some(restored));
             }
             self.apply(None, &steps).await?;
             view = self.view().await?;
@@ -156,7 +183,14 @@ impl Group {
     fn restore_steps(&self, saved: &Saved, view: &View, floor: u64) -> Vec<Step> {
         let keys = self.keys();
         let create = |step: Step, id, value| step.change(None, Change::Put(keys.at(&id), value));
-        let mut steps = Vec::new();
+        // In a group with settings, a missing drain may have been undone on purpose. The drains are therefore
+        // complete before the settings are written, in case the restore is interrupted.
+        let drains = saved.drained.difference(&view.drained).cloned();
+        let drain = |member| create(Step::default(), RecordId::Drain(member), b"{}"[..].into());
+        let mut steps = Vec::from_iter(drains.filter(|_| view.charter.is_none()).map(drain));
+        if !steps.is_empty() {
+            return steps;
+        }
         if let Some(Settings { strategy, paused }) =
             saved.settings.filter(|_| view.charter.is_none())
         {
@@ -171,14 +205,6 @@ impl Group {
                 Step::default(),
                 RecordId::Settings,
                 record::write(&settings),
-            ));
-        }
-        // Drains come first, so that running members are not given resources that then move again.
-        for member in saved.drained.difference(&view.drained) {
-            steps.push(create(
-                Step::default(),
-                RecordId::Drain(member.clone()),
-                b"{}"[..].into(),
             ));
         }
         let missing = saved.missing(view);

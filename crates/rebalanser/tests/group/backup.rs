@@ -104,8 +104,9 @@ async fn a_restore_restarts_running_work_with_larger_tokens_and_keeps_what_exist
     let warnings = restored[0].warnings.join("\n");
     for part in [
         "resource_barrier, paused",
-        "skipped 1 ",
+        "skipped 1 of the backup's resources",
         "2 resources restarts",
+        "drains, starting with ben",
     ] {
         assert!(warnings.contains(part), "{warnings}");
     }
@@ -115,6 +116,7 @@ async fn a_restore_restarts_running_work_with_larger_tokens_and_keeps_what_exist
             .weight,
         1
     );
+    assert!(group.view().await.unwrap().drained.is_empty());
     group.add(["later"]).await.unwrap();
     tracker.until(&["ann"], 5).await;
     assert!(lowest_token(&tracker) > FUTURE);
@@ -166,12 +168,50 @@ async fn a_backup_keeps_the_floor_of_a_deleted_group() {
     backup_of(1).await.restore(old.clone(), None).await.unwrap();
     let _ = Group::new(old.clone(), "orders").delete().await.unwrap();
     let backup = Backup::take(old).await.unwrap();
-    assert_eq!(backup.restore(new.clone(), None).await, Ok(Vec::new()));
+    let restored = backup.restore(new.clone(), None).await.unwrap();
+    assert!(restored[0].warnings[0].contains("deleted group"));
     let group = Group::new(new, "orders");
     group.add(["queue 0"]).await.unwrap();
     let _ann = tracker.join_with(&group, eager(&group, "ann"));
     tracker.until(&["ann"], 1).await;
     assert!(lowest_token(&tracker) > FUTURE);
+}
+
+#[tokio::test]
+async fn the_floor_of_a_deleted_group_restarts_only_work_with_smaller_tokens() {
+    let (registry, tracker) = (Memory::new(), Tracker::default());
+    let group = Group::new(registry.clone(), "orders");
+    let lock = r#"{"holder":null,"token":7}"#;
+    put(&registry, Keys::new("orders").lock("queue"), lock).await;
+    let _ = group.delete().await.unwrap();
+    let backup = Backup::take(registry.clone()).await.unwrap();
+    group.add(["queue"]).await.unwrap();
+    let _ann = tracker.join_with(&group, eager(&group, "ann"));
+    tracker.until(&["ann"], 1).await;
+    assert_eq!(backup.restore(registry.clone(), None).await, Ok(Vec::new()));
+    let token = group.view().await.unwrap().locks["queue"].value.token;
+    assert!(token == lowest_token(&tracker) && token <= wall_micros() + 60_000_000);
+
+    let restored = backup.restore(registry, Some(FUTURE)).await.unwrap();
+    assert!(restored[0].warnings.join("\n").contains("restarts"));
+    until("the token is raised", || lowest_token(&tracker) > FUTURE).await;
+}
+
+#[tokio::test]
+async fn an_older_backup_gives_no_lower_tokens_than_earlier_restores() {
+    let registry = Memory::new();
+    let group = Group::new(registry.clone(), "orders");
+    group.add(["queue"]).await.unwrap();
+    let oldest = Backup::take(registry).await.unwrap();
+    let (mut newest, mut floor) = (oldest.clone(), 0);
+    for _ in 0..3 {
+        let registry = Memory::new();
+        floor = newest.restore(registry.clone(), None).await.unwrap()[0].floor;
+        // A restore gives the locks a token that is one microsecond above the floor.
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        newest = Backup::take(registry).await.unwrap();
+    }
+    assert!(oldest.restore(Memory::new(), None).await.unwrap()[0].floor > floor);
 }
 
 #[tokio::test]
