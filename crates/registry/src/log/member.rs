@@ -264,6 +264,7 @@ async fn open(
         greeting: Default::default(),
         state: Default::default(),
         changing: Default::default(),
+        replicating: tokio::sync::Semaphore::new(super::requests::REPLICATING_MAX),
         counters: Default::default(),
     };
     Ok((node, peers))

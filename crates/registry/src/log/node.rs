@@ -44,6 +44,8 @@ pub(super) struct Node {
     pub(super) state: Mutex<State>,
     /// Held during a membership change.
     pub(super) changing: tokio::sync::Mutex<()>,
+    /// Limits the Raft requests that wait in the engine, which a stalled disk can block.
+    pub(super) replicating: tokio::sync::Semaphore,
     pub(super) counters: Counters,
 }
 

@@ -26,6 +26,8 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const CATCH_UP: Duration = Duration::from_secs(2);
 /// Clients have given up by then.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most Raft requests in progress. Peers repeat a request that times out, each time on a new connection.
+pub(super) const REPLICATING_MAX: usize = 256;
 
 impl Node {
     pub(super) async fn serve(&self, stream: Stream) -> io::Result<()> {
@@ -76,6 +78,8 @@ impl Node {
 
     /// Passes a Raft request to the engine, and resets the election timer if the engine accepts its sender.
     async fn replicate(&self, request: Request) -> Result<Response, String> {
+        let permit = self.replicating.try_acquire();
+        let _permit = permit.map_err(|_| "too many requests are waiting for the disk")?;
         match request {
             Request::Append(request) => {
                 let last = request.entries.last().map(|entry| entry.log_id);
