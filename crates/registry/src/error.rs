@@ -28,7 +28,7 @@ pub enum Refusal {
     #[error("the registry is unreachable: {0}")]
     Unreachable(String),
     /// A server responds but cannot be used: a certificate is wrong or missing, only one side uses TLS, the
-    /// addresses belong to different registries, or writes pause after a failover. This may end at any time, so
+    /// addresses belong to different registries, or requests pause after a failover. This may end at any time, so
     /// retrying is useful.
     #[error("the registry cannot be used: {0}")]
     Handshake(String),

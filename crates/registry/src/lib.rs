@@ -123,8 +123,8 @@ pub trait Registry: Send + Sync + 'static {
 
     /// Declares that the caller relies on each of its acknowledged writes for up to `ttl`, as on a lease.
     ///
-    /// A backend that can lose acknowledged writes in a failover refuses all writes afterwards, until the
-    /// longest of these leases has expired. Other backends do nothing. A wrapper must forward this call.
+    /// A backend that can lose acknowledged writes in a failover refuses all reads and writes afterwards,
+    /// until the longest of these leases has expired. Other backends do nothing. A wrapper must forward this call.
     fn register_lease(&self, ttl: Duration) {
         let _ = ttl;
     }

@@ -1,11 +1,13 @@
 //! The PostgreSQL backend.
 //!
 //! Every request is one call of a stored routine, and `postgres/schema.sql` has the semantics. A
-//! failover can lose acknowledged writes, so the new primary refuses writes until all leases have expired.
+//! failover can lose acknowledged writes, so the new primary refuses reads and writes until all leases
+//! have expired.
 
 mod connect;
 mod failure;
 mod follow;
+mod install;
 mod request;
 mod servers;
 mod session;
@@ -41,24 +43,21 @@ impl Postgres {
         op.check()?;
         let request = Request::Op(op);
         let response = self.0.request(&request).await?;
+        if let (Outcome::Waiting, Some(waiting)) = (response.outcome, response.waiting) {
+            return Err(Refusal::Handshake(warnings::failover(waiting)).into());
+        }
         let revision = response.revision();
         let Request::Op(Op::Write { compares, .. }) = request else {
             let entries = response.into_entries();
             return Ok(Reply::Entries { revision, entries });
         };
-        match (response.outcome, response.waiting) {
-            (Outcome::Done, _) => Ok(Reply::Written(revision)),
-            (Outcome::Waiting, Some(waiting)) => {
-                Err(Refusal::Handshake(warnings::failover(waiting)).into())
-            }
-            _ => {
-                let entries = response.into_entries();
-                let find =
-                    |compare: &Compare| entries.iter().find(|it| it.key == *compare.key()).cloned();
-                let present = compares.iter().map(find).collect();
-                Ok(Reply::Refused { revision, present })
-            }
+        if response.outcome == Outcome::Done {
+            return Ok(Reply::Written(revision));
         }
+        let entries = response.into_entries();
+        let find = |compare: &Compare| entries.iter().find(|it| it.key == *compare.key()).cloned();
+        let present = compares.iter().map(find).collect();
+        Ok(Reply::Refused { revision, present })
     }
 }
 

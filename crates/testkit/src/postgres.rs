@@ -187,7 +187,9 @@ impl Postgres {
         )
     }
 
-    fn tool(&self, name: &str, arguments: &[&str]) -> Vec<String> {
+    /// The command line of one of PostgreSQL's programs, which runs in the folder.
+    #[must_use]
+    pub fn tool(&self, name: &str, arguments: &[&str]) -> Vec<String> {
         let program = self.initdb.with_file_name(name).display().to_string();
         let arguments = arguments.iter().map(|&argument| argument.to_owned());
         self.runner

@@ -20,6 +20,14 @@ pub(super) enum Failure {
 }
 
 impl Failure {
+    pub(super) fn denied(why: &str) -> Self {
+        Self::Refused(Refusal::Denied(format!(
+            "{why}; the schema must exist, and the role needs USAGE and CREATE on it \
+             (GRANT USAGE, CREATE ON SCHEMA public TO …), or, if another role has created the \
+             tables rebalanser_*, SELECT, INSERT, UPDATE and DELETE on them"
+        )))
+    }
+
     /// The meaning for a statement that changes no keys.
     pub(super) fn into_refusal(self) -> Refusal {
         match self {
@@ -39,15 +47,12 @@ impl From<Error> for Failure {
         Self::Refused(match error.code().map_or("", |code| code.code()) {
             "25006" => return Self::Standby,
             "42883" | "42P01" => return Self::Missing(why),
-            "42501" | "3F000" => Refusal::Denied(format!(
-                "{why}; the role needs USAGE and CREATE on the first schema of its search_path \
-                 (GRANT USAGE, CREATE ON SCHEMA public TO …), or, if another role has created the \
-                 tables rebalanser_*, SELECT, INSERT, UPDATE and DELETE on them"
-            )),
+            "42501" | "3F000" => return Self::denied(&why),
             "RB001" => Refusal::Handshake(
                 "a newer release has changed the tables rebalanser_*; upgrade this client"
                     .to_owned(),
             ),
+            "RB002" => Refusal::Handshake(why),
             "55P03" | "40P01" => Refusal::Unreachable(format!(
                 "{why}; look in pg_stat_activity for a session that locks the tables rebalanser_* \
                  or waits for a synchronous standby"

@@ -6,11 +6,12 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use super::failure::Failure;
+use super::install::Schema;
 use crate::{Change, Compare, Entry, Event, Identity, Key, Op, Revision};
 
-const CALL: &str = "CALL rebalanser_request($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, \
+const CALL: &str = "rebalanser_request($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, \
                     NULL, NULL, NULL, NULL, NULL, NULL, NULL)";
-const FOLLOW: &str = "SELECT * FROM rebalanser_follow($1, $2, $3, $4)";
+const FOLLOW: &str = "rebalanser_follow($1, $2, $3, $4, $5)";
 
 #[derive(Clone, Debug)]
 pub(super) enum Request {
@@ -38,6 +39,8 @@ pub(super) struct Position {
     pub(super) identity: Identity,
     /// PostgreSQL's system identifier, which a primary shares with its replicas.
     pub(super) system: i64,
+    /// The OID of the database.
+    pub(super) database: i64,
     pub(super) timeline: i64,
     /// The revision at the last failover or restore.
     pub(super) epoch: i64,
@@ -61,7 +64,7 @@ pub(super) enum Outcome {
     Refused,
     /// The events are no longer, or were never, in this registry.
     Gap,
-    /// The write came during the waiting period after a failover.
+    /// The read or write came during the waiting period after a failover.
     Waiting,
     /// The server is older than the caller's position, or has another identity.
     Rejected,
@@ -94,13 +97,14 @@ impl Request {
     pub(super) async fn call(
         &self,
         client: &Client,
+        schema: &Schema,
         caller: Caller,
         listens: bool,
     ) -> Result<Response, Failure> {
         let (mut compares, mut changes): (&[Compare], &[Change]) = (&[], &[]);
         let (action, prefix, after) = match self {
             Self::MoreEvents(prefix, after) => match caller.known {
-                Some(known) => return follow(client, known, prefix, *after, listens).await,
+                Some(known) => return follow(client, schema, known, prefix, *after, listens).await,
                 None => ("events", &**prefix, after.0),
             },
             Self::Status => ("status", "", 0),
@@ -121,7 +125,8 @@ impl Request {
         let known = caller
             .known
             .map(|it| vec![it.system, it.timeline, it.epoch, it.revision]);
-        let arguments: [(&(dyn ToSql + Sync), Type); 10] = [
+        let arguments: [(&(dyn ToSql + Sync), Type); 11] = [
+            (&schema.search_path(), Type::TEXT),
             (&action, Type::TEXT),
             (&caller.ttl.as_secs_f64(), Type::FLOAT8),
             (&identity, Type::TEXT),
@@ -133,24 +138,28 @@ impl Request {
             (&prefix.as_bytes(), Type::BYTEA),
             (&after.cast_signed(), Type::INT8),
         ];
-        Response::of(&client.query_typed_one(CALL, &arguments).await?, listens)
+        let call = format!("CALL {}", schema.qualify(CALL));
+        Response::of(&client.query_typed_one(&call, &arguments).await?, listens)
     }
 }
 
 async fn follow(
     client: &Client,
+    schema: &Schema,
     known: Position,
     prefix: &str,
     after: Revision,
     notifies: bool,
 ) -> Result<Response, Failure> {
-    let arguments: [(&(dyn ToSql + Sync), Type); 4] = [
+    let arguments: [(&(dyn ToSql + Sync), Type); 5] = [
+        (&schema.search_path(), Type::TEXT),
         (&known.identity.to_string(), Type::TEXT),
         (&known.epoch, Type::INT8),
         (&prefix.as_bytes(), Type::BYTEA),
         (&after.0.cast_signed(), Type::INT8),
     ];
-    let row = client.query_typed_one(FOLLOW, &arguments).await?;
+    let query = format!("SELECT * FROM {}", schema.qualify(FOLLOW));
+    let row = client.query_typed_one(&query, &arguments).await?;
     let (outcome, revision) = match row.try_get("latest")? {
         Some(latest) => (Outcome::Done, latest),
         None => (Outcome::Gap, known.revision),
@@ -192,7 +201,7 @@ impl Response {
             _ => return Err(invalid()),
         };
         let identity = u128::from_str_radix(row.try_get("registry")?, 16).map_err(|_| invalid())?;
-        let [system, timeline, epoch, revision] = array::<i64>(row, "place")?[..] else {
+        let [system, timeline, epoch, revision, database] = array::<i64>(row, "place")?[..] else {
             return Err(invalid());
         };
         let waiting = match array::<f64>(row, "waiting")?[..] {
@@ -207,6 +216,7 @@ impl Response {
             position: Position {
                 identity: Identity(identity),
                 system,
+                database,
                 timeline,
                 epoch,
                 revision,

@@ -1,19 +1,19 @@
 -- The tables and routines of the PostgreSQL backend. Start reading at `rebalanser_request`.
 --
--- A client sends this file as one message, and so as one transaction, whenever a part is missing.
+-- `install.rs` runs this file in one transaction whenever a part is missing.
 -- Keys are `bytea`: they sort by byte, and may contain NUL, whatever the database's encoding is.
+--
+-- The routines that clients call set their `search_path` to the argument `home`, because a pooled
+-- session may have any, and a procedure with a SET clause cannot commit.
+--
+-- A long transaction keeps every old version of a row. The revision is therefore a part of each primary
+-- key, and a lookup takes the last index entry instead of visiting all versions.
 
-SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
-SET LOCAL lock_timeout = '3s';
--- Concurrent `CREATE ... IF NOT EXISTS` statements fail. The number is "rebalans" in ASCII.
-SELECT pg_advisory_xact_lock(x'726562616c616e73'::bigint);
-
--- One row. Writers lock it, which orders their commits by revision.
+-- One row. Read it with `ORDER BY revision DESC LIMIT 1`.
 CREATE TABLE IF NOT EXISTS rebalanser_meta (
-    singleton boolean PRIMARY KEY DEFAULT true CHECK (singleton),
+    revision bigint PRIMARY KEY,
     version integer NOT NULL,
     identity text NOT NULL,
-    revision bigint NOT NULL,
     -- All events after the revision `oldest` are kept. The others are positions in `rebalanser_events`.
     oldest bigint NOT NULL DEFAULT 0,
     trimmed bigint NOT NULL DEFAULT 0,
@@ -31,7 +31,7 @@ CREATE TABLE IF NOT EXISTS rebalanser_meta (
     ttl interval NOT NULL DEFAULT '0',
     previous_ttl interval NOT NULL DEFAULT '0',
     ttl_since timestamptz NOT NULL DEFAULT now()
-) WITH (fillfactor = 10, autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 500);
+) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 500);
 
 DO $$ BEGIN
     IF EXISTS (SELECT FROM rebalanser_meta WHERE version <> 1) THEN
@@ -39,13 +39,14 @@ DO $$ BEGIN
     END IF;
 END $$;
 
--- The free space lets a heartbeat update its row without a new index entry.
+-- One row per key. A deleted key keeps a row without a value for as long as its event is kept.
 CREATE TABLE IF NOT EXISTS rebalanser_keys (
-    id bytea PRIMARY KEY,
+    id bytea,
+    revision bigint,
     key bytea NOT NULL,
-    value bytea NOT NULL,
-    revision bigint NOT NULL
-) WITH (fillfactor = 50, autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 500);
+    value bytea,
+    PRIMARY KEY (id, revision)
+) WITH (autovacuum_vacuum_scale_factor = 0.05, autovacuum_vacuum_threshold = 500);
 
 -- `position` is the total size of all events up to this one. A deletion has no value.
 CREATE TABLE IF NOT EXISTS rebalanser_events (
@@ -67,6 +68,17 @@ CREATE OR REPLACE FUNCTION rebalanser_id(key bytea) RETURNS bytea LANGUAGE sql I
     SELECT CASE WHEN length(key) <= 512 THEN key ELSE substring(key FOR 512) || sha256(key) END
 $$;
 
+CREATE OR REPLACE FUNCTION rebalanser_find(name bytea)
+RETURNS TABLE (id bytea, revision bigint, key bytea, value bytea) LANGUAGE sql STABLE AS $$
+    SELECT * FROM rebalanser_keys WHERE id = rebalanser_id(name) ORDER BY revision DESC LIMIT 1
+$$;
+
+-- Writers take this lock, which orders their commits by revision. The number is "reba" in ASCII.
+CREATE OR REPLACE FUNCTION rebalanser_lock() RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(x'72656261'::integer, 'rebalanser_meta'::regclass::oid::integer);
+END $$;
+
 -- Unlike the timeline in `pg_control_checkpoint()`, this one changes at the moment of a promotion.
 CREATE OR REPLACE FUNCTION rebalanser_timeline() RETURNS bigint LANGUAGE sql AS $$
     SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint
@@ -82,7 +94,7 @@ CREATE OR REPLACE FUNCTION rebalanser_wait(ttl interval) RETURNS interval LANGUA
     SELECT greatest(interval '10 s', ttl * 1.02 + interval '5 s')
 $$;
 
--- Starts a new epoch after writes may have been lost. The caller has locked the meta row.
+-- Starts a new epoch after writes may have been lost. The caller holds the lock.
 CREATE OR REPLACE FUNCTION rebalanser_fail_over(known_revision bigint) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     moment timestamptz := clock_timestamp();
@@ -92,6 +104,7 @@ BEGIN
     SELECT greatest(revision, known_revision, (extract(epoch FROM moment) * 1e6)::bigint + (failovers << 32))
            + (1::bigint << 32)
     INTO first FROM rebalanser_meta;
+    DELETE FROM rebalanser_keys WHERE value IS NULL;
     DELETE FROM rebalanser_events;
     UPDATE rebalanser_meta SET
         revision = first, oldest = first, epoch = first, trimmed = appended, failovers = failovers + 1,
@@ -102,8 +115,9 @@ END $$;
 
 -- Decides whether this server may serve the client, and detects a failover.
 --
--- `known` and `place` are a system identifier, a timeline, an epoch and a revision. `waiting` is the
--- number of seconds since the last failover, and the length of its waiting period for this client.
+-- `known` and `place` are a system identifier, a timeline, an epoch and a revision, and `place` ends with
+-- the database's OID. `waiting` is the number of seconds since the last failover, and the length of its
+-- waiting period for this client.
 CREATE OR REPLACE FUNCTION rebalanser_admit(
     locks boolean, own_ttl interval, known_identity text, known bigint[],
     OUT is_admitted boolean, OUT registry text, OUT place bigint[], OUT waiting float8[]
@@ -118,10 +132,9 @@ DECLARE
 BEGIN
     LOOP
         IF locks THEN
-            SELECT * INTO meta FROM rebalanser_meta FOR UPDATE;
-        ELSE
-            SELECT * INTO meta FROM rebalanser_meta;
+            PERFORM rebalanser_lock();
         END IF;
+        SELECT * INTO meta FROM rebalanser_meta ORDER BY revision DESC LIMIT 1;
         IF NOT FOUND THEN
             RAISE undefined_table USING MESSAGE = 'the table rebalanser_meta is empty';
         ELSIF meta.version <> 1 THEN
@@ -147,32 +160,35 @@ BEGIN
     END LOOP;
     is_admitted := (is_older OR meta.identity <> known_identity) IS NOT TRUE;
     registry := meta.identity;
-    place := ARRAY[own_system, own_timeline, meta.epoch, meta.revision];
+    place := ARRAY[own_system, own_timeline, meta.epoch, meta.revision,
+                   (SELECT oid::bigint FROM pg_database WHERE datname = current_database())];
     IF meta.paused IS NOT NULL THEN
         waiting := ARRAY[date_part('epoch', clock_timestamp() - meta.paused),
                          date_part('epoch', greatest(meta.resumes - meta.paused, rebalanser_wait(own_ttl)))];
     END IF;
 END $$;
 
--- Applies changes, and returns the new revision. The caller has locked the meta row.
+-- Applies changes, and returns the new revision. The caller holds the lock.
 CREATE OR REPLACE FUNCTION rebalanser_apply(changed bytea[], contents bytea[], own_ttl interval)
 RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
     -- Every event counts as at least 512 bytes, so this limits their number too.
     kept CONSTANT bigint := 16 << 20;
     meta record;
+    stored record;
     tail bigint;
     cut bigint;
 BEGIN
-    SELECT * INTO meta FROM rebalanser_meta;
+    SELECT * INTO meta FROM rebalanser_meta ORDER BY revision DESC LIMIT 1;
     tail := meta.appended;
     FOR n IN 1..cardinality(changed) LOOP
-        IF contents[n] IS NULL THEN
-            DELETE FROM rebalanser_keys WHERE id = rebalanser_id(changed[n]);
-            CONTINUE WHEN NOT FOUND;
+        SELECT id, revision, value IS NOT NULL AS is_present INTO stored FROM rebalanser_find(changed[n]);
+        CONTINUE WHEN contents[n] IS NULL AND stored.is_present IS NOT TRUE;
+        IF FOUND THEN
+            UPDATE rebalanser_keys SET revision = meta.revision + 1, value = contents[n]
+            WHERE id = stored.id AND revision = stored.revision;
         ELSE
-            INSERT INTO rebalanser_keys VALUES (rebalanser_id(changed[n]), changed[n], contents[n], meta.revision + 1)
-            ON CONFLICT (id) DO UPDATE SET value = excluded.value, revision = excluded.revision;
+            INSERT INTO rebalanser_keys VALUES (rebalanser_id(changed[n]), meta.revision + 1, changed[n], contents[n]);
         END IF;
         tail := tail + greatest(512, length(changed[n]) + coalesce(length(contents[n]), 0));
         INSERT INTO rebalanser_events VALUES (meta.revision + 1, tail, changed[n], contents[n]);
@@ -184,6 +200,11 @@ BEGIN
         meta.trimmed := tail - kept + kept / 32;
         SELECT revision INTO cut FROM rebalanser_events
         WHERE revision > meta.oldest AND position >= meta.trimmed ORDER BY revision LIMIT 1;
+        FOR stored IN
+            SELECT key, revision FROM rebalanser_events WHERE revision > meta.oldest AND revision <= cut AND value IS NULL
+        LOOP
+            DELETE FROM rebalanser_keys WHERE id = rebalanser_id(stored.key) AND revision = stored.revision;
+        END LOOP;
         DELETE FROM rebalanser_events WHERE revision > meta.oldest AND revision <= cut;
         meta.oldest := cut;
     END IF;
@@ -194,7 +215,8 @@ BEGIN
     END IF;
     UPDATE rebalanser_meta SET
         revision = meta.revision + 1, oldest = meta.oldest, trimmed = meta.trimmed, appended = tail,
-        ttl = greatest(meta.ttl, own_ttl), previous_ttl = meta.previous_ttl, ttl_since = meta.ttl_since;
+        ttl = greatest(meta.ttl, own_ttl), previous_ttl = meta.previous_ttl, ttl_since = meta.ttl_since
+    WHERE revision = meta.revision;
     -- A notification wakes every listening session, so writes that nobody watches send none.
     PERFORM pg_notify('rebalanser', encode(prefix, 'hex')) FROM rebalanser_watches
     WHERE EXISTS (SELECT FROM unnest(changed) one WHERE substring(one FOR length(prefix)) = prefix);
@@ -206,7 +228,7 @@ CREATE OR REPLACE FUNCTION rebalanser_subscribe(head bytea) RETURNS void LANGUAG
 BEGIN
     PERFORM FROM rebalanser_watches WHERE prefix = head AND renewed > now() - interval '10 min';
     IF NOT FOUND THEN
-        PERFORM FROM rebalanser_meta FOR UPDATE;
+        PERFORM rebalanser_lock();
         DELETE FROM rebalanser_watches WHERE prefix = head OR renewed < now() - interval '20 min';
         INSERT INTO rebalanser_watches VALUES (head, now());
     END IF;
@@ -216,12 +238,15 @@ END $$;
 --
 -- Every watcher fetches each change, so clients also call this directly, at a fraction of the procedure's cost.
 CREATE OR REPLACE FUNCTION rebalanser_follow(
-    known_identity text, known_epoch bigint, wanted bytea, after bigint,
+    home text, known_identity text, known_epoch bigint, wanted bytea, after bigint,
     OUT latest bigint, OUT keys bytea[], OUT payloads bytea[], OUT revisions bigint[]
 ) LANGUAGE plpgsql
-SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET jit = off SET lock_timeout = '2s' AS $$
+SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
+SET jit = off SET lock_timeout = '100ms' AS $$
 BEGIN
-    SELECT revision, events.* INTO latest, keys, payloads, revisions FROM rebalanser_meta, (
+    home := set_config('search_path', home, true);
+    SELECT revision, events.* INTO latest, keys, payloads, revisions
+    FROM (SELECT * FROM rebalanser_meta ORDER BY revision DESC LIMIT 1) meta, (
         SELECT array_agg(key), array_agg(value), array_agg(revision) FROM (
             SELECT * FROM rebalanser_events WHERE revision > after AND substring(key FOR length(wanted)) = wanted
             ORDER BY revision, position) ordered) events
@@ -229,12 +254,23 @@ BEGIN
         AND NOT pg_is_in_recovery();
 END $$;
 
+-- Describes each bloated table.
+CREATE OR REPLACE FUNCTION rebalanser_bloat(home text) RETURNS SETOF text LANGUAGE plpgsql AS $$
+BEGIN
+    home := set_config('search_path', home, true);
+    RETURN QUERY SELECT format('%s has %s dead rows and takes %s', id, dead, pg_size_pretty(bytes))
+    FROM unnest(rebalanser_tables()::regclass[]) id, pg_stat_get_dead_tuples(id) dead,
+        pg_stat_get_live_tuples(id) live, pg_total_relation_size(id) bytes
+    WHERE dead > 50000 + 2 * live OR CASE WHEN bytes > 256 << 20 THEN bytes > (256 << 20)
+        + 10 * (SELECT coalesce(sum(2 * length(key) + length(value) + 100), 0) FROM rebalanser_keys) END;
+END $$;
+
 -- Executes one request: 'status', 'read', 'write', 'events', or 'subscribe', which also returns events.
 --
 -- This is a procedure so that it can choose its isolation level, and commit before it responds. A client
 -- that stops reading or writing in the middle of a request therefore holds no lock.
 CREATE OR REPLACE PROCEDURE rebalanser_request(
-    action text, ttl_seconds float8, known_identity text, known bigint[],
+    home text, action text, ttl_seconds float8, known_identity text, known bigint[],
     compared bytea[], expected bigint[], changed bytea[], contents bytea[], wanted bytea, after bigint,
     INOUT outcome text, INOUT registry text, INOUT place bigint[], INOUT waiting float8[],
     INOUT keys bytea[], INOUT payloads bytea[], INOUT revisions bigint[]
@@ -254,10 +290,15 @@ BEGIN
         COMMIT;
         SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
     END IF;
-    -- Plans are cached, and must suit tables that were empty at the time. Without the timeout, sessions
-    -- that their clients have abandoned would pile up behind a lock.
-    ignored := set_config('plan_cache_mode', 'force_generic_plan', true) || set_config('enable_seqscan', 'off', true)
-        || set_config('jit', 'off', true) || set_config('lock_timeout', '2s', true);
+    -- Plans are cached, and must suit tables that were empty at the time.
+    ignored := set_config('search_path', home, true) || set_config('plan_cache_mode', 'force_generic_plan', true)
+        || set_config('enable_seqscan', 'off', true) || set_config('enable_bitmapscan', 'off', true)
+        || set_config('enable_sort', 'off', true) || set_config('jit', 'off', true)
+        || set_config('lock_timeout', '100ms', true);
+    -- A restore locks the tables in another order. Give way before the deadlock detector can abort it.
+    LOCK rebalanser_meta, rebalanser_keys, rebalanser_events, rebalanser_watches IN ACCESS SHARE MODE;
+    -- Without a timeout, sessions that their clients have abandoned would pile up behind the writers' lock.
+    ignored := set_config('lock_timeout', '2s', true);
     IF current_setting('synchronous_commit') = 'off' THEN
         SET LOCAL synchronous_commit = on;
     END IF;
@@ -269,29 +310,43 @@ BEGIN
     outcome := 'done';
     IF NOT admission.is_admitted THEN
         outcome := 'rejected';
+    ELSIF waiting[1] < waiting[2] AND action <> 'status' THEN
+        -- Reads wait too: a member whose release was lost would find that it still holds the lock.
+        outcome := CASE WHEN action IN ('read', 'write') THEN 'waiting' ELSE 'gap' END;
     ELSIF action = 'read' THEN
-        -- UTF-8 never contains the byte 0xff.
-        SELECT (SELECT revision FROM rebalanser_meta), array_agg(key), array_agg(value), array_agg(revision)
-        INTO latest, keys, payloads, revisions FROM rebalanser_keys
-        WHERE id >= head AND id < head || decode('ff', 'hex') AND substring(key FOR length(wanted)) = wanted;
+        -- Stepping from each key to the one before it skips old versions, of which heartbeats have many. A
+        -- scan is ten times faster per key, so it reads the rest of a large range. UTF-8 has no byte 0xff.
+        WITH RECURSIVE walk (step, id, revision, key, value) AS (
+            SELECT 0, head || decode('ff', 'hex'), NULL::bigint, NULL::bytea, NULL::bytea
+            UNION ALL
+            SELECT step + 1, previous.* FROM walk, LATERAL (
+                SELECT * FROM rebalanser_keys WHERE id >= head AND id < walk.id
+                ORDER BY id DESC, revision DESC LIMIT 1) previous
+            WHERE step < 1000
+        )
+        SELECT (SELECT revision FROM rebalanser_meta ORDER BY revision DESC LIMIT 1),
+            array_agg(key), array_agg(value), array_agg(revision)
+        INTO latest, keys, payloads, revisions FROM (
+            SELECT revision, key, value FROM walk
+            UNION ALL
+            SELECT revision, key, value FROM rebalanser_keys
+            WHERE id >= head AND id < (SELECT id FROM walk WHERE step = 1000)) entries
+        WHERE value IS NOT NULL AND substring(key FOR length(wanted)) = wanted;
     ELSIF action IN ('events', 'subscribe') THEN
         IF action = 'subscribe' THEN
             PERFORM rebalanser_subscribe(head);
         END IF;
-        SELECT * INTO latest, keys, payloads, revisions FROM rebalanser_follow(registry, place[3], wanted, after);
+        SELECT * INTO latest, keys, payloads, revisions FROM rebalanser_follow(home, registry, place[3], wanted, after);
         IF latest IS NULL THEN
             outcome := 'gap';
         END IF;
     ELSIF action = 'write' THEN
-        IF waiting[1] < waiting[2] THEN
-            outcome := 'waiting';
-        ELSIF EXISTS (
+        IF EXISTS (
             SELECT FROM unnest(compared, expected) AS one (name, seen)
-            WHERE seen IS DISTINCT FROM (SELECT revision FROM rebalanser_keys WHERE id = rebalanser_id(name))
+            WHERE seen IS DISTINCT FROM (SELECT revision FROM rebalanser_find(name) WHERE value IS NOT NULL)
         ) THEN
             SELECT 'refused', array_agg(key), array_agg(value), array_agg(revision)
-            INTO outcome, keys, payloads, revisions FROM rebalanser_keys
-            WHERE id = ANY (ARRAY(SELECT rebalanser_id(name) FROM unnest(compared) name));
+            INTO outcome, keys, payloads, revisions FROM unnest(compared) name, rebalanser_find(name);
         ELSE
             latest := rebalanser_apply(changed, contents, own_ttl);
         END IF;

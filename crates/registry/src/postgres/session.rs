@@ -4,25 +4,28 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use tokio::sync::{OnceCell, Semaphore, broadcast};
+use tokio::sync::{Mutex, OnceCell, Semaphore, broadcast};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_postgres::types::Type;
 use tokio_postgres::{AsyncMessage, Client};
 
 use super::REQUEST_TIMEOUT;
 use super::connect::{announced_process, log_in};
 use super::failure::Failure;
+use super::install::{Home, Schema, Vacancy, yield_to_restore};
 use super::request::{Caller, Request, Response};
 use super::settings::Settings;
 use crate::Refusal;
 use crate::net::Target;
 
-const SCHEMA: &str = include_str!("schema.sql");
 /// The most statements in flight on a direct connection.
 const PIPELINE: usize = 16;
 
 pub(super) struct Session {
     client: Client,
+    home: Arc<Home>,
+    vacancy: Mutex<Vacancy>,
     is_pooled: AtomicBool,
     listening: OnceCell<()>,
     in_flight: Arc<Semaphore>,
@@ -47,15 +50,24 @@ impl Session {
         });
         let session = Arc::new(Self {
             client,
+            home: settings.home.clone(),
+            vacancy: Mutex::default(),
             is_pooled: AtomicBool::new(true),
             listening: OnceCell::new(),
             // A pooler may reassign its server connection after any response, so it gets no pipeline.
             in_flight: Arc::new(Semaphore::new(1)),
             connection: connection.abort_handle(),
         });
-        let process = session.texts("SELECT pg_backend_pid()::text").await?;
+        let process = session.run(Instant::now() + REQUEST_TIMEOUT, |session| async move {
+            let row = session
+                .client
+                .query_typed_one("SELECT pg_backend_pid()", &[])
+                .await?;
+            Ok(row.try_get::<_, i32>(0)?)
+        });
+        let process = process.await?;
         let announced = announced_process(&session.client).await;
-        if announced.is_some_and(|announced| process == [announced.to_string()]) {
+        if announced == Some(process) {
             session.is_pooled.store(false, Relaxed);
             session.in_flight.add_permits(PIPELINE - 1);
         }
@@ -84,7 +96,10 @@ impl Session {
                 let listen = || session.client.batch_execute("LISTEN rebalanser");
                 session.listening.get_or_try_init(listen).await?;
             }
-            request.call(&session.client, caller, listens).await
+            let schema = session.home.locate(&session.client).await?;
+            request
+                .call(&session.client, &schema, caller, listens)
+                .await
         })
         .await
     }
@@ -92,25 +107,47 @@ impl Session {
     /// Asks for the server's position, and creates the tables if they are missing.
     pub(super) async fn status(self: &Arc<Self>, caller: Caller) -> Result<Response, Failure> {
         let until = || Instant::now() + REQUEST_TIMEOUT;
-        let first = self.request(Request::Status, caller, until()).await;
-        if !matches!(first, Err(Failure::Missing(_))) {
-            return first;
+        let locate = |session: Arc<Self>| async move { session.home.locate(&session.client).await };
+        let schema = self.run(until(), locate).await?;
+        let status = |session: Arc<Self>| {
+            let schema = schema.clone();
+            async move {
+                Request::Status
+                    .call(&session.client, &schema, caller, false)
+                    .await
+            }
+        };
+        let mut response = self.run(until(), status).await;
+        if matches!(response, Err(Failure::Missing(_))) {
+            let installed = self
+                .run(until(), |it| it.install(schema.clone(), caller))
+                .await;
+            // If this client failed, another one may have succeeded.
+            let second = self.run(until(), status).await;
+            response = second.map_err(|failure| installed.err().unwrap_or(failure));
         }
-        let install =
-            |session: Arc<Self>| async move { Ok(session.client.batch_execute(SCHEMA).await?) };
-        let installed = self.run(until(), install).await;
-        // If this client failed, another one may have succeeded.
-        let second = self.request(Request::Status, caller, until()).await;
-        second.map_err(|failure| installed.err().unwrap_or(failure))
+        response.inspect(|_| {
+            self.home.schema.get_or_init(|| schema);
+        })
     }
 
-    /// Runs a query that returns one column of text.
-    pub(super) async fn texts(
-        self: &Arc<Self>,
-        query: &'static str,
-    ) -> Result<Vec<String>, Failure> {
+    async fn install(self: Arc<Self>, schema: Schema, caller: Caller) -> Result<(), Failure> {
+        if let Some(known) = caller.known {
+            yield_to_restore(&self.client, known, &mut *self.vacancy.lock().await).await?;
+        }
+        self.home.install(&self.client, &schema).await
+    }
+
+    /// Describes each bloated table.
+    pub(super) async fn bloat(self: &Arc<Self>) -> Result<Vec<String>, Failure> {
         self.run(Instant::now() + REQUEST_TIMEOUT, |session| async move {
-            let rows = session.client.query_typed(query, &[]).await?;
+            let schema = session.home.locate(&session.client).await?;
+            let query = format!("SELECT {}", schema.qualify("rebalanser_bloat($1)"));
+            let home = schema.search_path();
+            let rows = session
+                .client
+                .query_typed(&query, &[(&home, Type::TEXT)])
+                .await?;
             rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
         })
         .await

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
 
 use percent_encoding::percent_decode_str;
 use tokio_postgres::config::{ChannelBinding, Config, SslMode, SslNegotiation};
 
+use super::install::{Home, Schema};
 use crate::Tls;
 use crate::tls::trust::{self, Check};
 use crate::url::is_server;
 use crate::url::libpq::{PASSWORD_VARIABLE, Parts};
 
-const PARAMETERS: [&str; 13] = [
+const PARAMETERS: [&str; 15] = [
     "host",
     "port",
     "dbname",
@@ -25,6 +27,8 @@ const PARAMETERS: [&str; 13] = [
     "application_name",
     "options",
     "target_session_attrs",
+    "schema",
+    "allow_publication",
 ];
 const DEFAULT_PORT: &str = "5432";
 /// Where Debian and Red Hat put the server's socket.
@@ -36,6 +40,7 @@ pub(super) struct Settings {
     /// The paths of Unix sockets.
     pub(super) sockets: Vec<String>,
     pub(super) login: Config,
+    pub(super) home: Arc<Home>,
     /// `None` with `sslmode=disable`.
     pub(super) encryption: Option<Encryption>,
 }
@@ -65,6 +70,7 @@ impl Settings {
             hosts,
             sockets,
             login: given.login(|name| variable(name).filter(|value| !value.is_empty()))?,
+            home: Arc::new(given.home()?),
             encryption: given.encryption(tls)?,
         })
     }
@@ -183,6 +189,15 @@ impl Parameters {
         Ok(login)
     }
 
+    fn home(&self) -> Result<Home, String> {
+        let schema = self.get("schema").map(Schema::new);
+        let allows = self.choice("allow_publication", &[("true", true), ("false", false)])?;
+        Ok(Home {
+            schema: schema.map_or_else(OnceLock::new, OnceLock::from),
+            allows_publication: allows.unwrap_or(false),
+        })
+    }
+
     fn encryption(&self, tls: &Tls) -> Result<Option<Encryption>, String> {
         let file = |name, flag, other: &Option<PathBuf>| match (self.get(name), other) {
             (Some(_), Some(_)) => Err(format!("both {name} and {flag} are set; remove one")),
@@ -285,6 +300,7 @@ mod tests {
             ("a?sslmode=disable&sslcert=c", "uses no certificates"),
             ("a?sslrootcert=/no/file", "cannot read /no/file"),
             ("a?target_session_attrs=standby", "expected one of any"),
+            ("a?allow_publication=1", "expected one of true, false"),
             ("a,b?port=1,2,3", "3 ports do not match 2 hosts"),
         ] {
             let error = read(&format!("postgres://{rest}")).err().unwrap();

@@ -3,14 +3,17 @@
 mod access;
 mod failover;
 mod growth;
+mod restore;
+mod sharing;
 
 use std::fs::File;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use registry::conformance::Suite;
-use registry::{Change, Error, Notice, Refusal, Registry, open};
+use registry::{Change, Error, Notice, Op, Refusal, Registry, open};
 use tempfile::TempDir;
 use testkit::Postgres;
 use tokio::task::JoinSet;
@@ -101,6 +104,29 @@ impl Database {
         self.files.sql(self.address, statements).expect("a result")
     }
 
+    /// Runs one of PostgreSQL's programs, which must succeed.
+    fn run(&self, program: &str, arguments: &[&str]) {
+        let line = self.files.tool(program, arguments);
+        let output = Command::new(&line[0])
+            .args(&line[1..])
+            .output()
+            .expect("a process");
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+    }
+
+    /// The schemas that have a registry.
+    fn registries(&self) -> String {
+        self.sql("SELECT string_agg(schemaname, ' ' ORDER BY schemaname) FROM pg_tables WHERE tablename = 'rebalanser_meta'")
+    }
+
+    fn client_with(&self, query: &str) -> Arc<dyn Registry> {
+        open(&format!("postgres://app@{}/app?{query}", self.address)).expect("a valid URL")
+    }
+
     fn client(&self) -> Arc<dyn Registry> {
         client(&[self.address])
     }
@@ -121,6 +147,20 @@ async fn refusal(registry: &dyn Registry) -> Refusal {
     {
         Err(Error::Refused(refusal)) => refusal,
         other => panic!("{other:?}"),
+    }
+}
+
+/// Repeats a read until it is refused with an error that contains `why`. No read may succeed.
+async fn until_refused(registry: &dyn Registry, why: &str) {
+    let until = Instant::now() + Duration::from_secs(60);
+    loop {
+        let response = registry.submit(Op::Read { prefix: "".into() }).await;
+        let error = response.expect_err(why).to_string();
+        if error.contains(why) {
+            return;
+        }
+        assert!(Instant::now() < until, "{error}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
@@ -187,18 +227,14 @@ async fn keys_may_exceed_the_size_of_an_index_entry(database: &Database) {
 }
 
 async fn only_watched_writes_notify_and_a_client_has_one_connection(database: &Database) {
-    let url = format!(
-        "postgres://app@{}/app?application_name=counted",
-        database.address
-    );
-    let registry = &*open(&url).expect("a valid URL");
+    let registry = &*database.client_with("application_name=counted");
     let mut watch = registry.watch("seen/".into(), read(registry, "seen/").await.0);
     let first = written(registry, vec![put("seen/1", "x")]).await;
     assert_put(&mut watch, "seen/1=x", first).await;
     let notifies = |key: &str| {
         let call = format!(
-            "LISTEN rebalanser; CALL rebalanser_request('write', 0, NULL, NULL, '{{}}', '{{}}', '{{{key}}}', \
-             '{{x}}', '', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SELECT"
+            "LISTEN rebalanser; CALL rebalanser_request('public', 'write', 0, NULL, NULL, '{{}}', '{{}}', \
+             '{{{key}}}', '{{x}}', '', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SELECT"
         );
         database.sql(&call).contains("Asynchronous notification")
     };

@@ -3,36 +3,18 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use registry::{Notice, Registry, Reply, Revision};
-use tokio::time::sleep;
+use registry::{Notice, Registry, Revision};
 
-use super::{Database, client, refusal};
+use super::{Database, client, refusal, until_refused};
 use crate::fixture::until_ready;
 use crate::relay::Relay;
-use crate::steps::{next, op, put, read, text, written};
-
-/// Repeats a write until it is accepted.
-async fn until_written(registry: &dyn Registry) -> Revision {
-    let until = Instant::now() + Duration::from_secs(60);
-    loop {
-        match registry
-            .submit(op(Vec::new(), vec![put("later", "")]))
-            .await
-        {
-            Ok(Reply::Written(revision)) => return revision,
-            other => assert!(Instant::now() < until, "{other:?}"),
-        }
-        sleep(Duration::from_millis(100)).await;
-    }
-}
+use crate::steps::{next, put, read, text, written};
 
 async fn assert_paused(registry: &dyn Registry, seconds: u32) {
-    until_ready(registry).await;
+    let why = format!("reads and writes pause for {seconds} s");
+    until_refused(registry, &why).await;
     let refusal = refusal(registry).await.to_string();
-    assert!(
-        refusal.contains(&format!("writes pause for {seconds} s")),
-        "{refusal}"
-    );
+    assert!(refusal.contains(&why), "{refusal}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -68,7 +50,13 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     assert_eq!(next(&mut watch).await, Some(Notice::Gap));
     assert_paused(&*both, 13).await;
     assert_paused(&*moving, 13).await;
-    assert_eq!(text(&read(&*both, "key").await.1[0]), "replicated");
+    // Not even a watch from the new primary's own revision starts.
+    let latest = files.sql(new, "SELECT revision FROM rebalanser_meta");
+    let latest = Revision(latest.expect("a row").parse().expect("a number"));
+    assert_eq!(
+        next(&mut both.watch("".into(), latest)).await,
+        Some(Notice::Gap)
+    );
     let warnings = both.warnings().await.expect("warnings").join("\n");
     assert!(
         warnings.contains("has failed over") && warnings.contains("superseded"),
@@ -76,8 +64,10 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     );
 
     let last_on_old = written(&*departed, vec![put("key", "lost too")]).await;
-    assert!(until_written(&*moving).await.0 > last_on_old.0 + 1_000_000_000);
+    until_ready(&*both).await;
     assert!(began.elapsed() > Duration::from_secs(13));
+    assert_eq!(text(&read(&*both, "key").await.1[0]), "replicated");
+    assert!(written(&*moving, vec![put("later", "")]).await.0 > last_on_old.0 + 1_000_000_000);
     written(&*client(&[old, new]), vec![put("key", "new")]).await;
     assert_eq!(text(&read(&*both, "key").await.1[0]), "new");
     relay.switch(old.port());
@@ -109,7 +99,8 @@ async fn a_restored_postgres_snapshot_or_dump_counts_as_a_failover() {
     shell("rm -r data && mv snapshot data");
     assert_eq!(next(&mut watch).await, Some(Notice::Gap));
     assert_paused(&*running, 10).await;
-    let (after_snapshot, _) = read(&*running, "key").await;
+    let after_snapshot = database.sql("SELECT revision FROM rebalanser_meta");
+    let after_snapshot = Revision(after_snapshot.parse().expect("a number"));
     assert!(after_snapshot > lost);
     drop(running);
 
@@ -117,6 +108,7 @@ async fn a_restored_postgres_snapshot_or_dump_counts_as_a_failover() {
     database.sql(&format!("BEGIN;\n{dump}\nCOMMIT"));
     let fresh = database.client();
     assert_paused(&*fresh, 10).await;
+    until_ready(&*fresh).await;
     let (revision, entries) = read(&*fresh, "key").await;
     assert!(revision > after_snapshot && text(&entries[0]) == "saved");
 }

@@ -1,12 +1,12 @@
-//! The size of the tables on disk, with and without a working vacuum.
+//! The size of the tables and the cost of requests, with and without a working vacuum.
 
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use registry::{Change, Notice, Op, Registry};
+use registry::{Change, Compare, Notice, Op, Registry};
 
-use super::Database;
-use crate::steps::{next, put, read, written};
+use super::{Database, Process};
+use crate::steps::{batch, delete, next, put, read, write, written};
 
 const MIB: u64 = 1 << 20;
 
@@ -43,26 +43,24 @@ async fn postgres_keeps_a_bounded_history_and_warns_while_vacuum_is_blocked() {
     let registry = &*database.client();
     let (start, _) = read(registry, "").await;
     assert_eq!(registry.warnings().await, Ok(Vec::new()));
-    let mut blocker = database.spawn(&database.files.psql(database.address));
-    let mut input = blocker.0.stdin.take().expect("a pipe");
-    writeln!(input, "BEGIN; SELECT txid_current();").expect("a session");
-    let began = "SELECT count(*) > 0 FROM pg_stat_activity WHERE state = 'idle in transaction'";
-    database
-        .files
-        .wait_until(database.address, began)
-        .expect("a transaction");
-    // Many keys keep the chain of dead versions of each one short.
+    written(registry, vec![put("deleted", "")]).await;
+    written(registry, vec![delete("deleted")]).await;
+    let mut blocker = block_vacuum(&database);
     for round in 0..450 {
         let keys = (0..Op::MAX_CHANGES).map(|n| put(&format!("{}/{n}", round % 8), ""));
         written(registry, keys.collect()).await;
     }
     assert!(number(&database, "SELECT count(*) FROM rebalanser_events") <= 32 << 10);
+    // A read takes the keys beyond the first thousand in another way.
+    assert_eq!(read(registry, "").await.1.len(), 8 * Op::MAX_CHANGES);
     assert_eq!(
         next(&mut registry.watch("".into(), start)).await,
         Some(Notice::Gap)
     );
     until_warnings(registry, |all| all.contains("end long transactions")).await;
-    drop(input);
+    let deleted = "SELECT count(*) FROM rebalanser_keys WHERE value IS NULL";
+    assert_eq!(number(&database, deleted), 0);
+    drop(blocker.0.stdin.take());
     until_warnings(registry, str::is_empty).await;
     for _ in 0..3 {
         write_large(registry).await;
@@ -73,6 +71,73 @@ async fn postgres_keeps_a_bounded_history_and_warns_while_vacuum_is_blocked() {
             "SELECT sum(length(value)) FROM rebalanser_events"
         ) <= 16 * MIB
     );
+}
+
+/// Starts a transaction, which lasts until the standard input of the process is closed.
+fn block_vacuum(database: &Database) -> Process {
+    let mut blocker = database.spawn(&database.files.psql(database.address));
+    let input = blocker.0.stdin.as_mut().expect("a pipe");
+    writeln!(input, "BEGIN; SELECT txid_current();").expect("a session");
+    let began = "SELECT count(*) > 0 FROM pg_stat_activity WHERE backend_xid IS NOT NULL \
+                 AND state = 'idle in transaction'";
+    database
+        .files
+        .wait_until(database.address, began)
+        .expect("a transaction");
+    blocker
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_rows_do_not_make_postgres_requests_read_more_pages() {
+    let settings = "shared_preload_libraries = pg_stat_statements\nautovacuum = off\n";
+    let Some(database) = Database::start(settings) else {
+        return;
+    };
+    database.sql("CREATE EXTENSION pg_stat_statements");
+    let registry = &*database.client();
+    written(registry, vec![put("beat", "")]).await;
+    // The first round also reads the catalog.
+    pages_per_request(&database, registry).await;
+    let before = pages_per_request(&database, registry).await;
+    let _blocker = block_vacuum(&database);
+    // One key is overwritten, and the other is created and deleted in turn.
+    database.sql(
+        "SELECT format('CALL rebalanser_request(''public'', ''write'', 0, NULL, NULL, NULL, NULL, ''{beat,lock}'', \
+             %L, NULL, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL)',
+             ARRAY[repeat('x', 500), CASE WHEN n % 2 = 1 THEN repeat('x', 500) END])
+         FROM generate_series(1, 4000) n \\gexec",
+    );
+    let after = pages_per_request(&database, registry).await;
+    // Each index has gained a level.
+    assert!(
+        after
+            .iter()
+            .zip(before)
+            .all(|(&after, before)| after <= 2 * before + 5),
+        "{before:?} pages before, {after:?} after"
+    );
+}
+
+/// The pages that the server touches for a request and for a watch's poll, on average.
+async fn pages_per_request(database: &Database, registry: &dyn Registry) -> [u64; 2] {
+    database.sql("SELECT pg_stat_statements_reset()");
+    let mut watch = registry.watch("beat".into(), read(registry, "").await.0);
+    for _ in 0..20 {
+        let seen = read(registry, "").await.1[0].revision;
+        let compares = vec![
+            Compare::Unchanged("beat".into(), seen),
+            Compare::Absent("lock".into()),
+        ];
+        write(registry, compares, vec![put("beat", "")]).await;
+        batch(&mut watch).await;
+    }
+    ["request", "follow"].map(|routine| {
+        let pages = format!(
+            "SELECT round(sum(shared_blks_hit + shared_blks_read) / sum(calls)) FROM pg_stat_statements \
+             WHERE query LIKE '%.rebalanser_{routine}(%'"
+        );
+        number(database, &pages)
+    })
 }
 
 async fn until_warnings(registry: &dyn Registry, holds: impl Fn(&str) -> bool) {
