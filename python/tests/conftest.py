@@ -22,7 +22,7 @@ ROOT = Path(__file__).resolve().parents[2]
 EXAMPLE = ROOT / "crates/rebalanser-cli/examples/multiplex.py"
 PROGRAM = os.environ.get("ROUNDSMAN_TEST_REBALANSER", str(ROOT / "target/debug/rebalanser"))
 #: The seconds after which a wait fails.
-PATIENCE = 60
+TIMEOUT_S = 60
 
 #: Workers record events in one file, whose order is the order in which the events happened.
 PRELUDE = """
@@ -47,7 +47,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 
 def until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline, "the condition was not met in time"
         time.sleep(0.02)
@@ -118,7 +118,7 @@ class Worker:
         if self._lines is None:
             self._lines = queue.Queue()
             threading.Thread(target=self._read, daemon=True).start()
-        return self._lines.get(timeout=PATIENCE)
+        return self._lines.get(timeout=TIMEOUT_S)
 
     def receive(self) -> dict[str, object]:
         return json.loads(self.line())
@@ -127,7 +127,7 @@ class Worker:
         """Ends the input, expects a clean exit, and returns the remaining responses."""
         self.requests.close()
         responses = [json.loads(line) for line in iter(self.line, None)]
-        assert self.process.wait(PATIENCE) == 0
+        assert self.process.wait(TIMEOUT_S) == 0
         return responses
 
     def _read(self) -> None:
@@ -168,7 +168,7 @@ class Group:
 
     def call(self, subcommand: str, *arguments: str) -> subprocess.CompletedProcess[bytes]:
         command = [PROGRAM, subcommand, *self.flags, *arguments]
-        return subprocess.run(command, env=self.sandbox.environment, capture_output=True, timeout=PATIENCE)
+        return subprocess.run(command, env=self.sandbox.environment, capture_output=True, timeout=TIMEOUT_S)
 
     def add(self, *resources: str) -> None:
         self.call("add", *resources).check_returncode()

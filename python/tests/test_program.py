@@ -6,7 +6,7 @@ import re
 import sys
 
 import pytest
-from conftest import EXAMPLE, PATIENCE, ROOT, Group, Sandbox, until
+from conftest import EXAMPLE, TIMEOUT_S, ROOT, Group, Sandbox, until
 
 THREADS = """
     def consume(work):
@@ -64,7 +64,7 @@ def test_only_moving_resources_stop_and_owners_never_overlap(group: Group, sandb
     until(lambda: len(sandbox.events("ready")) >= 6)
     assert len(sandbox.events("end")) == 2
     ann.terminate()
-    assert ann.wait(PATIENCE) == 0
+    assert ann.wait(TIMEOUT_S) == 0
     until(lambda: len(sandbox.events("ready")) >= 8)
     for resource in "abcd":
         events = [event for event in sandbox.events() if event[1] == resource and event[0] != "ready"]
@@ -140,5 +140,5 @@ def test_the_workers_in_the_manual_run(group: Group, sandbox: Sandbox) -> None:
         member = group.join(name, [sys.executable, "worker.py"], "--multiplex")
         until(lambda name=name: "processing q1" in sandbox.log(name))
         member.terminate()
-        assert member.wait(PATIENCE) == 0
+        assert member.wait(TIMEOUT_S) == 0
         assert not re.search("Traceback|command_(killed|failed)", sandbox.log(name))

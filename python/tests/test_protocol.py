@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 
 import pytest
-from conftest import PATIENCE, Sandbox, Worker, until
+from conftest import TIMEOUT_S, Sandbox, Worker, until
 
 Start = Callable[..., Worker]
 
@@ -113,7 +113,7 @@ def test_work_ends_in_order_before_the_worker_exits(start_either: Start, sandbox
         worker.stop("a")
     else:
         os.write(worker.requests.fileno(), b'"token":7}\n')
-    assert worker.process.wait(PATIENCE) == (1 if cause == "invalid request" else 0)
+    assert worker.process.wait(TIMEOUT_S) == (1 if cause == "invalid request" else 0)
     assert len(sandbox.events("end")) == 2
 
 
@@ -365,7 +365,7 @@ def test_thousands_of_resources_stop_through_one_full_socket(sandbox: Sandbox, i
     ours, theirs = socket.socketpair()
     theirs.setblocking(is_blocking)
     theirs.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
-    ours.settimeout(PATIENCE)
+    ours.settimeout(TIMEOUT_S)
     sandbox.environment["REBALANSER_MEMBER"] = "ann"
     process = sandbox.spawn("worker", sandbox.script(source, "rebalanser.run(consume)"), stdin=theirs, stdout=theirs)
     worker = Worker(process, ours.makefile("wb"), ours.makefile("rb"))
@@ -387,6 +387,6 @@ def test_a_lambda_that_returns_a_coroutine_is_an_error(start: Start) -> None:
 
 def test_a_worker_that_is_started_by_hand_explains_how_to_start_it(sandbox: Sandbox) -> None:
     command = sandbox.script("rebalanser.run(print)")
-    assert sandbox.spawn("worker", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE).wait(PATIENCE) == 1
+    assert sandbox.spawn("worker", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE).wait(TIMEOUT_S) == 1
     [line] = sandbox.log("worker").splitlines()
     assert "rebalanser run --group NAME --multiplex" in line

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from conftest import PATIENCE, Sandbox, until
+from conftest import TIMEOUT_S, Sandbox, until
 from test_protocol import Start, stopped
 
 POLL = """
@@ -23,6 +23,15 @@ POLL = """
         def __init__(self, work):
             super().__init__()
             self.work = work
+
+        def run(self):
+            while not self.work.wait(0.01):
+                open("polling", "w").close()
+            note("stopping")
+            gate("end")
+
+    class Slotted:
+        __slots__ = ("work",)
 
         def run(self):
             while not self.work.wait(0.01):
@@ -51,6 +60,7 @@ POLL = """
         ("async ", "pool.submit(contextvars.copy_context().run, poll, work); await fail()"),
         ("", "pool.submit(poll, work); asyncio.run(fail())"),
         ("", "Poller(work).start(); asyncio.run(fail())"),
+        ("", "slotted = Slotted(); slotted.work = work; pool.submit(slotted.run); asyncio.run(fail())"),
     ],
 )
 def test_the_end_of_the_function_stops_its_users_and_waits_for_them(
@@ -124,5 +134,5 @@ def test_a_user_that_ignores_the_stop_is_named_and_ends_the_process(start: Start
     """)
     worker.send("start")
     assert worker.line() is None
-    assert worker.process.wait(PATIENCE) == 1
+    assert worker.process.wait(TIMEOUT_S) == 1
     assert "still used by endless" in sandbox.log("worker")

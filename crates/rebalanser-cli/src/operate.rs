@@ -218,7 +218,7 @@ pub(crate) fn no_member(location: &Location, member: &str) -> Failure {
 pub(crate) fn explain(error: Error) -> Failure {
     let hint = match &error {
         Error::Refused(Refusal::Unreachable(_)) => {
-            "; check --registry, or start a registry with `rebalanser serve`"
+            "; check --registry; if you have no registry yet, start one with `rebalanser serve`"
         }
         Error::Unknown(_) => "; check the result with `rebalanser status`, then try again",
         Error::Refused(_) => "",

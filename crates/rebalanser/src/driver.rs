@@ -19,6 +19,8 @@ const IDLE_TURN: Duration = Duration::from_millis(500);
 /// How often the registry's warnings are fetched, and how soon after an error.
 const WARNINGS_INTERVAL: Duration = Duration::from_secs(60);
 const WARNINGS_RETRY: Duration = Duration::from_secs(5);
+/// A watch that works only now and then stays reported as stalled for this long, so that alerts do not flap.
+const STALL_REPORTED: Duration = Duration::from_secs(8);
 const WATCH_STALLED: &str = "the watch on the registry is stalled or refused, so this member polls, and \
     handovers are slower; check that proxies and permissions allow watches";
 
@@ -54,6 +56,7 @@ pub(crate) struct Driver {
     warnings: WarningLimiter,
     /// When the values for the whole group were last computed.
     counted: Duration,
+    stalled_until: Duration,
 }
 
 impl Driver {
@@ -76,6 +79,7 @@ impl Driver {
             watch: None,
             warnings: WarningLimiter::default(),
             counted: Duration::ZERO,
+            stalled_until: Duration::ZERO,
         }
     }
 
@@ -238,8 +242,11 @@ impl Driver {
     }
 
     /// Publishes the values that are too expensive to compute in each turn, and logs new warnings.
-    fn publish_group(&self) {
-        let (view, is_stalled) = (self.core.view(), self.core.is_polling());
+    fn publish_group(&mut self) {
+        if self.core.is_polling() {
+            self.stalled_until = self.counted + STALL_REPORTED;
+        }
+        let (view, is_stalled) = (self.core.view(), self.counted < self.stalled_until);
         let (unserved, lost, mut warnings) =
             (view.unserved(), view.lost().count(), view.warnings());
         let (before, was_stalled) = {
@@ -255,7 +262,7 @@ impl Driver {
         }
         if is_stalled && !was_stalled {
             tracing::warn!(event = "watch_stalled", %member, "{WATCH_STALLED}");
-        } else if was_stalled && !is_stalled && self.core.has_joined() {
+        } else if was_stalled && !is_stalled {
             tracing::info!(event = "watch_restored", %member, "the watch delivers events again");
         }
         warnings.extend(is_stalled.then(|| WATCH_STALLED.to_owned()));

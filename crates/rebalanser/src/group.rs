@@ -83,7 +83,8 @@ impl Group {
     /// Resources without an owner are still assigned at once, and [`Self::rebalance`] ends the delay.
     ///
     /// If `delay` exceeds the time between two steps of a rolling deploy that starts each new member first,
-    /// each resource moves once. The coordinator's setting applies, so use the same on all members.
+    /// each resource moves once. If old members may stop first, also set [`Config::grace`]: their resources then
+    /// wait for new members, whatever those are named. The coordinator's setting applies, so use the same on all members.
     #[must_use]
     pub const fn with_rebalance_delay(mut self, delay: Duration) -> Self {
         self.options.rebalance_delay = delay;

@@ -107,7 +107,8 @@ class Job:
     def check_users(self, frames: Mapping[int, FrameType]) -> None:
         """Polls the users that have outlived the function. `frames` must have been sampled after `finish`."""
         for task in self._tasks.copy():
-            if task.get_loop().is_closed() and task in self._tasks:
+            # A loop that is no longer run does not call the callback of a finished task.
+            if task.done() or task.get_loop().is_closed():
                 self._release_task(task)
         threads = [thread for thread, work in self._threads.copy().items() if is_busy_with(frames.get(thread), work)]
         if self._waits_for_threads and not threads:
@@ -122,7 +123,8 @@ class Job:
             names += [getattr(task.get_coro(), "__qualname__", task.get_name()) for task in self._tasks.copy()]
             self._print(
                 f"has ended, but is still used by {', '.join(names) or 'a call in an executor'}; end tasks and threads "
-                "when `is_stopped` is true, and start shared tasks before `serve`\n"
+                "when `is_stopped` is true, start shared tasks before `serve`, and clear attributes that refer to "
+                "the work from shared threads\n"
             )
         if self.deadline is None and waited >= _EXIT_AFTER_S:
             self._print(f"is still used {_EXIT_AFTER_S:g} s after its end; exiting to release the resource\n")
@@ -175,8 +177,10 @@ class Job:
         self._on_change(self)
 
     def _release_task(self, task: asyncio.Task[Any]) -> None:
-        self._tasks.remove(task)
-        self.release()
+        # The task's callback and `check_users` may both get here.
+        with contextlib.suppress(KeyError):
+            self._tasks.remove(task)
+            self.release()
 
     def _print(self, text: str) -> None:
         # A broken standard error must not keep the resource from being released.

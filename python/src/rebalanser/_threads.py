@@ -9,7 +9,8 @@ from __future__ import annotations
 import contextlib
 import inspect
 from collections.abc import Iterator
-from types import FrameType
+from types import FrameType, MemberDescriptorType
+from typing import cast
 
 _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
@@ -37,3 +38,16 @@ def _inputs(frame: FrameType) -> Iterator[object]:
         yield value
         with contextlib.suppress(Exception):
             yield from list(object.__getattribute__(value, "__dict__").values())
+        kind = type(value)
+        if hasattr(kind, "_fields") and issubclass(kind, tuple):
+            yield from cast("tuple[object, ...]", value)
+        for base in kind.__mro__:
+            if "__slots__" in vars(base):
+                yield from _slots(base, value)
+
+
+def _slots(base: type, value: object) -> Iterator[object]:
+    for slot in list(vars(base).values()):
+        if isinstance(slot, MemberDescriptorType):
+            with contextlib.suppress(AttributeError):
+                yield slot.__get__(value)

@@ -180,7 +180,7 @@ impl Member {
     /// Processes an input. This never fails or blocks; fetch the resulting actions with
     /// [`Self::poll`].
     pub fn handle(&mut self, now: impl Into<Now>, input: Input) {
-        self.now = now.into();
+        self.set_time(now.into());
         if self.phase == Phase::Gone {
             return;
         }
@@ -198,7 +198,7 @@ impl Member {
 
     /// Processes a [`Request`] in the same way as [`Self::handle`] processes an input.
     pub fn request(&mut self, now: impl Into<Now>, request: Request) {
-        self.now = now.into();
+        self.set_time(now.into());
         if self.phase == Phase::Gone {
             return;
         }

@@ -117,6 +117,9 @@ impl View {
         if self.charter.as_ref().is_some_and(|c| c.value.paused) {
             return adopt(candidates, &weights, &current);
         }
+        if !balances {
+            self.pass_on(candidates, &mut current);
+        }
         let failing = self
             .failing
             .keys()
@@ -126,6 +129,37 @@ impl View {
         match released.is_empty() {
             true => balance(candidates, &weights, &current),
             false => plan_around(balance, candidates, &weights, &current, &released),
+        }
+    }
+
+    /// Gives all resources of each member that is gone or leaving to one new member, if there is one. Spreading
+    /// them would leave the last new members of a deploy with too few.
+    fn pass_on(&self, candidates: &[Candidate], current: &mut Assignments) {
+        let open = candidates.iter().filter(|it| it.door == Eligibility::Open);
+        let mut successors =
+            BTreeSet::from_iter(open.map(|it| (self.share_size(&it.name), &it.name)));
+        let stays = |name: &Name| {
+            let record = self.cards.get(name).map(|seen| &seen.value);
+            record.is_some_and(|it| it.life.is_some() && !it.leaving)
+        };
+        let owners = BTreeSet::from_iter(current.values().cloned());
+        let largest = owners.iter().map(|it| self.share_size(it)).max();
+        // A large plan takes several writes, so a new member may already have a part. Among shares of three or fewer,
+        // such a member cannot be distinguished from one of a balanced group.
+        let limit = largest.filter(|it| *it > 3).map_or(0, |it| it + 1);
+        for owner in owners.iter().filter(|it| !stays(it)) {
+            let room = limit.saturating_sub(self.share_size(owner));
+            if let Some(successor) = successors
+                .iter()
+                .rev()
+                .find(|(has, _)| *has <= room)
+                .copied()
+            {
+                successors.remove(&successor);
+                for name in self.share_of(owner) {
+                    current.insert(name.clone(), successor.1.clone());
+                }
+            }
         }
     }
 

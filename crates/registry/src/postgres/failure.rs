@@ -57,7 +57,7 @@ impl From<Error> for Failure {
                 "{why}; look in pg_stat_activity for a session that locks the tables rebalanser_* \
                  or waits for a synchronous standby"
             )),
-            "53100" => Refusal::Unreachable(why),
+            "53100" => Refusal::Unreachable(format!("{why}; free space on the server's disk")),
             _ => return Self::Unknown(why),
         })
     }
@@ -69,7 +69,13 @@ pub(super) fn of_login(error: &Error) -> Refusal {
     match error.code().map(|code| code.code()) {
         // A rule in pg_hba.conf may depend on TLS.
         Some("28000") if why.contains("pg_hba.conf") => Refusal::Handshake(why),
-        Some("28000" | "28P01" | "42501" | "3D000") => Refusal::Denied(why),
+        Some("28000" | "28P01" | "42501") => {
+            Refusal::Denied(format!("{why}; check the user and the password"))
+        }
+        Some("3D000") => Refusal::Denied(format!("{why}; create it, or correct the URL")),
+        Some("53300") => Refusal::Unreachable(format!(
+            "{why}; each client needs one connection, so raise max_connections or use a pooler"
+        )),
         // PgBouncer has one code for all its errors.
         Some("08P01") if why.contains("authentication failed") => Refusal::Denied(why),
         // The library does not expose the kind of its own errors.

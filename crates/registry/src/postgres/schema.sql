@@ -110,7 +110,7 @@ BEGIN
         revision = first, oldest = first, epoch = first, trimmed = appended, failovers = failovers + 1,
         system = (pg_control_system()).system_identifier, timeline = rebalanser_timeline(),
         tables = rebalanser_tables(),
-        paused = moment, resumes = moment + rebalanser_wait(greatest(ttl, previous_ttl));
+        paused = moment, resumes = greatest(resumes, moment + rebalanser_wait(greatest(ttl, previous_ttl)));
 END $$;
 
 -- Decides whether this server may serve the client, and detects a failover.

@@ -38,7 +38,9 @@ impl RebalanceDelay {
         let settings = view.charter.as_ref().map(|seen| seen.revision);
         let before = std::mem::replace(&mut self.settings, settings);
         let is_requested = before.is_some() && before != settings;
-        let is_idle = view.ranks().all(|it| view.held_by(it).next().is_none());
+        // Nothing needs to stay in place in a group that is just starting.
+        let mut sessions = view.cards.values().map(|seen| seen.value.life);
+        let is_idle = sessions.all(|it| it.is_some_and(|it| view.held_by(it).next().is_none()));
         self.period
             .take_if(|(_, until)| *until <= now || is_requested || is_idle);
         self.period.map(|(_, until)| until)

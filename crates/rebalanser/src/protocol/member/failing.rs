@@ -85,6 +85,10 @@ impl Failures {
         }
     }
 
+    pub(super) fn has_hung(&self, name: &Name) -> bool {
+        (self.streaks.get(name)).is_some_and(|streak| !streak.detection.is_zero())
+    }
+
     pub(super) fn has_streak(&self, name: &Name) -> bool {
         self.streaks.contains_key(name)
     }

@@ -219,6 +219,9 @@ impl Member {
             Some(Run::Stopping { token, since })
                 if !self.abandon_if_overdue(name, token, since) =>
             {
+                if self.missed_deadline(name).is_some() {
+                    self.hangs_on(name);
+                }
                 return;
             }
             Some(Run::Preparing { target, .. }) => {

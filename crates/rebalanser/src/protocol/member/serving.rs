@@ -13,16 +13,22 @@ use super::Member;
 use super::writes::BatchBudget;
 use crate::protocol::record::{self, Name, RecordId, StoredLock};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
-use crate::protocol::{Defect, LogEvent};
+use crate::protocol::{Defect, LogEvent, Now};
 
 /// How long acknowledgements wait for acquisitions and releases, on which the start of other work depends.
 const YIELDS_FOR: Duration = Duration::from_secs(1);
 /// How long a job that has completed still counts as served while its next start is not acknowledged.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(3);
+/// An input that is this late shows that the process was paused. Progress reports may then still be on their
+/// way, so no work counts as hanging for [`CATCH_UP`].
+const PAUSE_MIN: Duration = Duration::from_millis(500);
+const CATCH_UP: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Unacknowledged,
+    /// The resource has failed before, so it counts as served only once the work shows progress.
+    Unproven,
     Started,
     Hanging,
 }
@@ -46,6 +52,8 @@ pub(super) struct Serving {
     unwritten: BTreeSet<Name>,
     /// Since when acknowledgements have been waiting for other writes.
     yields_since: Option<Duration>,
+    /// Until when progress reports may be delayed by a pause of this process.
+    catches_up: Duration,
     pub(super) hangs: u64,
 }
 
@@ -83,7 +91,7 @@ impl Member {
             timer: Duration::ZERO,
         };
         self.serving.runs.insert(name.clone(), run);
-        self.review_progress(name);
+        self.missed_deadline(name);
         if self.view.is_started(name) {
             self.work.wake_at(self.now.long + RESTART_TIMEOUT, name);
         }
@@ -93,17 +101,37 @@ impl Member {
     }
 
     pub(super) fn acknowledged(&mut self, name: &Name, token: u64) {
+        let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
         let run = self.serving.run(name, token);
         if let Some(run) = run.filter(|run| run.state == State::Unacknowledged) {
-            run.state = State::Started;
+            run.state = match has_failed && self.options.progress_deadline.is_some() {
+                true => State::Unproven,
+                false => State::Started,
+            };
             self.review_lock(name);
         }
     }
 
     pub(super) fn progressed(&mut self, name: &Name, token: u64) {
-        if let Some(run) = self.serving.run(name, token) {
-            run.progress = self.now.long;
+        let interval = self.options.progress_interval().unwrap_or_default();
+        let Some(run) = self.serving.run(name, token) else {
+            return;
+        };
+        run.progress = self.now.long;
+        // Work that hangs may still report progress once, as it starts.
+        if run.state == State::Unproven && run.progress >= run.since + interval {
+            run.state = State::Started;
+            self.review_lock(name);
         }
+    }
+
+    /// Advances the member's time to that of the next input.
+    pub(super) fn set_time(&mut self, now: Now) {
+        let is_late = |due: Duration| now.long > due + PAUSE_MIN;
+        if self.options.progress_deadline.is_some() && self.deadline().is_some_and(is_late) {
+            self.serving.catches_up = now.long + CATCH_UP;
+        }
+        self.now = now;
     }
 
     /// Makes the resource count as unserved, because its work does not continue or does not stop.
@@ -114,25 +142,27 @@ impl Member {
         }
     }
 
+    /// If the work has missed its progress deadline, returns that deadline and for how long the work had made
+    /// progress. Otherwise sets a timer.
+    pub(super) fn missed_deadline(&mut self, name: &Name) -> Option<(Duration, Duration)> {
+        let deadline = self.options.progress_deadline;
+        let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs))?;
+        let (now, run) = (self.now.long, self.serving.runs.get_mut(name)?);
+        let allowed = deadline.saturating_add(self.options.progress_interval()?);
+        let due = (run.progress.saturating_add(allowed)).max(self.serving.catches_up);
+        // Keep one timer per run, however often the work reports progress.
+        if now < due && run.timer <= now && due < Duration::MAX {
+            run.timer = due;
+            self.work.wake_at(due, name);
+        }
+        (now >= due).then(|| (deadline, run.progress.saturating_sub(run.since)))
+    }
+
     /// Returns whether running work has missed its progress deadline, and counts that as a failure.
     pub(super) fn review_progress(&mut self, name: &Name) -> bool {
-        let (now, run) = (self.now.long, self.serving.runs.get_mut(name));
-        let deadline = self.options.progress_deadline;
-        let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs));
-        let (Some(deadline), Some(run)) = (deadline, run) else {
+        let Some((deadline, ran)) = self.missed_deadline(name) else {
             return false;
         };
-        let allowed = deadline.saturating_add(self.options.progress_interval().unwrap_or_default());
-        let due = run.progress.saturating_add(allowed);
-        if now < due {
-            // Keep one timer per run, however often the work reports progress.
-            if run.timer <= now && due < Duration::MAX {
-                run.timer = due;
-                self.work.wake_at(due, name);
-            }
-            return false;
-        }
-        let ran = run.progress.saturating_sub(run.since);
         self.serving.hangs += 1;
         self.log(LogEvent::Trouble(format!(
             "work on {name} has reported no progress for {deadline:?}; restarting it"
@@ -140,7 +170,10 @@ impl Member {
         self.failed(name, ran);
         self.failures.hung(name, deadline);
         // If the resource must move now, give the coordinator time to plan that before the next start.
-        (self.work).hold_back(name, now + self.config.debounce + self.config.ttl / 10);
+        (self.work).hold_back(
+            name,
+            self.now.long + self.config.debounce + self.config.ttl / 10,
+        );
         self.hangs_on(name);
         true
     }
@@ -153,7 +186,7 @@ impl Member {
         let is_outdated = run.is_some_and(|run| match run.state {
             State::Unacknowledged if self.now.long < run.since + RESTART_TIMEOUT => false,
             State::Started => !self.view.is_started(name),
-            State::Unacknowledged | State::Hanging => self.view.is_started(name),
+            State::Unacknowledged | State::Unproven | State::Hanging => self.view.is_started(name),
         });
         if is_outdated {
             self.serving.unwritten.insert(name.clone());

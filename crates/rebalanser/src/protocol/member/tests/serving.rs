@@ -94,7 +94,7 @@ fn work_that_recovers_from_crashes_is_served_again_before_a_long_progress_deadli
     cluster.advance(SECOND * 3);
     cluster.members[0].fails = |_| false;
     assert_eq!(served(&cluster), 0);
-    cluster.advance(SECOND * 20);
+    work(&mut cluster, 20, |_, _| false);
     assert_eq!(served(&cluster), 1);
 }
 
@@ -172,6 +172,54 @@ fn hanging_work_is_restarted_and_then_moved_while_other_work_continues() {
 }
 
 #[test]
+fn work_that_hangs_on_every_member_stays_unserved_although_each_run_reports_its_start() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(SECOND * 15);
+    cluster.fill(1, 2, |config| config);
+    cluster.advance(SECOND * 15);
+    let mut last = 0;
+    for _ in 0..3_000 {
+        for at in 0..2 {
+            let running = cluster.members[at].works.get("r0").copied();
+            if let Some(token) = running.filter(|token| *token > last) {
+                cluster.request(at, Request::Progress("r0".into(), token));
+                last = token;
+            }
+        }
+        cluster.advance(SECOND / 10);
+        assert_eq!(served(&cluster), 0);
+    }
+    assert!(cluster.members.iter().all(|it| it.starts > 1));
+}
+
+#[test]
+fn a_pause_of_the_member_does_not_make_work_count_as_hanging() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(SECOND * 3);
+    cluster.fill(2, 1, |config| config);
+    work(&mut cluster, 1, |_, _| false);
+    cluster.now += SECOND * 3;
+    cluster.advance(SECOND / 2);
+    work(&mut cluster, 10, |_, _| false);
+    assert_eq!((cluster.starts(), served(&cluster)), (0, 2));
+}
+
+#[test]
+fn work_that_misses_its_progress_deadline_during_a_long_stop_is_not_served() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(SECOND * 5);
+    let stop_timeout = Some(TTL * 30);
+    cluster.fill(2, 1, |config| Config {
+        stop_timeout,
+        ..config
+    });
+    cluster.members[0].stops = false;
+    cluster.join(config("new"));
+    work(&mut cluster, 10, |_, name| name == "r1");
+    assert_eq!(served(&cluster), 1);
+}
+
+#[test]
 fn hanging_work_that_does_not_stop_is_not_served() {
     let mut cluster = Cluster::new(&[], &[]);
     cluster.options.progress_deadline = Some(SECOND * 5);
@@ -205,6 +253,64 @@ fn deploy(delay: Duration) -> (Cluster, usize) {
 fn with_a_rebalance_delay_a_rolling_deploy_moves_each_resource_once() {
     assert_eq!(deploy(Duration::ZERO).1, 50);
     assert_eq!(deploy(SECOND * 30).1, 30);
+}
+
+#[test]
+fn with_a_grace_period_too_each_resource_moves_once_in_any_order_of_joins_and_leaves() {
+    // `+` starts a new member, and `-` stops the oldest one.
+    for order in [
+        "+-+-+-+-+-",
+        "-+-+-+-+-+",
+        "-++-+-+-+-",
+        "++-+-+-+--",
+        "---+++--++",
+        "-----+++++",
+    ] {
+        let grace = SECOND * 60;
+        let mut cluster = Cluster::new(&[], &[]);
+        cluster.options.rebalance_delay = SECOND * 30;
+        cluster.fill(30, 5, |config| Config { grace, ..config });
+        cluster.advance(SECOND * 30);
+        cluster.members.iter_mut().for_each(|it| it.starts = 0);
+        let mut oldest = 0..5;
+        for (at, step) in order.chars().enumerate() {
+            match step {
+                '+' => cluster.join(Config {
+                    grace,
+                    ..config(&format!("new{at}"))
+                }),
+                _ => cluster.leave(oldest.next().unwrap()),
+            }
+            cluster.advance(SECOND * 2);
+        }
+        assert_eq!(served(&cluster), 30, "{order}");
+        cluster.advance(grace * 2);
+        assert_eq!(
+            (&cluster.counts()[5..], cluster.starts()),
+            (&[6; 5][..], 30),
+            "{order}"
+        );
+    }
+}
+
+#[test]
+fn a_restart_under_the_same_name_moves_nothing_with_a_rebalance_delay() {
+    let grace = SECOND * 60;
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.rebalance_delay = SECOND * 30;
+    cluster.fill(7, 5, |config| Config { grace, ..config });
+    cluster.advance(SECOND * 30);
+    cluster.members.iter_mut().for_each(|it| it.starts = 0);
+    for at in 0..5 {
+        cluster.leave(at);
+        cluster.advance(SECOND * 5);
+        cluster.join(Config {
+            grace,
+            ..config(&format!("m{at}"))
+        });
+        cluster.advance(SECOND * 5);
+    }
+    assert_eq!((served(&cluster), cluster.starts()), (7, 7));
 }
 
 #[test]
