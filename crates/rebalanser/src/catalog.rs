@@ -74,7 +74,7 @@ pub async fn groups(registry: impl Registry) -> Result<Vec<GroupSummary>, Error>
 
 async fn summarize(group: Group, entries: Vec<Entry>) -> Result<GroupSummary, Error> {
     let view = View::of(&group.keys(), &entries);
-    // If all members have crashed, nobody evicts them, and their locks remain.
+    // If all members have crashed, no member evicts them, and their locks remain.
     let silent = match view.ranks().next().is_some() && check_version(&view).is_ok() {
         true => group.silent().await?,
         false => BTreeMap::new(),
@@ -155,17 +155,20 @@ impl Group {
         loop {
             let revision = |session: &SessionId| first.get(session).map(|(at, _)| *at);
             let mut heartbeats = now.iter();
-            if let Some((_, (_, beat))) = heartbeats.find(|(id, (at, _))| revision(id) != Some(*at))
+            if let Some((_, (_, heartbeat))) =
+                heartbeats.find(|(id, (at, _))| revision(id) != Some(*at))
             {
-                return Ok(Some(Deletion::Alive(beat.name.clone())));
+                return Ok(Some(Deletion::Alive(heartbeat.name.clone())));
             }
             let lease = now
                 .iter()
-                .map(|(id, (at, beat))| expires_within(view, *id, *at, beat));
+                .map(|(id, (at, heartbeat))| expires_within(view, *id, *at, heartbeat));
             if begin.elapsed() >= lease.max().unwrap_or_default() {
                 let mut members = now.iter().filter(|(id, _)| view.has_session(**id));
-                let waits = members.find(|(_, (_, beat))| beat.silence == Silence::Wait);
-                return Ok(waits.map(|(_, (_, beat))| Deletion::Unresponsive(beat.name.clone())));
+                let waits = members.find(|(_, (_, heartbeat))| heartbeat.silence == Silence::Wait);
+                return Ok(
+                    waits.map(|(_, (_, heartbeat))| Deletion::Unresponsive(heartbeat.name.clone()))
+                );
             }
             sleep(POLL_INTERVAL).await;
             now = self.heartbeats().await?;
@@ -195,7 +198,7 @@ impl Group {
                     None => (Phase::Rest, step),
                 },
                 Some(RecordId::Floor) => continue,
-                // Without its heartbeat, a member can write nothing, but nobody would evict it either.
+                // Without its heartbeat, a member can write nothing, but it would not be evicted either.
                 Some(RecordId::Member(name)) => {
                     let session = view.cards.get(&name).and_then(|record| record.value.life);
                     let heartbeat = session.and_then(|session| heartbeats.get(&session).copied());

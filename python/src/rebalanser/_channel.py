@@ -96,7 +96,7 @@ class Channel:
                 os.write(self._wake_writer, b"\0")
 
     def shut_down(self) -> None:
-        """Asks the receiving thread to stop all work."""
+        """Makes the receiving thread stop all work."""
         self.is_shutting_down = True
         self.wake()
 

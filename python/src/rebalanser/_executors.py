@@ -23,7 +23,7 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
     original = loop.run_in_executor
 
     def submit_to_default(function: Callable[[], _T]) -> Future[_T]:
-        # The loop exposes neither its executor nor the future that tells when the thread has returned.
+        # The loop exposes neither its executor nor the future that shows when the thread has returned.
         call: Future[_T] = Future()
 
         def run() -> None:

@@ -1,4 +1,4 @@
-"""Tells whether a thread is still busy with a work object.
+"""Detects whether a thread is still busy with a work object.
 
 A thread has no context that shows who started it, and a pool's thread outlives its calls. Its stack is the only
 evidence: it is busy while it runs a function that was given the work.

@@ -64,7 +64,7 @@ impl Router {
 
     /// The warnings about the addresses, and those that the servers report about their disks.
     pub(super) async fn warnings(&self) -> Vec<String> {
-        // Members ask when they start, and then only once a minute.
+        // Members request warnings when they start, and then only once a minute.
         let connected = async {
             while matches!(self.choose(), Err(Refusal::Unreachable(_)))
                 || self

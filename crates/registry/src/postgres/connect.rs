@@ -80,7 +80,7 @@ async fn local(_: &str) -> Result<Stream, Refusal> {
     Err(Refusal::Invalid(why.to_owned()))
 }
 
-/// Connects and asks for TLS. Also returns whether the stream is encrypted.
+/// Connects and requests TLS. Also returns whether the stream is encrypted.
 async fn negotiate(
     encryption: &Encryption,
     server: &str,

@@ -24,7 +24,7 @@ pub(super) enum Request {
     MoreEvents(Key, Revision),
 }
 
-/// What every request tells the server about its client.
+/// The facts about its client that every request sends to the server.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Caller {
     /// The latest position that the client has seen.

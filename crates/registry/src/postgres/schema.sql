@@ -145,7 +145,7 @@ BEGIN
         is_older := CASE WHEN own_system = known[1] AND own_timeline <> known[2] THEN own_timeline < known[2]
             ELSE meta.identity = known_identity AND meta.epoch < known[3] AND NOT has_moved END;
         EXIT WHEN is_older;
-        -- A disk snapshot keeps its timeline, so only a client can tell that it lacks writes.
+        -- A disk snapshot keeps its timeline, so only a client can detect that it lacks writes.
         has_lost := has_moved OR meta.identity = known_identity AND meta.revision < known[4];
         -- The TTL of this client may be among the lost writes.
         EXIT WHEN (has_lost OR clock_timestamp() < meta.resumes

@@ -104,7 +104,7 @@ impl Session {
         .await
     }
 
-    /// Asks for the server's position, and creates the tables if they are missing.
+    /// Queries the server's position, and creates the tables if they are missing.
     pub(super) async fn status(self: &Arc<Self>, caller: Caller) -> Result<Response, Failure> {
         let until = || Instant::now() + REQUEST_TIMEOUT;
         let locate = |session: Arc<Self>| async move { session.home.locate(&session.client).await };

@@ -160,7 +160,7 @@ impl Parameters {
 
     fn login(&self, variable: impl Fn(&str) -> Option<String>) -> Result<Config, String> {
         let own = |name| self.get(name).map(str::to_owned);
-        // Without a user, the library would ask NSS, which crashes a statically linked program.
+        // Without a user, the library would query NSS, which crashes a statically linked program.
         let user = own("user").or_else(|| ["PGUSER", "USER"].into_iter().find_map(&variable));
         let user = user.ok_or("no user is specified; use postgres://USER@HOST/DATABASE")?;
         let bindings = [

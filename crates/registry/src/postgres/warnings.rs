@@ -10,7 +10,7 @@ use super::request::{Request, Waiting};
 use super::servers::Servers;
 use crate::Error;
 
-/// A failover is reported for this long after its waiting period, because callers ask only once a minute.
+/// A failover is reported for this long after its waiting period, because callers check only once a minute.
 const REPORTED_SECONDS: f64 = 600.0;
 
 pub(super) async fn all(servers: &Arc<Servers>) -> Result<Vec<String>, Error> {

@@ -33,7 +33,7 @@ pub(super) struct ViewSync {
     /// When the last full read was applied.
     read: Duration,
     /// When the watch last delivered events, or was last started or tested.
-    heard: Duration,
+    last_active: Duration,
     /// The reads of the coordinator's record that test the watch.
     probes: Pending<()>,
     /// The latest write that the watch has yet to deliver, and since when it has been waiting without events.
@@ -64,7 +64,7 @@ impl Member {
         if self.probe_due().is_some_and(|at| at <= now) {
             let (ticket, prefix) = (self.ticket(), self.keys.at(&RecordId::Lead));
             self.sync.probes.send(ticket, timeout, ());
-            self.sync.heard = now;
+            self.sync.last_active = now;
             self.outputs
                 .push_back(Output::Submit(ticket, Op::Read { prefix }));
         }
@@ -104,7 +104,7 @@ impl Member {
 
     fn probe_due(&self) -> Option<Duration> {
         (self.trusts_watch() && self.sync.behind.is_none())
-            .then(|| self.sync.heard + QUIET_MAX.min(self.config.ttl / 2))
+            .then(|| self.sync.last_active + QUIET_MAX.min(self.config.ttl / 2))
     }
 
     fn stalls_at(&self) -> Option<Duration> {
@@ -127,7 +127,7 @@ impl Member {
         let (now, synced) = (self.now.long, self.view.synced_revision());
         let behind = self.sync.behind.filter(|(latest, _)| *latest > synced);
         self.sync.behind = behind.map(|(latest, _)| (latest, now));
-        self.sync.heard = now;
+        self.sync.last_active = now;
         self.sequencer.observe_revision(synced);
     }
 
