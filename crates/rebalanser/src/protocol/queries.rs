@@ -135,7 +135,11 @@ impl View {
     /// Gives all resources of each member that is gone or leaving to one new member, if there is one. Spreading
     /// them would leave the last new members of a deploy with too few.
     fn pass_on(&self, candidates: &[Candidate], current: &mut Assignments) {
-        let open = candidates.iter().filter(|it| it.door == Eligibility::Open);
+        // A member on which work keeps failing has few resources, but is not new.
+        let marks = self.failing.values().flat_map(|marks| marks.keys());
+        let failing = BTreeSet::from_iter(marks.filter_map(|session| self.name_of(*session)));
+        let open = candidates.iter();
+        let open = open.filter(|it| it.door == Eligibility::Open && !failing.contains(&it.name));
         let mut successors =
             BTreeSet::from_iter(open.map(|it| (self.share_size(&it.name), &it.name)));
         let stays = |name: &Name| {
@@ -148,7 +152,7 @@ impl View {
         // such a member cannot be distinguished from one of a balanced group.
         let limit = largest.filter(|it| *it > 3).map_or(0, |it| it + 1);
         for owner in owners.iter().filter(|it| !stays(it)) {
-            let room = limit.saturating_sub(self.share_size(owner));
+            let room = limit.saturating_sub(self.share_size(owner).max(3));
             if let Some(successor) = successors
                 .iter()
                 .rev()

@@ -143,6 +143,7 @@ impl MemberProcess {
         };
         let mut options = Options::default();
         options.acknowledges_starts = true;
+        options.rebalance_delay = scenario.rebalance_delay;
         options.progress_deadline = (scenario.work.hangs > 0).then_some(PROGRESS_DEADLINE);
         let list = scenario.list(boot.host).map(ResourceList::new);
         options.resources = list.map(|list| list.expect("the names are valid"));

@@ -96,6 +96,8 @@ pub struct Scenario {
     pub duplicate_names: bool,
     /// Whether the members' wall clocks are up to an hour apart, so that only the registry orders tokens.
     pub skewed: bool,
+    /// How long the coordinator waits after a change of members before it rebalances.
+    pub rebalance_delay: Duration,
     /// What the members declare.
     pub lists: Lists,
     /// The behaviour of the members' work.
@@ -131,6 +133,7 @@ impl Scenario {
             named: true,
             duplicate_names: false,
             skewed: false,
+            rebalance_delay: Duration::ZERO,
             lists: Lists::Undeclared,
             work: WorkBehaviour {
                 stops_within: Duration::from_millis(200),
@@ -228,6 +231,9 @@ impl Scenario {
                 self.actions
                     .push((at, Action::StallWatch(Host(host), span)));
             }
+        }
+        if rng.chance(25) {
+            self.rebalance_delay = Duration::from_millis(rng.below(5_000));
         }
     }
 
@@ -330,6 +336,7 @@ impl Scenario {
         self.config.ttl * (3 + restored + 2 * u32::from(stalls))
             + PROGRESS_DEADLINE * 2 * u32::from(self.work.hangs > 0)
             + self.work.starts_within
+            + self.rebalance_delay
             + self.work.stops_within * 3
             + self.config.grace
             + opens

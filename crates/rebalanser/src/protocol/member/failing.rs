@@ -162,6 +162,7 @@ impl Member {
     pub(super) fn recovered(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
         self.failures.unmark(name);
+        self.serving.completed(name);
     }
 
     /// Deletes a resource's [`Failing`] record once its work has run clearly longer than the failed runs did.

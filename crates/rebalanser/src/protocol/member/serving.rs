@@ -27,8 +27,9 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     Unacknowledged,
-    /// The resource has failed before, so it counts as served only once the work shows progress.
-    Unproven,
+    /// The resource has failed before, so it counts as served only once the work completes, or reports
+    /// progress after this time. Work that hangs may still report progress as it starts.
+    Unproven(Duration),
     Started,
     Hanging,
 }
@@ -76,6 +77,12 @@ impl Serving {
         (self.runs.get(name)).is_some_and(|run| run.state == State::Started)
     }
 
+    pub(super) fn completed(&mut self, name: &Name) {
+        if let Some(run) = self.runs.get_mut(name) {
+            run.state = State::Started;
+        }
+    }
+
     fn run(&mut self, name: &Name, token: u64) -> Option<&mut Run> {
         self.runs.get_mut(name).filter(|run| run.token == token)
     }
@@ -102,24 +109,30 @@ impl Member {
 
     pub(super) fn acknowledged(&mut self, name: &Name, token: u64) {
         let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
+        let state = match self.options.progress_interval() {
+            Some(interval) if has_failed && !self.has_completed(name) => {
+                State::Unproven(self.now.long + interval)
+            }
+            _ => State::Started,
+        };
         let run = self.serving.run(name, token);
         if let Some(run) = run.filter(|run| run.state == State::Unacknowledged) {
-            run.state = match has_failed && self.options.progress_deadline.is_some() {
-                true => State::Unproven,
-                false => State::Started,
-            };
+            run.state = state;
             self.review_lock(name);
         }
     }
 
+    /// Whether the last run of the work on this resource ended by itself, and did not fail.
+    pub(super) fn has_completed(&self, name: &Name) -> bool {
+        self.work.restarts(name) > 0 && !self.failures.has_streak(name)
+    }
+
     pub(super) fn progressed(&mut self, name: &Name, token: u64) {
-        let interval = self.options.progress_interval().unwrap_or_default();
         let Some(run) = self.serving.run(name, token) else {
             return;
         };
         run.progress = self.now.long;
-        // Work that hangs may still report progress once, as it starts.
-        if run.state == State::Unproven && run.progress >= run.since + interval {
+        if matches!(run.state, State::Unproven(until) if until <= run.progress) {
             run.state = State::Started;
             self.review_lock(name);
         }
@@ -149,7 +162,9 @@ impl Member {
         let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs))?;
         let (now, run) = (self.now.long, self.serving.runs.get_mut(name)?);
         let allowed = deadline.saturating_add(self.options.progress_interval()?);
-        let due = (run.progress.saturating_add(allowed)).max(self.serving.catches_up);
+        let due = run.progress.saturating_add(allowed);
+        // A longer pause ends the lease. Without this limit, repeated pauses would hide a hang forever.
+        let due = (self.serving.catches_up).clamp(due, due.saturating_add(self.config.ttl));
         // Keep one timer per run, however often the work reports progress.
         if now < due && run.timer <= now && due < Duration::MAX {
             run.timer = due;
@@ -186,7 +201,9 @@ impl Member {
         let is_outdated = run.is_some_and(|run| match run.state {
             State::Unacknowledged if self.now.long < run.since + RESTART_TIMEOUT => false,
             State::Started => !self.view.is_started(name),
-            State::Unacknowledged | State::Unproven | State::Hanging => self.view.is_started(name),
+            State::Unacknowledged | State::Unproven(_) | State::Hanging => {
+                self.view.is_started(name)
+            }
         });
         if is_outdated {
             self.serving.unwritten.insert(name.clone());

@@ -411,16 +411,14 @@ impl Member {
             }
             let last = lock.map_or(self.view.floor(), |lock| lock.value.token);
             let token = self.next_token(last);
-            let restarts = self.work.restarts(&name);
-            // A job that has completed stays served between its runs.
-            let has_completed = restarts > 0 && !self.failures.has_streak(&name);
             let lock = record::write(&StoredLock {
                 lock: Lock {
                     holder: Some(self.session),
                     token,
-                    restarts,
+                    restarts: self.work.restarts(&name),
                 },
-                started: has_completed && self.serving.is_started(&name),
+                // A job that has completed stays served between its runs.
+                started: self.has_completed(&name) && self.serving.is_started(&name),
             });
             write.changes.push(Change::Put(self.keys.at(&id), lock));
         }

@@ -193,6 +193,34 @@ fn work_that_hangs_on_every_member_stays_unserved_although_each_run_reports_its_
 }
 
 #[test]
+fn a_short_job_that_failed_elsewhere_is_served_once_it_completes() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(SECOND * 30);
+    cluster.fill(0, 2, |config| config);
+    cluster.members[0].fails = |_| true;
+    cluster.add(&["a"]);
+    cluster.advance(SECOND * 3);
+    for _ in 0..3 {
+        let (name, token) = cluster.members[1].works.pop_first().unwrap();
+        cluster.request(1, Request::Completed(name.into(), token));
+        cluster.advance(SECOND);
+        assert_eq!(served(&cluster), 1);
+    }
+}
+
+#[test]
+fn repeated_pauses_do_not_hide_a_hang() {
+    let mut cluster = Cluster::new(&[], &[]);
+    cluster.options.progress_deadline = Some(SECOND * 3);
+    cluster.fill(1, 1, |config| config);
+    for _ in 0..10 {
+        cluster.now += SECOND * 9 / 5;
+        cluster.advance(SECOND / 10);
+    }
+    assert_eq!(cluster.members[0].core.hangs(), 1);
+}
+
+#[test]
 fn a_pause_of_the_member_does_not_make_work_count_as_hanging() {
     let mut cluster = Cluster::new(&[], &[]);
     cluster.options.progress_deadline = Some(SECOND * 3);
