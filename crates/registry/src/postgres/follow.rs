@@ -1,15 +1,15 @@
-//! Watches: fetches events after each notification, and polls where there are none.
+//! Watches: takes events from notifications, fetches those that did not fit, and polls where there are none.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::broadcast::Receiver;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::request::{Outcome, Request};
+use super::request::{Outcome, Position, Request};
 use super::servers::Servers;
-use crate::{Key, Revision, Watch, feed};
+use crate::{Entry, Event, Key, Revision, Watch, feed};
 
 /// With notifications, a poll only reveals a broken connection or a failover, and keeps the probes running.
 const SAFETY_POLL: Duration = Duration::from_secs(1);
@@ -55,16 +55,72 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
             if !feed.events(response.rows).await {
                 return;
             }
-            if timeout(pause, woken(&mut wakeups, &head)).await.is_ok() {
+            let until = Instant::now() + pause;
+            while let Ok(payload) = timeout_at(until, woken(&mut wakeups, &head)).await {
                 pause = BUSY_POLL;
+                let write = payload.and_then(|it| Write::parse(&it, &head, response.position));
+                let Some(mut write) = write.filter(|write| write.previous <= after) else {
+                    break;
+                };
+                (write.events).retain(|it| it.revision() > after && it.key().starts_with(&*prefix));
+                after = after.max(write.revision);
+                if !feed.events(write.events).await {
+                    return;
+                }
             }
         }
     })
 }
 
-/// Returns once a key that starts with `head` may have changed.
-async fn woken(wakeups: &mut Receiver<String>, head: &str) {
-    while wakeups.recv().await.is_ok_and(|key| !key.starts_with(head)) {}
+/// Returns the next notification about a key that starts with `head`, or `None` if some were missed.
+async fn woken(wakeups: &mut Receiver<String>, head: &str) -> Option<String> {
+    loop {
+        let payload = wakeups.recv().await.ok()?;
+        if payload.starts_with(head) {
+            return Some(payload);
+        }
+    }
+}
+
+/// The events of one write, from `rebalanser_payload`.
+struct Write {
+    /// The watched prefix has no event between this revision and `revision`.
+    previous: Revision,
+    revision: Revision,
+    events: Vec<Event>,
+}
+
+impl Write {
+    /// Returns `None` if the payload has no events, or is about another prefix, registry or epoch.
+    fn parse(payload: &str, head: &str, position: Position) -> Option<Self> {
+        let fields = payload.strip_prefix(&format!("{head} {} ", position.epoch))?;
+        let fields = fields.strip_suffix(&format!(" @{}", position.identity))?;
+        let mut fields = fields.split(' ');
+        let mut revision = || fields.next()?.parse().ok().map(Revision);
+        let (previous, revision) = (revision()?, revision()?);
+        let event = |field: &str| {
+            let mut parts = field.split(':').map(unhex);
+            let key = String::from_utf8(parts.next()??).ok()?.into();
+            Some(match parts.next() {
+                Some(value) => Event::Put(Entry {
+                    key,
+                    value: value?.into(),
+                    revision,
+                }),
+                None => Event::Deleted { key, revision },
+            })
+        };
+        Some(Self {
+            previous,
+            revision,
+            events: fields.map(event).collect::<Option<_>>()?,
+        })
+    }
+}
+
+fn unhex(text: &str) -> Option<Vec<u8>> {
+    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 /// The start of a key or prefix, as in the payload of a notification.

@@ -168,6 +168,25 @@ BEGIN
     END IF;
 END $$;
 
+-- The notification about one write: the prefix and, if they fit, its events, which saves every watcher a
+-- request. The prefix has no event between the two revisions. `follow.rs` parses the result.
+CREATE OR REPLACE FUNCTION rebalanser_payload(prefix bytea, epoch bigint, oldest bigint, written bigint)
+RETURNS text LANGUAGE plpgsql AS $$
+DECLARE
+    earliest bigint := greatest(oldest, written - 1000);
+    payload text;
+BEGIN
+    SELECT concat_ws(' ', encode(prefix, 'hex'), epoch, coalesce((
+        SELECT revision FROM rebalanser_events
+        WHERE revision > earliest AND revision < written AND substring(key FOR length(prefix)) = prefix
+        ORDER BY revision DESC LIMIT 1), earliest),
+        written, string_agg(concat_ws(':', encode(key, 'hex'), encode(value, 'hex')), ' '))
+    INTO payload FROM (
+        SELECT * FROM rebalanser_events WHERE revision = written AND substring(key FOR length(prefix)) = prefix
+        ORDER BY position) ordered;
+    RETURN CASE WHEN length(payload) < 8000 THEN payload ELSE encode(prefix, 'hex') END;
+END $$;
+
 -- Applies changes, and returns the new revision. The caller holds the lock.
 CREATE OR REPLACE FUNCTION rebalanser_apply(changed bytea[], contents bytea[], own_ttl interval)
 RETURNS bigint LANGUAGE plpgsql AS $$
@@ -218,7 +237,9 @@ BEGIN
         ttl = greatest(meta.ttl, own_ttl), previous_ttl = meta.previous_ttl, ttl_since = meta.ttl_since
     WHERE revision = meta.revision;
     -- A notification wakes every listening session, so writes that nobody watches send none.
-    PERFORM pg_notify('rebalanser', encode(prefix, 'hex')) FROM rebalanser_watches
+    -- Any role can use any channel, so its name is a secret of those that can read the meta row.
+    PERFORM pg_notify('rebalanser_' || meta.identity, rebalanser_payload(prefix, meta.epoch, meta.oldest, meta.revision + 1))
+    FROM rebalanser_watches
     WHERE EXISTS (SELECT FROM unnest(changed) one WHERE substring(one FOR length(prefix)) = prefix);
     RETURN meta.revision + 1;
 END $$;

@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use tokio::sync::{Mutex, OnceCell, Semaphore, broadcast};
+use tokio::sync::{Mutex, Semaphore, broadcast};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_postgres::types::Type;
@@ -16,8 +16,8 @@ use super::failure::Failure;
 use super::install::{Home, Schema, Vacancy, yield_to_restore};
 use super::request::{Caller, Request, Response};
 use super::settings::Settings;
-use crate::Refusal;
 use crate::net::Target;
+use crate::{Identity, Refusal};
 
 /// The most statements in flight on a direct connection.
 const PIPELINE: usize = 16;
@@ -27,7 +27,8 @@ pub(super) struct Session {
     home: Arc<Home>,
     vacancy: Mutex<Vacancy>,
     is_pooled: AtomicBool,
-    listening: OnceCell<()>,
+    /// The registry whose channel this connection listens on.
+    listening: Mutex<Option<Identity>>,
     in_flight: Arc<Semaphore>,
     connection: AbortHandle,
 }
@@ -44,7 +45,8 @@ impl Session {
         let connection = tokio::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
                 if let AsyncMessage::Notification(notification) = message {
-                    let _ = wakeups.send(notification.payload().to_owned());
+                    let identity = notification.channel().trim_start_matches("rebalanser_");
+                    let _ = wakeups.send(format!("{} @{identity}", notification.payload()));
                 }
             }
         });
@@ -53,7 +55,7 @@ impl Session {
             home: settings.home.clone(),
             vacancy: Mutex::default(),
             is_pooled: AtomicBool::new(true),
-            listening: OnceCell::new(),
+            listening: Mutex::default(),
             // A pooler may reassign its server connection after any response, so it gets no pipeline.
             in_flight: Arc::new(Semaphore::new(1)),
             connection: connection.abort_handle(),
@@ -91,10 +93,10 @@ impl Session {
     ) -> Result<Response, Failure> {
         self.run(until, |session| async move {
             let is_watch = matches!(request, Request::Events(..) | Request::MoreEvents(..));
-            let listens = is_watch && !session.is_pooled();
-            if listens {
-                let listen = || session.client.batch_execute("LISTEN rebalanser");
-                session.listening.get_or_try_init(listen).await?;
+            let channel = caller.known.filter(|_| is_watch && !session.is_pooled());
+            let listens = channel.is_some();
+            if let Some(known) = channel {
+                session.listen(known.identity).await?;
             }
             let schema = session.home.locate(&session.client).await?;
             request
@@ -102,6 +104,16 @@ impl Session {
                 .await
         })
         .await
+    }
+
+    async fn listen(&self, identity: Identity) -> Result<(), Failure> {
+        let mut listening = self.listening.lock().await;
+        if *listening != Some(identity) {
+            let statement = format!("UNLISTEN *; LISTEN rebalanser_{identity}");
+            self.client.batch_execute(&statement).await?;
+            *listening = Some(identity);
+        }
+        Ok(())
     }
 
     /// Queries the server's position, and creates the tables if they are missing.

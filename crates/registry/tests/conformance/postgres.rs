@@ -231,9 +231,10 @@ async fn only_watched_writes_notify_and_a_client_has_one_connection(database: &D
     let mut watch = registry.watch("seen/".into(), read(registry, "seen/").await.0);
     let first = written(registry, vec![put("seen/1", "x")]).await;
     assert_put(&mut watch, "seen/1=x", first).await;
+    let identity = database.sql("SELECT identity FROM rebalanser_meta");
     let notifies = |key: &str| {
         let call = format!(
-            "LISTEN rebalanser; CALL rebalanser_request('public', 'write', 0, NULL, NULL, '{{}}', '{{}}', \
+            "LISTEN rebalanser_{identity}; CALL rebalanser_request('public', 'write', 0, NULL, NULL, '{{}}', '{{}}', \
              '{{{key}}}', '{{x}}', '', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL); SELECT"
         );
         database.sql(&call).contains("Asynchronous notification")

@@ -13,7 +13,7 @@ const MIB: u64 = 1 << 20;
 /// Writes 12,800 small events.
 async fn write_many(registry: &dyn Registry) {
     for _ in 0..100 {
-        let keys = (0..Op::MAX_CHANGES).map(|n| put(&format!("beat/{n}"), &"x".repeat(100)));
+        let keys = (0..Op::MAX_CHANGES).map(|n| put(&format!("heartbeat/{n}"), &"x".repeat(100)));
         written(registry, keys.collect()).await;
     }
 }
@@ -95,14 +95,14 @@ async fn dead_rows_do_not_make_postgres_requests_read_more_pages() {
     };
     database.sql("CREATE EXTENSION pg_stat_statements");
     let registry = &*database.client();
-    written(registry, vec![put("beat", "")]).await;
+    written(registry, vec![put("heartbeat", "")]).await;
     // The first round also reads the catalog.
     pages_per_request(&database, registry).await;
     let before = pages_per_request(&database, registry).await;
     let _blocker = block_vacuum(&database);
     // One key is overwritten, and the other is created and deleted in turn.
     database.sql(
-        "SELECT format('CALL rebalanser_request(''public'', ''write'', 0, NULL, NULL, NULL, NULL, ''{beat,lock}'', \
+        "SELECT format('CALL rebalanser_request(''public'', ''write'', 0, NULL, NULL, NULL, NULL, ''{heartbeat,lock}'', \
              %L, NULL, 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL)',
              ARRAY[repeat('x', 500), CASE WHEN n % 2 = 1 THEN repeat('x', 500) END])
          FROM generate_series(1, 4000) n \\gexec",
@@ -121,14 +121,20 @@ async fn dead_rows_do_not_make_postgres_requests_read_more_pages() {
 /// The pages that the server touches for a request and for a watch's poll, on average.
 async fn pages_per_request(database: &Database, registry: &dyn Registry) -> [u64; 2] {
     database.sql("SELECT pg_stat_statements_reset()");
-    let mut watch = registry.watch("beat".into(), read(registry, "").await.0);
+    let mut watch = registry.watch("heartbeat".into(), read(registry, "").await.0);
     for _ in 0..20 {
         let seen = read(registry, "").await.1[0].revision;
         let compares = vec![
-            Compare::Unchanged("beat".into(), seen),
+            Compare::Unchanged("heartbeat".into(), seen),
             Compare::Absent("lock".into()),
         ];
-        write(registry, compares, vec![put("beat", "")]).await;
+        // The value does not fit into a notification, so the watch must fetch it.
+        write(
+            registry,
+            compares,
+            vec![put("heartbeat", &"x".repeat(4_100))],
+        )
+        .await;
         batch(&mut watch).await;
     }
     ["request", "follow"].map(|routine| {
