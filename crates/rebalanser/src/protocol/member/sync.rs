@@ -22,6 +22,9 @@ const QUIET_MAX: Duration = Duration::from_millis(3_500);
 const BEHIND_MAX: Duration = Duration::from_secs(2);
 /// Polling slows down in a large group, so that all members together read at most one key in this time.
 const POLL_PER_KEY: Duration = Duration::from_micros(5);
+/// The pause between two polls is at least this many times as long as a poll takes. An overloaded registry
+/// delays watches too, and polling must not keep it overloaded.
+const POLL_PAUSE: u32 = 5;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ViewSync {
@@ -30,8 +33,11 @@ pub(super) struct ViewSync {
     /// The full reads in flight, each with the latest revision that was known when it was sent.
     pending: Pending<Revision>,
     not_before: Duration,
-    /// When the last full read was applied.
+    /// When the first full read since `read` was sent.
+    sent: Option<Duration>,
+    /// When the last full read was applied, and how long it took, including failed attempts.
     read: Duration,
+    took: Duration,
     /// When the watch last delivered events, or was last started or tested.
     last_active: Duration,
     /// The reads of the coordinator's record that test the watch.
@@ -57,6 +63,7 @@ impl Member {
         let timeout = now + self.config.ttl / 5;
         if self.full_read_due() <= now {
             let (ticket, prefix) = (self.ticket(), self.keys.shared());
+            self.sync.sent.get_or_insert(now);
             (self.sync.pending).send(ticket, timeout, self.view.synced_revision());
             self.outputs
                 .push_back(Output::Submit(ticket, Op::Read { prefix }));
@@ -85,6 +92,7 @@ impl Member {
         let due = if sync.is_polling {
             let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
             let paced = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
+            let paced = paced.max(sync.took * POLL_PAUSE);
             sync.read + paced.clamp(self.read_interval(), ttl * 2)
         } else if sync.watching {
             // The period differs between members, to spread the reads.
@@ -164,7 +172,8 @@ impl Member {
         self.view.apply_snapshot(snapshot, revision);
         self.view_advanced();
         self.sync.watching = true;
-        self.sync.read = self.now.long;
+        let sent = self.sync.sent.take().unwrap_or(self.now.long);
+        (self.sync.read, self.sync.took) = (self.now.long, self.now.long.saturating_sub(sent));
         // Also while polling, because only a new watch can show that watches work again.
         let prefix = self.keys.shared();
         self.outputs.push_back(Output::Watch(prefix, revision));

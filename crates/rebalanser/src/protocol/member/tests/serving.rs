@@ -135,6 +135,21 @@ fn a_working_watch_causes_no_polling_while_the_coordinator_is_dead() {
 }
 
 #[test]
+fn a_member_polls_a_slow_registry_less_often() {
+    let polls = |round_trip| {
+        let mut cluster = Cluster::of(1, 1, |config| config);
+        (cluster.members[0].watches, cluster.round_trip) = (false, round_trip);
+        cluster.advance(TTL);
+        cluster.reads = 0;
+        cluster.advance(SECOND * 60);
+        // The member also reads the heartbeats once a second.
+        cluster.reads - 60
+    };
+    assert!(polls(Duration::ZERO) > 50);
+    assert!(polls(SECOND * 9 / 10) < 15);
+}
+
+#[test]
 fn watches_that_end_at_once_cause_polling_instead_of_a_busy_loop() {
     let mut cluster = Cluster::of(1, 1, |config| config);
     (cluster.members[0].watches, cluster.reads) = (false, 0);
