@@ -6,7 +6,7 @@ import re
 import sys
 
 import pytest
-from conftest import EXAMPLE, TIMEOUT_S, ROOT, Group, Sandbox, until
+from conftest import EXAMPLE, ROOT, TIMEOUT_S, Group, Sandbox, until
 
 THREADS = """
     def consume(work):
