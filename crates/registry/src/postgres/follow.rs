@@ -64,6 +64,7 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
                 };
                 (write.events).retain(|it| it.revision() > after && it.key().starts_with(&*prefix));
                 after = after.max(write.revision);
+                servers.notified(response.position, after);
                 if !feed.events(write.events).await {
                     return;
                 }

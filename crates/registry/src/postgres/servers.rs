@@ -10,13 +10,13 @@ use tokio::sync::{Notify, broadcast};
 use tokio::time::{Instant, timeout};
 
 use super::failure::Failure;
-use super::request::{Caller, Outcome, Request, Response};
+use super::request::{Caller, Outcome, Position, Request, Response};
 use super::session::Session;
 use super::settings::{Settings, is_socket};
 use super::survey::{PROBE_TIMEOUT, Report, Survey};
 use super::{REQUEST_TIMEOUT, follow, warnings};
 use crate::net::{self, Target};
-use crate::{Error, Identity, Op, Refusal};
+use crate::{Error, Identity, Op, Refusal, Revision};
 
 /// How often a waiting request looks for probes that are due.
 const TICK: Duration = Duration::from_millis(50);
@@ -66,6 +66,20 @@ impl Servers {
 
     pub(super) fn identity(&self) -> Option<Identity> {
         self.state().survey.known.map(|known| known.identity)
+    }
+
+    /// Records a write that a notification has reported, so that the next request detects its loss.
+    pub(super) fn notified(&self, position: Position, revision: Revision) {
+        let place = |it: &Position| (it.identity, it.system, it.timeline, it.epoch);
+        let mut state = self.state();
+        if let Some(known) = state
+            .survey
+            .known
+            .as_mut()
+            .filter(|it| place(it) == place(&position))
+        {
+            known.revision = known.revision.max(revision.0.cast_signed());
+        }
     }
 
     pub(super) fn warnings(&self) -> Vec<String> {
