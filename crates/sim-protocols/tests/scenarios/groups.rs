@@ -69,14 +69,14 @@ fn the_same_seed_gives_the_same_trace() {
 
 /// These seeds found: resources handed to a member whose leave was in transit; a restored registry
 /// with tokens older than those already used; a join applied after its session had ended; a
-/// response that restored a departed member; a round that a restored registry had lost; a rejected
+/// response that restored a departed member; a round that was lost in a restore, or reused; a rejected
 /// attempt to become coordinator that was retried instead of heartbeats; and failure marks that
 /// outlived the return of their resource, or its departure from a member that polls.
 #[test]
 fn regression_seeds_violate_no_invariant() {
     for seed in [
         365_465, 709_807, 99_599, 203_599, 373_059, 379_626, 425_019, 532_824, 554_518, 327_144,
-        417_067, 437_654, 613_534, 112_157, 438_079, 536_718, 448_294, 1_305, 3_455,
+        417_067, 437_654, 613_534, 112_157, 438_079, 536_718, 448_294, 1_305, 3_455, 4_484,
     ] {
         if let Some(violation) = run(&Scenario::generate(seed), 0).violation {
             panic!("{}", describe(seed, &violation));

@@ -317,6 +317,9 @@ impl Member {
         }
         if self.config.strategy != Strategy::Handover {
             let number = self.view.round.as_ref().map_or(0, |seen| seen.value.number) + 1;
+            // A coordinator with a stale view would reuse a number for which members have already stopped.
+            let seen = self.view.round.as_ref().map(|seen| seen.revision);
+            write.compares.push(self.unchanged(&RecordId::Round, seen));
             let round = record::write(&Round { number });
             write
                 .changes
