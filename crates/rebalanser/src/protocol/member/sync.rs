@@ -33,9 +33,10 @@ pub(super) struct ViewSync {
     /// The full reads in flight, each with the latest revision that was known when it was sent.
     pending: Pending<Revision>,
     not_before: Duration,
-    /// When the first full read since `read` was sent.
-    sent: Option<Duration>,
-    /// When the last full read was applied, and how long it took, including failed attempts.
+    /// When the last full read was sent.
+    sent: Duration,
+    /// When the last full read was applied, and how long its last attempt took. An outage must not count as
+    /// slowness, or the member would poll rarely just when the group recovers.
     read: Duration,
     took: Duration,
     /// When the watch last delivered events, or was last started or tested.
@@ -63,7 +64,7 @@ impl Member {
         let timeout = now + self.config.ttl / 5;
         if self.full_read_due() <= now {
             let (ticket, prefix) = (self.ticket(), self.keys.shared());
-            self.sync.sent.get_or_insert(now);
+            self.sync.sent = now;
             (self.sync.pending).send(ticket, timeout, self.view.synced_revision());
             self.outputs
                 .push_back(Output::Submit(ticket, Op::Read { prefix }));
@@ -172,7 +173,7 @@ impl Member {
         self.view.apply_snapshot(snapshot, revision);
         self.view_advanced();
         self.sync.watching = true;
-        let sent = self.sync.sent.take().unwrap_or(self.now.long);
+        let sent = self.sync.sent;
         (self.sync.read, self.sync.took) = (self.now.long, self.now.long.saturating_sub(sent));
         // Also while polling, because only a new watch can show that watches work again.
         let prefix = self.keys.shared();

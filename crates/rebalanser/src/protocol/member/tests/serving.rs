@@ -150,6 +150,20 @@ fn a_member_polls_a_slow_registry_less_often() {
 }
 
 #[test]
+fn a_member_polls_at_its_usual_rate_right_after_an_outage() {
+    let mut cluster = Cluster::of(1, 1, |config| config);
+    cluster.members[0].watches = false;
+    cluster.advance(TTL);
+    cluster.loses = |op| matches!(op, Op::Read { .. });
+    cluster.advance(SECOND * 6);
+    cluster.loses = |_| false;
+    cluster.advance(SECOND * 3);
+    cluster.add(&["new"]);
+    cluster.advance(SECOND * 3);
+    assert_eq!(served(&cluster), 2);
+}
+
+#[test]
 fn watches_that_end_at_once_cause_polling_instead_of_a_busy_loop() {
     let mut cluster = Cluster::of(1, 1, |config| config);
     (cluster.members[0].watches, cluster.reads) = (false, 0);
