@@ -35,8 +35,11 @@ pub(crate) async fn backup(arguments: &BackupFile, json: bool) -> Result<ExitCod
         .map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))?;
     let groups = backup.groups().count();
     let resources: usize = backup.groups().map(|(_, resources)| resources).sum();
+    let plural = |count: usize| if count == 1 { "" } else { "s" };
     let text = format!(
-        "saved {groups} groups with {resources} resources in {}",
+        "saved {groups} group{} with {resources} resource{} in {}",
+        plural(groups),
+        plural(resources),
         file.display()
     );
     out::result(
