@@ -25,6 +25,9 @@ use crate::service::{classify, utf16_len};
 /// Apprise does not shorten a message unless a URL asks for it, and SMS gateways accept little more.
 const TEXT_MAX: usize = 1_500;
 const URLS_MAX: usize = 20;
+/// Added to the number of a request that reached only some of its services. Apprise cannot send to
+/// the others alone, so each retry is a duplicate for some, and there is only one.
+const PARTLY: u64 = 1_000;
 const NOTHING_SENT: &str =
     "status 204: Apprise sent nothing, because the key has no configuration or the URL is invalid";
 
@@ -62,25 +65,24 @@ impl SinkKind for Apprise {
     /// and the retries for a broken service would repeat the message on all others.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let content = Content::of(&delivery, FORMAT);
-        let post = |url| {
-            let (request, secrets) = (self.request(&content, url), self.endpoint.secrets());
-            post(Arc::clone(delivery.client), request, secrets)
-        };
-        if self.urls.len() <= 1 {
-            return post(self.urls.first()).await;
-        }
         let (mut reached, mut requests) = (delivery.message.reached.clone(), JoinSet::new());
-        for (url, number) in self.urls.iter().zip(1_u64..) {
-            if !reached.contains(&number) {
-                let answer = post(Some(url));
-                requests.spawn(async move { (number, answer.await) });
-            }
+        for number in (1..=self.urls.len().max(1) as u64).filter(|it| !reached.contains(it)) {
+            let request = self.request(&content, self.urls.get(number as usize - 1));
+            let client = Arc::clone(delivery.client);
+            let answer = post(client, request, self.endpoint.secrets());
+            requests.spawn(async move { (number, answer.await) });
         }
         let mut failures = requests.join_all().await;
         failures.sort_by_key(|(number, _)| *number);
-        let delivered = failures.extract_if(.., |(_, answer)| *answer == Answer::Delivered);
-        reached.extend(delivered.map(|(number, _)| number));
-        combined(reached, failures)
+        failures.retain(|(number, answer)| {
+            let is_partial = matches!(answer, Answer::Partial(..));
+            let is_done =
+                *answer == Answer::Delivered || is_partial && reached.contains(&(PARTLY + number));
+            reached.extend(is_done.then_some(*number));
+            reached.extend((is_partial && !is_done).then_some(PARTLY + number));
+            !is_done
+        });
+        combined(reached, failures, self.urls.len() > 1)
     }
 }
 
@@ -99,17 +101,25 @@ impl Apprise {
         if let Some(url) = url {
             payload["urls"] = url.expose().into();
         }
-        self.endpoint.json(&payload)
+        let mut request = self.endpoint.json(&payload);
+        // Only the log in the response shows whether any service has received the message.
+        let level = ("x-apprise-log-level".to_owned(), "info".to_owned());
+        request.headers.push(level);
+        request
     }
 }
 
 async fn post(client: Arc<HttpClient>, request: HttpRequest, secrets: Redactor) -> Answer {
-    let mut is_unsent = false;
+    let mut specific_answer = None;
     let status = |response: &Response| {
-        is_unsent = response.status == 204;
+        specific_answer = match response.status {
+            204 => Some(Answer::Refused(NOTHING_SENT.into())),
+            424 => partial(response, &secrets),
+            _ => None,
+        };
         let specific = match response.status {
             // Every message meets the server's requirements, so the cause is in the settings.
-            204 | 400 | 406 => Some(BAD_SINK),
+            400 | 406 => Some(BAD_SINK),
             // Some of the services may have received the message.
             424 => Some(UNKNOWN),
             _ => None,
@@ -117,14 +127,23 @@ async fn post(client: Arc<HttpClient>, request: HttpRequest, secrets: Redactor) 
         classify(specific, response)
     };
     let answer = endpoint::send(&client, &request, &secrets, status).await;
-    match is_unsent {
-        true => Answer::Refused(NOTHING_SENT.into()),
-        false => answer,
-    }
+    specific_answer.unwrap_or(answer)
+}
+
+/// The result of a failed request whose log shows that some service has received the message.
+fn partial(response: &Response, secrets: &Redactor) -> Option<Answer> {
+    let log = response.json["details"].as_array()?.iter();
+    let log = log.filter_map(|entry| Some((entry[0].as_str()?, entry[2].as_str()?)));
+    let (info, errors): (Vec<_>, Vec<_>) = log.partition(|(level, _)| *level == "INFO");
+    let is_sent = |text: &str| text.starts_with("Sent ") || text.ends_with(" sent successfully.");
+    let errors = Vec::from_iter(errors.into_iter().map(|(_, text)| text)).join(" ");
+    let why = format!("status 424: {}", secrets.excerpt(&errors));
+    let has_sent = info.iter().any(|(_, text)| is_sent(text));
+    has_sent.then(|| Answer::Partial(Vec::new(), why.into()))
 }
 
 /// The result for all URLs, which are numbered from 1.
-fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>) -> Answer {
+fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) -> Answer {
     if reached.is_empty() || failures.is_empty() {
         let answers = failures.into_iter().map(|(_, answer)| answer);
         // A possible delivery takes precedence, because it needs a recovery.
@@ -137,10 +156,13 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>) -> Answer {
         | Answer::Later(_, why)
         | Answer::Refused(why)
         | Answer::Rejected(why)
-        | Answer::Lost(why) => format!("URL {number}: {why}"),
+        | Answer::Lost(why) => match has_several {
+            true => format!("URL {number}: {why}"),
+            false => why.to_string(),
+        },
     });
     let why = shortened(&Vec::from_iter(reasons).join("; "), 500);
-    let why = format!("{why}; the other URLs received the notification");
+    let why = format!("{why}; the other services received the notification");
     Answer::Partial(reached, why.into())
 }
 

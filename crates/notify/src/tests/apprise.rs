@@ -2,8 +2,9 @@
 
 use super::*;
 
-/// It stores the configuration `ops`, whose services have the tags `chat` and `broken`. Of the URLs
-/// in a request, it ignores those with an unknown scheme, and cannot deliver to `down://`.
+/// It stores the configuration `ops`, whose services have the tags `chat` and `broken`, and logs
+/// only warnings by default. Of the URLs in a request, it ignores those with an unknown scheme, and
+/// cannot deliver to `down://`.
 fn server() -> Recorder {
     Recorder::start(|request, _| {
         let (head, body) = request.split_once("\r\n\r\n").unwrap();
@@ -23,7 +24,13 @@ fn server() -> Recorder {
             "/notify" if has("json://") => 200,
             _ => 204,
         };
-        let details = [["WARNING", "now", field("urls")]];
+        let failure = format!("Failed to send {}", field("urls"));
+        let mut details = vec![["WARNING", "now", &failure]];
+        if request.contains("x-apprise-log-level: info") {
+            details.push(["INFO", "now", "Notifying 2 service(s) with threads."]);
+            let has_sent = ["chat", "all"].contains(&field("tag")) || has("json://");
+            details.extend(has_sent.then_some(["INFO", "now", "Sent JSON POST notification."]));
+        }
         let error = (status != 200).then_some("One or more notifications could not be sent");
         let body = json!({ "error": error, "details": details }).to_string();
         response(status, "", if status == 204 { "" } else { &body })
@@ -95,6 +102,20 @@ fn a_failing_url_is_reported_without_its_secret_and_retried_alone() {
     let requests = server.requests().concat();
     let counts = ["\"json://a?to=b,c\"", "\"down://", "\"typo://a\""];
     assert_eq!(counts.map(|it| requests.matches(it).count()), [1, 2, 2]);
+}
+
+#[test]
+fn a_failing_service_of_a_stored_configuration_is_reported_and_retried_only_once() {
+    let server = server();
+    let keys = keys(&server, "{ url: URL/notify/ops, tag: all }");
+    let mut message = outage();
+    let Answer::Partial(reached, why) = deliver(&keys, &message) else {
+        panic!("one service fails")
+    };
+    assert!(why.starts_with("status 424: Failed to send"), "{why}");
+    message.reached = reached;
+    assert_eq!(deliver(&keys, &message), Answer::Delivered);
+    assert_eq!(server.requests().len(), 2);
 }
 
 #[test]
