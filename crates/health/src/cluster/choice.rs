@@ -62,7 +62,13 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
             .iter()
             .filter(|file| file.is_same(&most_common))
             .count();
-        return (!most_common.is_in(manifest) && votes > holders).then_some(most_common);
+        // An absent node may only be restarting, so its file still counts.
+        let absent = input
+            .absent
+            .iter()
+            .filter(|it| it.checksums.is_in(manifest));
+        let has_won = !most_common.is_in(manifest) && votes > holders + absent.count();
+        return has_won.then_some(most_common);
     }
     if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;

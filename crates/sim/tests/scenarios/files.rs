@@ -297,6 +297,21 @@ fn five_new_nodes_use_the_config_file_of_the_majority_if_one_has_a_different_fil
 }
 
 #[test]
+fn a_restart_in_a_clusters_first_minute_does_not_change_the_config() {
+    for host in 0..2 {
+        let files = ["ab", "x"];
+        let mut rollout = Rollout::new(78, 2);
+        (0..2).for_each(|host| rollout.start(host, files[host as usize]));
+        rollout.run(10);
+        let chosen = rollout.all_check().unwrap();
+        rollout.stop(host);
+        all_check_after(&mut rollout, 15, &chosen);
+        rollout.start(host, files[host as usize]);
+        all_check_after(&mut rollout, SETTLED, &chosen);
+    }
+}
+
+#[test]
 fn a_node_keeps_its_targets_when_two_nodes_with_other_files_join() {
     let mut rollout = Rollout::new(80, 3);
     rollout.start(0, "abcdefgh");
