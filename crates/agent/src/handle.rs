@@ -12,42 +12,36 @@ pub(crate) mod joining;
 pub(crate) mod latency;
 pub(crate) mod links;
 pub(crate) mod recent;
+mod requests;
+mod rows;
 pub(crate) mod running;
+mod settings;
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use arc_swap::ArcSwap;
-use base::{Duration, Slot, Time, Wall};
+use base::Duration;
+use config::Config;
 use config::public_paths::{self, base_url};
 use config::status_page::StatusPage;
-use config::tls::ServerTls;
-use config::{Config, Metrics, Oidc, ReadCredentials, Token};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
-use health::alerting::{self, AlertStatus, Kind, Patterns, Silence, Warning};
-use health::history::{LastRun, Slice};
+use health::alerting::{self, AlertStatus, Warning};
+use health::history::Slice;
 use health::journal::{Journal, RecordId};
-use health::notice::Change;
-use health::{
-    Answer, Cause, Census, Definition, Diff, Heartbeat, Missing, Observer, Overview, OwnerStats,
-    Recency, Row, State, Status, View, split_zone,
-};
-use ipnet::IpNet;
+use health::{Answer, Cause, Census, Definition, Diff, Heartbeat, Recency, Row, View, split_zone};
 use net::clock::Clock;
 use probes::blackbox::Exporter;
-use probes::blackbox::modules::Modules;
 use tokio::sync::oneshot;
 
-use crate::storage::disk::Snapshot;
 use crate::storage::history::{HistoryHandle, HistoryResponse, NodeContext};
 use crate::telemetry::liveness::{Liveness, LivenessMonitor};
 use crate::telemetry::log::Log;
 use crate::telemetry::meters::Meters;
-use crate::telemetry::statistics::{Reading, Statistics};
+use crate::telemetry::statistics::Statistics;
 use crate::telemetry::supervisor::Supervisor;
 use applied::Applied;
 use events::Events;
@@ -55,6 +49,10 @@ use latency::Latencies;
 
 pub(crate) use applied::found_by;
 pub use inbox::Inbox;
+pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
+pub use settings::{Identity, Settings};
+
+type Response<T> = Result<T, RequestError>;
 
 /// How long a request waits for the driver. A reload of a million targets takes most of a minute.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -121,153 +119,6 @@ pub struct NodeHandle {
     /// Only readers update it, so a node without readers does not count its targets.
     census: Mutex<Census>,
     requests: Box<dyn RequestQueue>,
-}
-
-/// The node's identity, which is fixed for the life of the process.
-#[derive(Clone, Debug)]
-pub struct Identity {
-    /// Unique in the cluster.
-    pub name: Arc<str>,
-    /// The cluster's label; empty without one.
-    pub label: Box<str>,
-    /// The failure domain.
-    pub zone: Arc<str>,
-    /// The node's relative share of the targets.
-    pub weight: u32,
-    /// The API's listen address.
-    pub address: SocketAddr,
-    /// Milliseconds since the epoch at boot.
-    pub incarnation: i64,
-}
-
-/// The part of the config that the API needs.
-#[derive(Debug, Default)]
-pub struct Settings {
-    /// The unnamed admin token.
-    pub token: Option<Secret>,
-    /// The named tokens.
-    pub tokens: Vec<Token>,
-    /// The credentials for reads. Without them, reads are open.
-    pub readers: Option<ReadCredentials>,
-    /// The provider for single sign-on.
-    pub oidc: Option<Arc<Oidc>>,
-    /// The TLS settings of the API port.
-    pub secured: Option<ServerTls>,
-    /// Ranges that are denied by default but allowed for targets created through the API.
-    pub allow_targets: Vec<IpNet>,
-    /// The `defaults` section, which prefills the form for new targets.
-    pub defaults: Option<probes::target::defaults::Defaults>,
-    /// Which per-target series `/metrics` exports.
-    pub metrics: Metrics,
-    /// The modules for `/probe`.
-    pub modules: Option<Arc<Modules>>,
-    /// The external URL of the UI. Defaults to the listen address.
-    pub url: Option<Arc<str>>,
-    /// Whether programs are run for `exec` targets.
-    pub runs_programs: bool,
-    /// The servers that prove the uplink.
-    pub uplink: Vec<Arc<str>>,
-}
-
-impl Settings {
-    /// Whether the config has an API token.
-    pub(crate) const fn has_tokens(&self) -> bool {
-        self.token.is_some() || !self.tokens.is_empty()
-    }
-
-    pub(crate) fn of(config: &Config) -> Self {
-        let api = &config.api;
-        Self {
-            token: api.token.clone(),
-            tokens: api.tokens.clone(),
-            readers: api.readers.clone(),
-            oidc: api.oidc.clone(),
-            secured: api.tls.clone(),
-            allow_targets: api.allow_targets.clone(),
-            defaults: config.defaults.clone(),
-            metrics: config.metrics.clone(),
-            modules: config.probe_modules.clone(),
-            url: api.url.clone(),
-            runs_programs: config.node.exec,
-            uplink: config.node.uplink.clone(),
-        }
-    }
-}
-
-/// A request to the driver.
-#[derive(Debug)]
-pub enum NodeRequest {
-    /// Define a target through the API.
-    Put(
-        Arc<Definition>,
-        oneshot::Sender<Result<Answer, Vec<String>>>,
-    ),
-    /// Delete a target that was created through the API.
-    Delete(Arc<str>, oneshot::Sender<Answer>),
-    /// Store a config item, or delete it. Completes once another node has stored the change too.
-    Item(
-        health::ItemId,
-        Option<Arc<health::ApiItem>>,
-        oneshot::Sender<Answer>,
-    ),
-    /// Pause the selected targets on all nodes.
-    Pause(
-        Vec<health::Selector>,
-        Box<health::Pause>,
-        oneshot::Sender<Result<Answer, Vec<String>>>,
-    ),
-    /// End the pauses of the selected targets.
-    Resume(Vec<health::Selector>, oneshot::Sender<Answer>),
-    /// Hand over all targets to other nodes.
-    Drain(oneshot::Sender<Answer>),
-    /// Hand over all targets, leave the cluster and exit.
-    Leave(oneshot::Sender<Answer>),
-    /// Remove a dead member permanently.
-    Forget(Arc<str>, oneshot::Sender<Answer>),
-    /// Fetch a target's details from its owner.
-    OwnerStats(Arc<str>, oneshot::Sender<OwnerStatsResult>),
-    /// Create, change or end a silence. Completes once another node has stored it too.
-    Silence(Box<Silence>, oneshot::Sender<Answer>),
-    /// Heartbeats wait in this inbox.
-    Heartbeats(Arc<Inbox>),
-    /// Post or delete an incident notice. Completes once another node has stored the change too.
-    ChangeNotice(Change, oneshot::Sender<Answer>),
-    /// Send a test notification. The result is `None` if the sink does not exist.
-    Test(Arc<str>, oneshot::Sender<Option<alerting::Answer>>),
-    /// Take a snapshot of the store that includes all earlier writes.
-    Backup(oneshot::Sender<Snapshot>),
-    /// Send a message to the node with this name.
-    Post(Arc<str>, Vec<u8>),
-    /// Read the config file again.
-    Reload(Cause, oneshot::Sender<Result<Diff, Vec<ConfigError>>>),
-}
-
-/// A target's details from its owner, or the reason why they are unavailable.
-pub type OwnerStatsResult = Result<Box<OwnerStats>, Missing>;
-
-/// The sending end of the driver's queue.
-pub trait RequestQueue: Send + Sync + std::fmt::Debug {
-    /// Queues a request without waiting. Returns `false` if the queue is full or closed.
-    fn try_send(&self, request: NodeRequest) -> bool;
-}
-
-type Response<T> = Result<T, RequestError>;
-
-/// Why a [`NodeRequest`] got no response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RequestError {
-    /// The queue is full.
-    #[error("the node's queue is full; try again")]
-    Busy,
-    /// The node is stopping.
-    #[error("the node is stopping")]
-    Stopping,
-    /// The store file is not writable.
-    #[error("cannot write the store file (disk full?); writes are refused until the disk recovers")]
-    Disk,
-    /// The request timed out, so a write may or may not have been applied.
-    #[error("timed out after 5 s; the disk may be slow, and the write may still be applied")]
-    Timeout,
 }
 
 impl NodeContext for NodeHandle {
@@ -549,112 +400,5 @@ impl NodeHandle {
             Ok(Err(_)) => Err(RequestError::Stopping),
             Err(_) => Err(RequestError::Timeout),
         }
-    }
-
-    /// The age of the last conclusive check of `row`, if there was one.
-    #[must_use]
-    pub fn age(&self, row: &Row, now: Time) -> Option<Duration> {
-        self.checked_at(row, now).map(|at| now.since(at))
-    }
-
-    /// The time of the last conclusive check of `row`, as measured here or reported by its owner.
-    #[must_use]
-    pub fn checked_at(&self, row: &Row, now: Time) -> Option<Time> {
-        if !self.is_checked_here(row) {
-            return self.view.load().freshness(row, now)?.checked;
-        }
-        if !row.is_overall() {
-            return self.statistics.checked_at(row.slot);
-        }
-        let view = self.view.load();
-        let zones = view.zone_rows(row);
-        zones.filter_map(|(_, row)| self.checked_at(row, now)).max()
-    }
-
-    /// This node's statistics of `row`. An overall row has none, even if it had before `each` was set.
-    #[must_use]
-    pub fn reading(&self, row: &Row) -> Reading {
-        match row.is_overall() {
-            true => Reading::default(),
-            false => self.statistics.read(row.slot),
-        }
-    }
-
-    /// Whether this node owns `row`. Only the owner's statistics describe the target.
-    #[must_use]
-    pub fn is_checked_here(&self, row: &Row) -> bool {
-        Recency::new(&self.view.load(), self, Time::ZERO).is_checked_here(row)
-    }
-
-    /// Whether an active maintenance window covers `row`.
-    #[must_use]
-    pub fn is_maintained(&self, row: &Row, now: Wall) -> bool {
-        let board = self.board.load();
-        let windows = board.quiet.windows.iter();
-        let mut open = windows.filter(|window| window.is_active(now)).peekable();
-        if open.peek().is_none() {
-            return false;
-        }
-        // Windows select a per-zone check by the name of its target.
-        let view = self.view.load();
-        let target = row.zone().and_then(|_| view.get(split_zone(row.name()).0));
-        let subject = target
-            .unwrap_or(row)
-            .open()
-            .subject(now, probes::PROBE_KINDS);
-        let patterns = Patterns(notify::pattern_matches);
-        open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
-    }
-
-    /// Whether `row` has no recent result.
-    #[must_use]
-    pub fn is_stale(&self, row: &Row, now: Time) -> bool {
-        Recency::new(&self.view.load(), self, now).is_stale(row)
-    }
-
-    /// The state to show and to count for `row`, which is `unknown` instead of a stale `up`.
-    #[must_use]
-    pub fn state(&self, row: &Row, now: Time) -> State {
-        Recency::new(&self.view.load(), self, now).state(row)
-    }
-
-    /// The status of `row` with the state of [`Self::state`].
-    #[must_use]
-    pub fn status(&self, row: &Row, now: Time) -> Status {
-        Recency::new(&self.view.load(), self, now).status(row)
-    }
-
-    /// Counts the targets of the current view. The cost grows with the changes since the last call.
-    #[must_use]
-    pub fn overview(&self) -> Overview {
-        let mut census = self.census.lock().expect("the lock is not poisoned");
-        census.update(&self.view.load_full(), self, self.clock.now())
-    }
-}
-
-impl Observer for NodeHandle {
-    fn identity(&self) -> (&str, &str) {
-        (&self.identity.name, &self.identity.zone)
-    }
-
-    fn last_check(&self, slot: Slot) -> Option<Time> {
-        self.statistics.checked_at(slot)
-    }
-
-    fn last_pass(&self, slot: Slot) -> Option<Time> {
-        self.statistics.passed_at(slot)
-    }
-
-    fn is_inconclusive(&self, slot: Slot) -> bool {
-        let last = self.statistics.last(slot);
-        last.is_some_and(|it| matches!(it.result, health::CheckResult::Inconclusive(_)))
-    }
-
-    fn wall(&self) -> Wall {
-        self.clock.wall()
-    }
-
-    fn last_run(&self) -> Option<LastRun> {
-        self.history.totals().last_run
     }
 }

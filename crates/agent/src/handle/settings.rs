@@ -1,0 +1,81 @@
+//! The parts of a node's config that the API needs.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use config::tls::ServerTls;
+use config::{Config, Metrics, Oidc, ReadCredentials, Token};
+use config_reader::secret::Secret;
+use ipnet::IpNet;
+use probes::blackbox::modules::Modules;
+
+/// The node's identity, which is fixed for the life of the process.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    /// Unique in the cluster.
+    pub name: Arc<str>,
+    /// The cluster's label; empty without one.
+    pub label: Box<str>,
+    /// The failure domain.
+    pub zone: Arc<str>,
+    /// The node's relative share of the targets.
+    pub weight: u32,
+    /// The API's listen address.
+    pub address: SocketAddr,
+    /// Milliseconds since the epoch at boot.
+    pub incarnation: i64,
+}
+
+/// The part of the config that the API needs.
+#[derive(Debug, Default)]
+pub struct Settings {
+    /// The unnamed admin token.
+    pub token: Option<Secret>,
+    /// The named tokens.
+    pub tokens: Vec<Token>,
+    /// The credentials for reads. Without them, reads are open.
+    pub readers: Option<ReadCredentials>,
+    /// The provider for single sign-on.
+    pub oidc: Option<Arc<Oidc>>,
+    /// The TLS settings of the API port.
+    pub secured: Option<ServerTls>,
+    /// Ranges that are denied by default but allowed for targets created through the API.
+    pub allow_targets: Vec<IpNet>,
+    /// The `defaults` section, which prefills the form for new targets.
+    pub defaults: Option<probes::target::defaults::Defaults>,
+    /// Which per-target series `/metrics` exports.
+    pub metrics: Metrics,
+    /// The modules for `/probe`.
+    pub modules: Option<Arc<Modules>>,
+    /// The external URL of the UI. Defaults to the listen address.
+    pub url: Option<Arc<str>>,
+    /// Whether programs are run for `exec` targets.
+    pub runs_programs: bool,
+    /// The servers that prove the uplink.
+    pub uplink: Vec<Arc<str>>,
+}
+
+impl Settings {
+    /// Whether the config has an API token.
+    pub(crate) const fn has_tokens(&self) -> bool {
+        self.token.is_some() || !self.tokens.is_empty()
+    }
+
+    pub(crate) fn of(config: &Config) -> Self {
+        let api = &config.api;
+        Self {
+            token: api.token.clone(),
+            tokens: api.tokens.clone(),
+            readers: api.readers.clone(),
+            oidc: api.oidc.clone(),
+            secured: api.tls.clone(),
+            allow_targets: api.allow_targets.clone(),
+            defaults: config.defaults.clone(),
+            metrics: config.metrics.clone(),
+            modules: config.probe_modules.clone(),
+            url: api.url.clone(),
+            runs_programs: config.node.exec,
+            uplink: config.node.uplink.clone(),
+        }
+    }
+}
