@@ -147,6 +147,25 @@ fn nothing_scrolls_sideways_on_a_narrow_screen() {
     }
 }
 
+#[test]
+fn the_names_of_targets_have_room_on_a_tablet() {
+    let Some(mut browser) = browser() else { return };
+    let handle = fake::populated(30);
+    uptime::record_history(&handle, 100);
+    user::configure(&handle, |_| {});
+    browser.open(&format!("http://{}/sign-in", serve(handle)));
+    browser.fill("#token", "ada-token");
+    browser.follow("main button");
+    for width in (640..=1200).step_by(20) {
+        browser.set_screen(width + 1, 900, "light");
+        let name =
+            browser.eval("document.querySelector('tr.down a').closest('td, th').offsetWidth");
+        assert!(name.as_u64() >= Some(100), "{name} px of {width}");
+        let is_contained = "document.documentElement.scrollWidth <= innerWidth";
+        assert_eq!(browser.eval(is_contained), true, "{width}");
+    }
+}
+
 /// fzaninotto/uptime #62, phpservermon #1163, upstat #38: times of the server, or shifted twice.
 #[test]
 fn months_are_shown_in_the_readers_own_time() {
