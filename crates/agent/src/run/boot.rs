@@ -154,6 +154,13 @@ impl Boot {
         let file = if self.options.config.is_some() || is_clustered {
             file
         } else {
+            if std::path::Path::new("roundsman.yaml").is_file() {
+                tracing::warn!(
+                    event = "config_not_given",
+                    "this node checks only itself; to use the config in this directory, run \
+                     `roundsman run roundsman.yaml`"
+                );
+            }
             vec![self_check(handle)].into()
         };
         let dispatcher =

@@ -62,3 +62,30 @@ fn the_quickstart_shows_the_same_on_page_status_and_api() {
     );
     assert_eq!(roundsman(&["status", "--fail-on", "down"]).code, 3);
 }
+
+#[test]
+fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory() {
+    if !testkit::enter_network() {
+        return;
+    }
+    let directory = tempfile::tempdir().expect("a directory");
+    let log = directory.path().join("log");
+    std::fs::write(directory.path().join("roundsman.yaml"), "targets: []").unwrap();
+    let child = Command::new(testkit::roundsman!())
+        .args(["run", "--data-dir", "data"])
+        .stderr(std::fs::File::create(&log).unwrap())
+        .current_dir(directory.path())
+        .spawn();
+    let _node = Process(child.expect("the program starts"));
+    let address = ([127, 0, 0, 1], 7717).into();
+    let api = Client::new("alone", address, Duration::from_secs(20));
+    let expected = vec![("roundsman itself".to_owned(), "up".to_owned())];
+    let read_log = || std::fs::read_to_string(&log).unwrap();
+    let end = Instant::now() + Duration::from_secs(60);
+    while states(&api.get_or_null("/v1/targets")).as_ref() != Some(&expected)
+        || !read_log().contains("`roundsman run roundsman.yaml`")
+    {
+        assert!(Instant::now() < end, "{}", read_log());
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
