@@ -36,6 +36,9 @@ pub struct Section {
     /// The items of the current revision, followed by the items that exist only in nodes' config files. A
     /// file is ignored once a revision has replaced it.
     pub items: Vec<Item>,
+    /// The versions of items that are in a node's file but not in `items`, and may yet take effect. A replaced
+    /// file counts only if it has changed since the revision, as it does when a restart undoes an edit.
+    pub pending: BTreeSet<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
     /// The names of the items that come from unrelated config files. Another node's file is unrelated if it

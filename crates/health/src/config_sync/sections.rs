@@ -283,10 +283,16 @@ impl ConfigSync {
             return Some(section);
         }
         let mut files = BTreeSet::from_iter(own);
+        let changed_since = |file: &Reading| {
+            let checksums = file.parts.get(part)?;
+            (checksums.since > revision.revision).then_some(checksums.sum)
+        };
+        let mut newer = BTreeSet::from_iter(changed_since(&self.own_file.reading));
         for (id, is_live) in cx.cluster.peers_with_files() {
             match cx.cluster.readings.get(&id) {
                 Some(file) if file.shares_sections => {
                     files.extend(file.sum(part));
+                    newer.extend(changed_since(file));
                     if is_live {
                         section
                             .nodes
@@ -308,6 +314,7 @@ impl ConfigSync {
             files.retain(|sum| *sum != revision.sum && revision.latest(*sum) == *sum);
             section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);
         }
+        newer.extend(&files);
         let mut names = BTreeSet::new();
         for sum in [revision.sum].into_iter().chain(files) {
             used.insert(sum);
@@ -322,7 +329,35 @@ impl ConfigSync {
             section.items.extend(new.cloned());
             names.extend(items.map(|item| Arc::clone(&item.name)));
         }
+        section.pending = self.other_items(cx, &newer, &section.items);
+        used.extend(newer);
         Some(section)
+    }
+
+    /// The items of the section versions `sums` that are not among `known`.
+    fn other_items(
+        &mut self,
+        cx: &mut Context<'_>,
+        sums: &BTreeSet<u64>,
+        known: &[Item],
+    ) -> BTreeSet<Item> {
+        let mut items = BTreeSet::new();
+        for &sum in sums {
+            if self.has_content(cx, sum) {
+                items.extend(
+                    self.sections
+                        .contents
+                        .get(&sum)
+                        .into_iter()
+                        .flatten()
+                        .cloned(),
+                );
+            }
+        }
+        for item in known {
+            items.remove(item);
+        }
+        items
     }
 
     /// Writes the section versions in `used` that the store lacks, and deletes the chunks of unused versions.
