@@ -105,6 +105,8 @@ pub struct NodeHandle {
     pub status_page: ArcSwap<StatusPage>,
     /// The cluster's `status_pages`. Of two with the same address, the first is served.
     pub named_pages: ArcSwap<Vec<Arc<StatusPage>>>,
+    /// A stand-in for every known version of a named page, so that none of their hosts leads to the web UI.
+    pub(crate) reserved_pages: ArcSwap<Vec<Arc<StatusPage>>>,
     /// The sinks, windows, tokens and other config items that were created through the API.
     pub items: ArcSwap<items::ApiItems>,
     /// What happened during each outage, and how often that has changed.
@@ -206,6 +208,7 @@ impl NodeHandle {
             board: ArcSwap::default(),
             status_page: ArcSwap::default(),
             named_pages: ArcSwap::default(),
+            reserved_pages: ArcSwap::default(),
             items: ArcSwap::default(),
             journal: Mutex::default(),
             history: HistoryHandle::default(),

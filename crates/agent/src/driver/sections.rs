@@ -3,15 +3,16 @@
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
 //! separate thread, because they may refer to files. Items from the API apply unless a file has their name.
 
+mod pages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use base::{Duration, Time};
 use config::Config;
-use config::items::settings_of;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
-use config::status_page::{Access, StatusPage};
+use config::status_page::StatusPage;
 use config_reader::secret::SecretFiles;
 use health::Input;
 use health::section::{Changes, Item, MAINTENANCE, Section};
@@ -72,18 +73,6 @@ impl LocalFile {
             .find(|item| *item.name == *name)?;
         self.resolved.get(&item.id())?.as_ref().ok()
     }
-
-    /// Gives an open page the password that it has in this file. After a restart, the file takes effect
-    /// only once the last node has it, and the page must not stay open until then.
-    fn protect(&self, mut page: Arc<StatusPage>) -> Arc<StatusPage> {
-        if page.access == Access::Open
-            && let Some(Resolved::Page(own)) = self.item(STATUS_PAGES, page.id())
-            && own.access != Access::Open
-        {
-            Arc::make_mut(&mut page).access = own.access.clone();
-        }
-        page
-    }
 }
 
 /// The sections in effect, and how far they are applied.
@@ -128,6 +117,9 @@ impl Sections {
                 removed = changes.removed.join(", "),
                 "config section applied"
             );
+            self.resolve_at = Time::ZERO;
+        }
+        if section.as_ref().map(|it| &it.pending) != self.current.get(&name).map(|it| &it.pending) {
             self.resolve_at = Time::ZERO;
         }
         match section {
@@ -189,13 +181,14 @@ impl Sections {
         let local = Arc::clone(&self.local);
         let foreign = self
             .all()
+            .chain(self.pending_pages())
             .filter(|(.., item)| !local.resolved.contains_key(&item.id()));
         let foreign: Vec<_> = foreign
             .map(|(name, section, item)| {
                 (
                     Arc::clone(name),
                     item.clone(),
-                    section.unrelated.contains(&item.name),
+                    section.unrelated.contains(&item.name) || section.pending.contains(item),
                 )
             })
             .collect();
@@ -249,8 +242,7 @@ impl Sections {
             match result.as_ref().ok().or_else(fallback).cloned() {
                 Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
                 Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
-                Some(Resolved::Page(page)) if section.is_file_replaced => all.add_page(page),
-                Some(Resolved::Page(page)) => all.add_page(self.local.protect(page)),
+                Some(Resolved::Page(page)) => all.add_page(page),
                 Some(Resolved::List(ref list))
                     if let Some(zones) = list.zones().filter(|it| !it.contains(zone)) =>
                 {
@@ -265,9 +257,6 @@ impl Sections {
                     all.lists.usable.push(*list);
                 }
                 None if **kind == *ALERTS => all.elsewhere.push(Arc::clone(&name)),
-                None if **kind == *STATUS_PAGES => {
-                    all.add_page(StatusPage::unavailable(&name, &settings_of(kind, item)).into());
-                }
                 None => {}
             }
             all.unusable.extend(error.is_some().then_some(id));
@@ -299,22 +288,21 @@ struct Assignment {
     elsewhere: Vec<Arc<str>>,
     lists: Lists,
     page: Arc<StatusPage>,
-    named_pages: Vec<Arc<StatusPage>>,
     unusable: BTreeSet<u64>,
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
 }
 
 impl Assignment {
+    /// `pages.rs` handles the named pages.
     fn add_page(&mut self, page: Arc<StatusPage>) {
-        match page.name {
-            Some(_) => self.named_pages.push(page),
-            None => self.page = page,
+        if page.name.is_none() {
+            self.page = page;
         }
     }
 
     /// Adds the items from the API whose names no file has.
     fn add(&mut self, from_api: &ApiItems) {
-        for section in [ALERTS, MAINTENANCE, STATUS_PAGE, STATUS_PAGES] {
+        for section in [ALERTS, MAINTENANCE, STATUS_PAGE] {
             for (name, item) in from_api.section(section) {
                 if self.items.contains_key(&(section.into(), Arc::clone(name))) {
                     continue;
@@ -326,9 +314,6 @@ impl Assignment {
                         self.alerting.windows.push(*window);
                     }
                     Some(Resolved::Page(page)) => self.add_page(page),
-                    None if section == STATUS_PAGES => {
-                        self.add_page(StatusPage::unavailable(name, &item.settings).into());
-                    }
                     None if section == ALERTS => self.elsewhere.push(Arc::clone(name)),
                     Some(Resolved::List(_)) | None => {}
                 }
@@ -367,6 +352,9 @@ impl Driver {
             sections.is_changed = true;
         }
         let is_changed = std::mem::take(&mut sections.is_changed);
+        if is_changed {
+            sections.publish_pages(&self.handle);
+        }
         let Some(assignment) = is_changed
             .then(|| sections.assign(&self.handle.identity.zone, &self.handle.items.load()))
             .flatten()
@@ -381,7 +369,6 @@ impl Driver {
             applied.lists.store(Arc::new(assignment.lists));
         }
         self.handle.status_page.store(assignment.page);
-        (self.handle.named_pages).store(Arc::new(assignment.named_pages));
         self.take_alerting(assignment.alerting, assignment.elsewhere);
         self.feed(Input::Unusable(assignment.unusable));
     }

@@ -1,5 +1,7 @@
 //! Named status pages on real nodes: what each reveals, and its password.
 
+mod changes;
+
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 

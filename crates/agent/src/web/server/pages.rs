@@ -20,7 +20,9 @@ pub(super) fn resolve<B>(
 ) -> Option<Visit> {
     let (named, default) = (handle.named_pages.load(), handle.status_page.load());
     let uri = request.uri();
-    if let Some(page) = named.iter().find(|page| is_for_host(page, request)) {
+    let reserved = handle.reserved_pages.load();
+    let mut known = named.iter().chain(reserved.iter());
+    if let Some(page) = known.find(|page| is_for_host(page, request)) {
         let file = below(&page.path, uri.path()).unwrap_or_else(|| File::of(uri.path()));
         return Some(visit(page, file));
     }

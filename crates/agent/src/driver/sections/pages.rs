@@ -1,0 +1,134 @@
+//! Publishes the named status pages, and fails closed while their versions differ.
+//!
+//! After a restart, an edited file takes effect only once the last node has it. A password or a host in
+//! any version of a page therefore counts at once, and until no version has it.
+
+use std::sync::Arc;
+
+use config::items::settings_of;
+use config::shared::{Resolved, STATUS_PAGES};
+use config::status_page::{Access, StatusPage};
+use health::section::{Item, Section};
+
+use super::{Sections, items};
+use crate::handle::NodeHandle;
+
+/// One definition of a page.
+struct Version {
+    /// The page, or its stand-in if this node has not resolved it.
+    page: Arc<StatusPage>,
+    has_password: bool,
+    is_resolving: bool,
+}
+
+impl Sections {
+    /// The pages in other nodes' files that are not in effect.
+    pub(super) fn pending_pages(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
+        let section = self.current.get_key_value(STATUS_PAGES).into_iter();
+        section.flat_map(|(name, it)| it.pending.iter().map(move |item| (name, &**it, item)))
+    }
+
+    fn version(&self, item: &Item) -> Version {
+        let id = item.id();
+        let result = self
+            .local
+            .resolved
+            .get(&id)
+            .or_else(|| self.foreign.get(&id));
+        let (page, has_password) = match result {
+            Some(Ok(Resolved::Page(page))) => (Arc::clone(page), page.access != Access::Open),
+            _ => {
+                let settings = settings_of(STATUS_PAGES, item);
+                let keys = ["password", "password_file"];
+                let has_password = keys.into_iter().any(|key| settings.get(key).is_some());
+                (
+                    StatusPage::unavailable(&item.name, &settings).into(),
+                    has_password,
+                )
+            }
+        };
+        Version {
+            page,
+            has_password,
+            is_resolving: result.is_none(),
+        }
+    }
+
+    /// The versions that are not in effect. This node's own come first, so that it uses its own password.
+    fn other_versions(&self) -> Vec<Version> {
+        let is_replaced = self
+            .current
+            .get(STATUS_PAGES)
+            .is_some_and(|it| it.is_file_replaced);
+        let own = self
+            .local
+            .file
+            .shared
+            .items(STATUS_PAGES)
+            .iter()
+            .filter(|_| !is_replaced);
+        let mut all = Vec::from_iter(own.chain(self.pending_pages().map(|(.., item)| item)));
+        all.sort_by_cached_key(|item| !self.local.resolved.contains_key(&item.id()));
+        all.into_iter().map(|item| self.version(item)).collect()
+    }
+
+    /// Does not wait for the resolver, because a new password or host must apply at once.
+    pub(super) fn publish_pages(&self, handle: &NodeHandle) {
+        let (before, from_api) = (handle.named_pages.load_full(), api_pages(handle));
+        let in_effect = items(self.current.get(STATUS_PAGES)).iter();
+        let in_effect = Vec::from_iter(in_effect.map(|item| self.version(item)));
+        let others = self.other_versions();
+        let versions = || in_effect.iter().chain(&others);
+        let all = versions().map(|it| &it.page).chain(&from_api);
+        handle
+            .reserved_pages
+            .store(Arc::new(all.map(|it| stand_in(it)).collect()));
+
+        // A page stays as it was while its next version is resolved, so that an edit causes no errors.
+        let from_files = in_effect.iter().map(|version| {
+            let mut previous = before.iter().filter(|_| version.is_resolving);
+            previous
+                .find(|it| it.name == version.page.name)
+                .unwrap_or(&version.page)
+        });
+        let is_overridden =
+            |page: &StatusPage| in_effect.iter().any(|it| it.page.name == page.name);
+        let pages = from_files.chain(from_api.iter().filter(|it| !is_overridden(it)));
+        let pages = pages.map(|page| protect(Arc::clone(page), versions()));
+        handle.named_pages.store(Arc::new(pages.collect()));
+    }
+}
+
+fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
+    let stored = handle.items.load();
+    let pages = stored
+        .section(STATUS_PAGES)
+        .map(|(name, item)| match &item.resolved {
+            Some(Ok(Resolved::Page(page))) => Arc::clone(page),
+            _ => StatusPage::unavailable(name, &item.settings).into(),
+        });
+    pages.collect()
+}
+
+fn stand_in(page: &StatusPage) -> Arc<StatusPage> {
+    Arc::new(StatusPage {
+        name: page.name.clone(),
+        path: Arc::clone(&page.path),
+        host: page.host.clone(),
+        access: Access::Unavailable,
+        ..StatusPage::default()
+    })
+}
+
+/// Gives an open page the password of its first version that has one.
+fn protect<'a>(
+    mut page: Arc<StatusPage>,
+    mut versions: impl Iterator<Item = &'a Version>,
+) -> Arc<StatusPage> {
+    if page.access == Access::Open
+        && let Some(version) = versions.find(|it| it.has_password && it.page.name == page.name)
+    {
+        Arc::make_mut(&mut page).access = version.page.access.clone();
+    }
+    page
+}

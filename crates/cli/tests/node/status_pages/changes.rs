@@ -1,0 +1,112 @@
+//! Pages whose password, host or existence changes while the nodes run.
+
+use super::{Cluster, Node, enter, get, send};
+
+const FILES: [&str; 3] = [
+    "/status/a",
+    "/status/a/feed.atom",
+    "/status/a/services/shop/badge.svg",
+];
+
+fn config(keys: &str) -> String {
+    format!(
+        "targets: [{{ name: shop, push: 1h }}]\nstatus_pages: [{{ name: a, targets: [shop], {keys} }}]"
+    )
+}
+
+fn restart(node: &mut Node, config: &str) {
+    node.kill();
+    node.write_config(config);
+    node.boot();
+}
+
+fn wait_status(node: &Node, status: u16) {
+    node.wait(&format!("the page responds with {status}"), || {
+        FILES
+            .iter()
+            .all(|path| get(node, path, "").status() == status)
+    });
+}
+
+fn on_host(node: &Node, host: &str, path: &str) -> u16 {
+    send(node.address, (host, &format!("GET {path}")), "", "").status()
+}
+
+#[test]
+fn a_password_in_the_file_of_one_node_protects_the_page_on_all() {
+    let (open, closed) = (config("title: A"), config("title: A, password: s3cret"));
+    let mut cluster = Cluster::converged(2, &open);
+    let nodes = &mut cluster.nodes;
+    wait_status(&nodes[0], 200);
+    restart(&mut nodes[1], &closed);
+    wait_status(&nodes[1], 401);
+    wait_status(&nodes[0], 503);
+    restart(&mut nodes[0], &closed);
+    wait_status(&nodes[0], 401);
+
+    // A rolling restart removes the password with the last node.
+    restart(&mut nodes[1], &open);
+    wait_status(&nodes[1], 503);
+    restart(&mut nodes[0], &open);
+    nodes.iter().for_each(|it| wait_status(it, 200));
+
+    // The cluster has replaced this version before, which must not make it ignore the password.
+    restart(&mut nodes[1], &closed);
+    wait_status(&nodes[1], 401);
+    wait_status(&nodes[0], 503);
+
+    // A node uses a password that it can resolve.
+    let file = nodes[1].write("password", "other");
+    restart(&mut nodes[1], &config(&format!("password_file: '{file}'")));
+    wait_status(&nodes[0], 401);
+    assert_eq!(enter(&nodes[0], "a", "other").status(), 303);
+
+    nodes[0].write_config(&config("title: B"));
+    nodes[0].cli(&["reload"]).success();
+    nodes.iter().for_each(|it| wait_status(it, 200));
+}
+
+#[test]
+fn a_host_in_the_file_of_one_node_never_leads_to_the_web_ui() {
+    let mut cluster = Cluster::converged(2, &config("title: A"));
+    let nodes = &mut cluster.nodes;
+    wait_status(&nodes[0], 200);
+    restart(&mut nodes[1], &config("host: a.example"));
+    assert_eq!(on_host(&nodes[1], "a.example", "/v1/targets"), 404);
+    nodes[0].wait("the host is reserved", || {
+        on_host(&nodes[0], "a.example", "/v1/targets") == 404
+    });
+    assert_eq!(on_host(&nodes[0], "a.example", "/"), 503);
+    assert_eq!(on_host(&nodes[0], "node", "/v1/targets"), 200);
+}
+
+#[test]
+fn a_stored_host_never_leads_to_the_web_ui_during_a_restart() {
+    let mut cluster = Cluster::converged(2, "targets: [{ name: shop, push: 1h }]");
+    let nodes = &mut cluster.nodes;
+    nodes[0].write_config(&config("host: a.example, password: s3cret"));
+    nodes[0].cli(&["reload"]).success();
+    wait_status(&nodes[1], 503);
+    nodes[0].wait("the page is stored", || {
+        nodes[0]
+            .send("PUT", "/v1/status-pages/b", r#"{ "host": "b.example" }"#)
+            .status
+            < 300
+    });
+    nodes[1].wait("the page arrives", || {
+        nodes[1].status("/status/b") == Some(200)
+    });
+    nodes[1].stop();
+    nodes[1].spawn();
+    let node = &nodes[1];
+    node.wait("it is ready", || {
+        let status = node.status("/readyz");
+        for host in ["a.example", "b.example"]
+            .into_iter()
+            .filter(|_| status.is_some())
+        {
+            assert_ne!(on_host(node, host, "/v1/targets"), 200, "{host}");
+        }
+        status == Some(200)
+    });
+}
