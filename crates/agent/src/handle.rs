@@ -4,6 +4,7 @@
 //! and return their result on a one-shot channel.
 
 pub(crate) mod applied;
+pub(crate) mod deleted_pages;
 pub(crate) mod deliveries;
 pub mod events;
 mod inbox;

@@ -89,6 +89,9 @@ pub(super) struct Sections {
     resolve_at: Time,
     unreadable: BTreeMap<Arc<str>, String>,
     is_changed: bool,
+    /// The named pages that have existed since the last search for deleted ones.
+    seen_pages: BTreeSet<Arc<str>>,
+    may_have_lost_page: bool,
     /// Sinks that this node leaves to others.
     pub(super) elsewhere: Vec<Arc<str>>,
 }
@@ -355,6 +358,8 @@ impl Driver {
         if is_changed {
             sections.publish_pages(&self.handle);
         }
+        self.withdraw_notices();
+        let (sections, applied) = (&self.sections, &self.handle.applied);
         let Some(assignment) = is_changed
             .then(|| sections.assign(&self.handle.identity.zone, &self.handle.items.load()))
             .flatten()

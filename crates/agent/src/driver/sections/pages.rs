@@ -3,15 +3,17 @@
 //! After a restart, an edited file takes effect only once the last node has it. A password or a host in
 //! any version of a page therefore counts at once, and until no version has it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use config::items::settings_of;
 use config::shared::{Resolved, STATUS_PAGES};
-use config::status_page::{Access, StatusPage};
+use config::status_page::{Access, DEFAULT, StatusPage};
 use health::section::{Item, Section};
 
-use super::{Sections, items};
-use crate::handle::NodeHandle;
+use super::{Driver, Sections, items};
+use crate::handle::{NodeHandle, NodeRequest, deleted_pages};
 
 /// One definition of a page.
 struct Version {
@@ -73,7 +75,7 @@ impl Sections {
     }
 
     /// Does not wait for the resolver, because a new password or host must apply at once.
-    pub(super) fn publish_pages(&self, handle: &NodeHandle) {
+    pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
         let (before, from_api) = (handle.named_pages.load_full(), api_pages(handle));
         let in_effect = items(self.current.get(STATUS_PAGES)).iter();
         let in_effect = Vec::from_iter(in_effect.map(|item| self.version(item)));
@@ -96,6 +98,41 @@ impl Sections {
         let pages = from_files.chain(from_api.iter().filter(|it| !is_overridden(it)));
         let pages = pages.map(|page| protect(Arc::clone(page), versions()));
         handle.named_pages.store(Arc::new(pages.collect()));
+        let names = handle.reserved_pages.load();
+        self.seen_pages
+            .extend(names.iter().filter_map(|it| it.name.clone()));
+        self.may_have_lost_page = true;
+    }
+}
+
+impl Driver {
+    /// Withdraws the notices of the pages that have been deleted, from a file or through the API.
+    pub(super) fn withdraw_notices(&mut self) {
+        let is_partial = self
+            .sections
+            .current
+            .get(STATUS_PAGES)
+            .is_some_and(|it| !it.is_complete);
+        if is_partial
+            || !self.handle.ready.load(Relaxed)
+            || !std::mem::take(&mut self.sections.may_have_lost_page)
+        {
+            return;
+        }
+        let pages = self.handle.reserved_pages.load_full();
+        let names = BTreeSet::from_iter(pages.iter().filter_map(|it| it.name.clone()));
+        let seen = std::mem::replace(&mut self.sections.seen_pages, names);
+        // In a cluster, a notice may arrive before its page, so a member must have seen the page. A
+        // standalone node does not see one that was removed from its file before a restart.
+        let is_deleted = |name: &str| {
+            name != DEFAULT
+                && !self.sections.seen_pages.contains(name)
+                && (self.cluster.is_none() || seen.contains(name))
+        };
+        for (id, item) in deleted_pages::writes(&self.handle, is_deleted) {
+            let (reply, _) = tokio::sync::oneshot::channel();
+            self.handle_request(NodeRequest::Item(id, item, reply));
+        }
     }
 }
 

@@ -19,6 +19,8 @@ use super::extract::read_json;
 use super::published::public_name;
 use super::silences::fresh_id;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, time};
+use crate::handle::deleted_pages::is_withdrawn;
+use crate::handle::items::ApiItems;
 use crate::handle::{NodeHandle, NodeRequest};
 
 /// In characters.
@@ -102,6 +104,11 @@ pub(crate) fn pages_of(notice: &Notice) -> Vec<&str> {
     }
 }
 
+/// Whether the current page with this name shows a notice.
+pub(crate) fn is_on(items: &ApiItems, page: &str, notice: &Notice) -> bool {
+    pages_of(notice).contains(&page) && !is_withdrawn(items, page, notice)
+}
+
 /// An update cannot change the pages, because earlier texts were written for their readers.
 fn pages<'a>(
     draft: &'a NoticeDraft,
@@ -143,7 +150,9 @@ fn services_error(
     }
     let (view, mut unknown) = (handle.view.load(), names.clone());
     let all = handle.pages();
-    let shown = all.iter().filter(|page| pages.contains(&page.id()));
+    let items = handle.items.load();
+    let is_shown = |page: &str| notice.map_or(pages.contains(&page), |it| is_on(&items, page, it));
+    let shown = all.iter().filter(|page| is_shown(page.id()));
     let shown = shown.flat_map(|page| {
         view.rows(None)
             .filter_map(move |row| public_name(page, row))

@@ -106,8 +106,10 @@ pub(super) fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
 
 /// The URL of a notice on each of its pages that exists, with a label.
 fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
-    let (names, pages) = (notices::pages_of(notice), viewer.app.handle.pages());
-    let pages = pages.iter().filter(|page| names.contains(&page.id()));
+    let (items, pages) = (viewer.app.handle.items.load(), viewer.app.handle.pages());
+    let pages = pages
+        .iter()
+        .filter(|page| notices::is_on(&items, page.id(), notice));
     let links = pages.map(|page| {
         let name = page.name.as_ref().map(|name| format!("Status page {name}"));
         let label = name.unwrap_or_else(|| "Public status page".to_owned());
@@ -156,7 +158,8 @@ fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
     let view = viewer.app.handle.view.load();
     let mut pages = viewer.app.handle.pages();
-    pages.retain(|page| notice.is_none_or(|it| notices::pages_of(it).contains(&page.id())));
+    let items = viewer.app.handle.items.load();
+    pages.retain(|page| notice.is_none_or(|it| notices::is_on(&items, page.id(), it)));
     let names = Vec::from_iter(pages.iter().map(|page| page.id()));
     let public = pages.iter();
     let public = public.flat_map(|page| {

@@ -17,7 +17,7 @@ use super::picker::LISTED_MAX;
 use super::{Form, Viewer, assets, notices, parts};
 use crate::handle::NodeHandle;
 use crate::web::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
-use crate::web::api::notices::pages_of;
+use crate::web::api::notices::is_on;
 use crate::web::api::published::public_name;
 use crate::web::api::{Problem, Query};
 
@@ -285,10 +285,8 @@ fn notices_card(viewer: &Viewer, subject: &Subject) -> Markup {
         Subject::New(_) => return html! {},
     };
     let view = viewer.app.handle.view.load();
-    let own = view
-        .notices
-        .iter()
-        .filter(|it| pages_of(it).contains(&name));
+    let items = viewer.app.handle.items.load();
+    let own = view.notices.iter().filter(|it| is_on(&items, name, it));
     let own = Vec::from_iter(own.cloned());
     let (shown, more) = own.split_at(own.len().min(NOTICES_SHOWN));
     html! {

@@ -110,3 +110,69 @@ fn a_stored_host_never_leads_to_the_web_ui_during_a_restart() {
         status == Some(200)
     });
 }
+
+fn post(node: &Node, title: &str, pages: &[&str]) {
+    let notice = serde_json::json!({ "title": title, "text": "a", "pages": pages });
+    node.wait("the notice is posted", || {
+        node.post_json("/v1/notices", &notice)
+            .is_some_and(|it| it.status == 201)
+    });
+}
+
+/// Waits until the page and its feed show the notice `new`, and requires that they lack `old`.
+fn assert_replaced(node: &Node, page: &str, (old, new): (&str, &str)) {
+    for path in [
+        format!("/status/{page}"),
+        format!("/status/{page}/feed.atom"),
+    ] {
+        node.wait_shows(&path, new);
+        assert!(!node.text(&path).contains(old), "{path}");
+    }
+}
+
+#[test]
+fn a_new_page_does_not_show_the_notices_of_a_deleted_page_with_its_name() {
+    let cluster = Cluster::converged(2, &config("title: A"));
+    let (node, path) = (&cluster.nodes[0], "/v1/status-pages/b");
+    node.wait("the page is stored", || {
+        node.send("PUT", path, "{}").status < 300
+    });
+    post(node, "first-customer", &["a", "b", "default"]);
+    assert_eq!(node.send("DELETE", path, "").status, 204);
+    assert_eq!(node.send("PUT", path, "{}").status, 201);
+    post(node, "second-customer", &["b"]);
+    for node in &cluster.nodes {
+        assert_replaced(node, "b", ("first-customer", "second-customer"));
+        node.wait_shows("/status/a", "first-customer");
+    }
+
+    for (config, status) in [
+        ("status_pages: []".to_owned(), 404),
+        (config("title: B"), 200),
+    ] {
+        node.write_config(&config);
+        node.cli(&["reload"]).success();
+        wait_status(node, status);
+    }
+    post(node, "third-customer", &["a"]);
+    for node in &cluster.nodes {
+        assert_replaced(node, "a", ("first-customer", "third-customer"));
+        assert!(node.text("/status").contains("first-customer"));
+    }
+}
+
+#[test]
+fn notices_survive_a_restart_unless_it_removes_their_page() {
+    let mut node = Node::start(&config("title: A"));
+    assert_eq!(node.send("PUT", "/v1/status-pages/b", "{}").status, 201);
+    post(&node, "first-customer", &["a", "b"]);
+    restart(&mut node, &config("title: B"));
+    node.wait_shows("/status/a", "first-customer");
+    restart(&mut node, "targets: []");
+    // A confirmed write shows that the earlier ones are on disk.
+    post(&node, "other", &["default"]);
+    restart(&mut node, &config("title: C"));
+    post(&node, "second-customer", &["a"]);
+    assert_replaced(&node, "a", ("first-customer", "second-customer"));
+    assert!(node.text("/status/b").contains("first-customer"));
+}

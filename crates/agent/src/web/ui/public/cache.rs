@@ -15,6 +15,7 @@ use super::page::Page;
 use super::password::Attempts;
 use super::service::{self, Condition};
 use super::{feed, link_base, maintenance, notice};
+use crate::handle::items::ApiItems;
 use crate::handle::{NodeHandle, Settings};
 use crate::web::api::AppState;
 use crate::web::ui::{format, with_base};
@@ -81,6 +82,8 @@ impl PageState {
 #[derive(Debug, Default)]
 struct Sources {
     notices: Arc<[Notice]>,
+    /// They list the notices of deleted pages.
+    items: Arc<ApiItems>,
     page: Arc<StatusPage>,
     /// Its `url` is part of the address of a named page.
     default: Arc<StatusPage>,
@@ -92,6 +95,7 @@ impl Sources {
     fn of(handle: &NodeHandle, page: &Arc<StatusPage>) -> Self {
         Self {
             notices: Arc::clone(&handle.view.load().notices),
+            items: handle.items.load_full(),
             page: Arc::clone(page),
             default: handle.status_page.load_full(),
             settings: handle.settings.load_full(),
@@ -101,6 +105,7 @@ impl Sources {
 
     fn is(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.notices, &other.notices)
+            && Arc::ptr_eq(&self.items, &other.items)
             && Arc::ptr_eq(&self.page, &other.page)
             && Arc::ptr_eq(&self.default, &other.default)
             && Arc::ptr_eq(&self.settings, &other.settings)
@@ -132,9 +137,15 @@ impl Cache {
     }
 
     pub(super) fn feed(&mut self, handle: &NodeHandle) -> Bytes {
-        let Sources { page, notices, .. } = &self.sources;
+        let Sources {
+            page,
+            notices,
+            items,
+            ..
+        } = &self.sources;
         let render = || {
-            let notices = notice::published(notices, page, |it| self.services.contains_key(it));
+            let notices =
+                notice::published(notices, (page, items), |it| self.services.contains_key(it));
             Bytes::from(feed::render(handle, page, &notices).into_string())
         };
         self.feed.get_or_insert_with(render).clone()
@@ -150,7 +161,9 @@ impl Cache {
         .await;
         let markup = Page {
             config: page,
-            notices: &notice::published(&sources.notices, page, |it| services.contains_key(it)),
+            notices: &notice::published(&sources.notices, (page, &sources.items), |it| {
+                services.contains_key(it)
+            }),
             services: &services,
             periods: &maintenance::periods(&sources.quiet, &services, now),
             months: &self.months,

@@ -7,7 +7,8 @@ use health::notice::{Notice, Progress, Update};
 use maud::{Markup, html};
 
 use super::links::linked;
-use crate::web::api::notices::pages_of;
+use crate::handle::items::ApiItems;
+use crate::web::api::notices::is_on;
 use crate::web::ui::format;
 
 /// How many resolved notices the page and the feed show.
@@ -30,10 +31,10 @@ impl<'a> Shown<'a> {
 /// The open notices of a page, followed by its most recently resolved ones.
 pub(super) fn published<'a>(
     all: &'a [Notice],
-    page: &StatusPage,
+    (page, items): (&StatusPage, &ApiItems),
     is_service: impl Fn(&str) -> bool,
 ) -> Vec<Shown<'a>> {
-    let own = all.iter().filter(|it| pages_of(it).contains(&page.id()));
+    let own = all.iter().filter(|it| is_on(items, page.id(), it));
     let open = own.clone().filter(|it| it.is_open()).count();
     let shown = own.take(open + RESOLVED_SHOWN).map(|notice| {
         let mut shown = Shown::whole(notice);
