@@ -115,6 +115,7 @@ impl Driver {
             .is_some_and(|it| !it.is_complete);
         if is_partial
             || !self.handle.ready.load(Relaxed)
+            || self.disk.state().is_failing.load(Relaxed)
             || !std::mem::take(&mut self.sections.may_have_lost_page)
         {
             return;
