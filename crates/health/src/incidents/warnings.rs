@@ -14,12 +14,14 @@ use crate::alerts::{Key, Warning};
 use crate::clock::micros;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::Definition;
+use crate::definition::{Definition, ProbeSpec};
 use crate::outcome::{CheckResult, Probed};
 use crate::{Asset, Expiry};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
+/// A registry and a registrar may date the end of one term differently, by up to this time.
+const DOMAIN_DATES_DIFFER_MAX: Duration = Duration::from_hours(48);
 /// The encoding tag under which the stored warnings record the warning period that produced them.
 const THRESHOLD_TAG: u64 = 3;
 
@@ -63,6 +65,17 @@ impl Thresholds {
         });
         configured.unwrap_or(asset.default_warning_period())
     }
+}
+
+/// Whether a check leaves the domain's term that `ends` in place. A `domain` check passes without a date
+/// while the registrar has not confirmed a renewal.
+fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
+    let is_same_term = |seen: Expiry| {
+        Duration::from_millis(seen.at.0.abs_diff(ends.at.0)) <= DOMAIN_DATES_DIFFER_MAX
+    };
+    ends.of == Asset::Domain
+        && cx.row(probed.slot).definition().probe.tag() == ProbeSpec::DOMAIN_TAG
+        && (probed.expiry).map_or(probed.result == CheckResult::Passed, is_same_term)
 }
 
 impl Incidents {
@@ -125,7 +138,12 @@ impl Incidents {
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        let (seen, now) = (probed.expiry, cx.wall());
+        let (mut seen, now) = (probed.expiry, cx.wall());
+        if let Some(Warning::Expiry(ends, _)) = stored
+            && is_unrenewed_domain(cx, probed, ends)
+        {
+            seen = Some(ends);
+        }
         let valid_for = |it: Expiry| self.thresholds.warning_period(probed.slot, it.of);
         let found = seen.and_then(|it| Warning::of_expiry(it, now, valid_for(it)));
         let Some(Warning::Expiry(ends, steps)) = stored else {

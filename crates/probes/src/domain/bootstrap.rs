@@ -10,6 +10,9 @@ use url::Url;
 use super::client::Document;
 use super::name::Name;
 
+/// The most bytes in a URL from a document, which is kept in the cache.
+const URL_MAX: usize = 1_024;
+
 /// The base URL of the RDAP server for each zone.
 pub(super) struct Bootstrap(HashMap<String, Arc<Url>>);
 
@@ -28,9 +31,7 @@ impl Bootstrap {
         let file: Value = serde_json::from_slice(body).unwrap_or_default();
         let mut servers = HashMap::new();
         for service in file["services"].as_array().into_iter().flatten() {
-            let urls = strings(&service[1]).filter_map(|url| Url::parse(url).ok());
-            let urls = urls.filter(|url| matches!(url.scheme(), "http" | "https"));
-            if let Some(url) = urls.min_by_key(|url| url.scheme() != "https") {
+            if let Some(url) = preferred_url(strings(&service[1])) {
                 let url = Arc::new(url);
                 let zones = strings(&service[0]).map(str::to_ascii_lowercase);
                 servers.extend(zones.map(|zone| (zone, Arc::clone(&url))));
@@ -47,6 +48,14 @@ impl Document for Bootstrap {
     fn fresh_for(&self, _: Wall) -> Duration {
         Duration::from_hours(24)
     }
+}
+
+/// The first HTTPS URL, or else the first HTTP URL.
+pub(super) fn preferred_url<'a>(urls: impl Iterator<Item = &'a str>) -> Option<Url> {
+    let urls = urls.filter(|url| url.len() <= URL_MAX);
+    let urls = urls.filter_map(|url| Url::parse(url).ok());
+    let urls = urls.filter(|url| matches!(url.scheme(), "http" | "https"));
+    urls.min_by_key(|url| url.scheme() != "https")
 }
 
 /// The strings in a JSON array.

@@ -52,7 +52,8 @@ pub(super) type Route = [u8; 32];
 #[derive(Default)]
 pub(crate) struct Registries {
     bootstraps: Recent<(Route, String), Entry<Bootstrap>, 16>,
-    registrations: Recent<(Route, String), Entry<Registration>, 100_000>,
+    /// Has room for a registry's and a registrar's record of 100,000 domains.
+    registrations: Recent<(Route, String), Entry<Registration>, 200_000>,
     servers: Recent<String, Mutex<Server>, 4_096>,
     /// How far a test has advanced the clocks.
     #[cfg(test)]
@@ -172,23 +173,23 @@ impl<'a> Client<'a> {
     pub(super) async fn bootstrap(&mut self, url: &Url) -> Lookup<Bootstrap> {
         let key = (self.route, url.to_string());
         let entry = self.registries.bootstraps.get(key);
-        self.get(&entry, url, Bootstrap::parse).await
+        let parse = |response: &Response, body: &[u8]| Bootstrap::parse(response.status(), body);
+        self.get(&entry, url, parse).await
     }
 
-    pub(super) async fn registration(&mut self, base: &Url, domain: &str) -> Lookup<Registration> {
-        let (mut url, path) = (base.clone(), base.path().trim_end_matches('/'));
-        url.set_path(&format!("{path}/domain/{domain}"));
-        let key = (self.route, url.to_string());
+    pub(super) async fn registration(&mut self, url: &Url, domain: &str) -> Lookup<Registration> {
+        // A faulty registry may give several domains the same link to a registrar.
+        let key = (self.route, format!("{domain} {url}"));
         let entry = self.registries.registrations.get(key);
-        let parse = |status, body: &[u8]| Registration::parse(domain, status, body);
-        self.get(&entry, &url, parse).await
+        let parse = |response: &Response, body: &[u8]| Registration::parse(domain, response, body);
+        self.get(&entry, url, parse).await
     }
 
     async fn get<T: Document>(
         &mut self,
         entry: &Entry<T>,
         url: &Url,
-        parse: impl Fn(u16, &[u8]) -> Result<T, String>,
+        parse: impl Fn(&Response, &[u8]) -> Result<T, String>,
     ) -> Lookup<T> {
         if let Some(cached) = entry.cached(self.now()) {
             return cached;
@@ -315,10 +316,10 @@ async fn send(
 
 fn read<T>(
     response: &Response,
-    parse: impl Fn(u16, &[u8]) -> Result<T, String>,
+    parse: impl Fn(&Response, &[u8]) -> Result<T, String>,
 ) -> Result<T, Failure> {
     let body = response.text().unwrap_or_default();
-    parse(response.status(), &body).map_err(|detail| {
+    parse(response, &body).map_err(|detail| {
         let unspecified = (response.status() == 429).then_some(RATE_LIMIT_PAUSE);
         let pause = retry_after(response).or(unspecified);
         Failure::Server(detail, pause.unwrap_or_default())

@@ -6,6 +6,7 @@ mod bootstrap;
 pub(crate) mod client;
 mod name;
 mod recent;
+mod registrar;
 mod registration;
 mod run;
 mod server;

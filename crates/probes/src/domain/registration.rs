@@ -1,14 +1,18 @@
-//! Reads a registry's response to a domain query (RFC 9083, section 5.3).
+//! Reads a registry's or a registrar's response to a domain query (RFC 9083, section 5.3).
+
+use std::ops::RangeInclusive;
 
 use base::{Duration, Wall};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use serde_json::Value;
+use url::Url;
 
-use super::bootstrap::strings;
+use super::bootstrap::{preferred_url, strings};
 use super::client::Document;
 use super::name::to_ascii;
+use crate::http::response::Response;
 
 /// The statuses with which a registry removes a domain from the DNS (RFC 8056).
 const SUSPENDING: [&str; 4] = [
@@ -24,31 +28,55 @@ const NEAR: Duration = Duration::from_hours(60 * 24);
 const FRESH_IF_NEAR: Duration = Duration::from_hours(1);
 const FRESH_IF_DOWN: Duration = Duration::from_mins(15);
 
-/// The registry's record of a domain.
+/// The time that is left on a registration which the registry may have renewed by itself. It adds
+/// a year at the expiry, and the registrar has 45 days to undo that (RFC 3915, section 3.1).
+const LEFT_AFTER_AUTO_RENEWAL: RangeInclusive<Duration> =
+    Duration::from_hours(319 * 24)..=Duration::from_hours(366 * 24);
+
+const MEDIA_TYPE: &[u8] = b"application/rdap+json";
+
+/// A server's response about a domain.
 pub(super) enum Registration {
-    /// The registry does not know the domain.
+    /// The server does not know the domain.
     Missing,
-    Present {
-        expiry: Option<Wall>,
-        /// One of [`SUSPENDING`].
-        suspended: Option<&'static str>,
-        /// The registry has extended an expired registration, which the registrar may still undo.
-        is_provisional: bool,
-    },
+    Present(Record),
+}
+
+/// A registry's or a registrar's record of a domain.
+pub(super) struct Record {
+    pub(super) expiry: Option<Wall>,
+    /// The end of the term that the registrant has paid for, if the record states it separately.
+    pub(super) registrar_expiry: Option<Wall>,
+    /// One of [`SUSPENDING`].
+    pub(super) suspended: Option<&'static str>,
+    /// The registry has extended an expired registration, which the registrar may still undo.
+    pub(super) is_provisional: bool,
+    /// The URL of the registrar's record.
+    pub(super) registrar: Option<Box<Url>>,
+}
+
+impl Record {
+    /// Whether the expiry date may come from an automatic renewal. Some registries do not publish
+    /// the status for it, so the date decides too.
+    pub(super) fn may_be_unpaid(&self, received: Wall) -> bool {
+        self.is_provisional || LEFT_AFTER_AUTO_RENEWAL.contains(&self.left(received))
+    }
+
+    fn left(&self, at: Wall) -> Duration {
+        let left = self.expiry.map_or(i64::MAX, |it| it.0.saturating_sub(at.0));
+        Duration::from_millis(left.try_into().unwrap_or(0))
+    }
 }
 
 impl Registration {
     /// Reads the response to a query for `domain`.
-    pub(super) fn parse(domain: &str, status: u16, body: &[u8]) -> Result<Self, String> {
+    pub(super) fn parse(domain: &str, response: &Response, body: &[u8]) -> Result<Self, String> {
         let object: Value = serde_json::from_slice(body).unwrap_or_default();
-        // Registries send an RDAP error or no body. Any other page comes from a web server or a
-        // gateway that did not reach the registry.
-        let is_rdap = !object["errorCode"].is_null() || !object["rdapConformance"].is_null();
-        match status {
+        match response.status() {
             200 => {}
-            404 if is_rdap || body.trim_ascii().is_empty() => return Ok(Self::Missing),
+            404 if is_from_rdap_server(response, &object) => return Ok(Self::Missing),
             404 => return Err("status 404 without an RDAP error".to_owned()),
-            _ => return Err(format!("status {status}")),
+            status => return Err(format!("status {status}")),
         }
         let class = object["objectClassName"].as_str().unwrap_or_default();
         if !class.eq_ignore_ascii_case("domain") {
@@ -60,31 +88,57 @@ impl Registration {
             return Err("the response describes another domain".to_owned());
         }
         let has_status = |it: &&str| strings(&object["status"]).any(|own| is_same(own, it));
-        Ok(Self::Present {
-            expiry: expiry(&object)?,
+        Ok(Self::Present(Record {
+            expiry: expiry(&object, "expiration")?,
+            registrar_expiry: expiry(&object, "registrar expiration").unwrap_or_default(),
             suspended: SUSPENDING.into_iter().find(has_status),
             is_provisional: has_status(&"auto renew period"),
-        })
+            registrar: registrar(&object).map(Box::new),
+        }))
     }
 }
 
 impl Document for Registration {
     fn fresh_for(&self, received: Wall) -> Duration {
-        let Self::Present {
-            expiry,
-            suspended: None,
-            is_provisional,
-        } = *self
-        else {
-            return FRESH_IF_DOWN;
+        let record = match self {
+            Self::Present(record) if record.suspended.is_none() => record,
+            Self::Present(_) | Self::Missing => return FRESH_IF_DOWN,
         };
-        let left = expiry.map_or(i64::MAX, |at| at.0.saturating_sub(received.0));
-        match Duration::from_millis(left.try_into().unwrap_or(0)) {
+        let is_unpaid = record.registrar_expiry.is_some_and(|at| at <= received);
+        match record.left(received) {
             left if left.is_zero() => FRESH_IF_DOWN,
-            left if left <= NEAR || is_provisional => FRESH_IF_NEAR.min(left),
+            left if left <= NEAR || record.is_provisional || is_unpaid => FRESH_IF_NEAR.min(left),
             _ => FRESH_FOR,
         }
     }
+}
+
+/// Registries send an RDAP error, or only the media type. Any other 404 comes from a web server or
+/// a gateway that did not reach the registry.
+fn is_from_rdap_server(response: &Response, object: &Value) -> bool {
+    let code = &object["errorCode"];
+    response
+        .header("content-type")
+        .into_iter()
+        .any(is_rdap_type)
+        || *code == 404
+        || *code == "404"
+        || !object["rdapConformance"].is_null()
+}
+
+fn is_rdap_type(value: &[u8]) -> bool {
+    let essence = value.split(|byte| *byte == b';').next().unwrap_or_default();
+    essence.trim_ascii().eq_ignore_ascii_case(MEDIA_TYPE)
+}
+
+/// ICANN's RDAP profile requires a registry to link to the registrar's record in this way.
+fn registrar(object: &Value) -> Option<Url> {
+    let links = object["links"].as_array().into_iter().flatten();
+    let related = links.filter(|link| {
+        let text = |key: &str| link[key].as_str().unwrap_or_default();
+        text("rel").eq_ignore_ascii_case("related") && is_rdap_type(text("type").as_bytes())
+    });
+    preferred_url(related.filter_map(|link| link["href"].as_str()))
 }
 
 /// Some servers use the spelling of EPP, such as `clientHold`.
@@ -93,11 +147,11 @@ fn is_same(status: &str, other: &str) -> bool {
     letters(status) == letters(other)
 }
 
-fn expiry(object: &Value) -> Result<Option<Wall>, String> {
+fn expiry(object: &Value, event_action: &str) -> Result<Option<Wall>, String> {
     let mut events = object["events"].as_array().into_iter().flatten();
     let is_expiry = |event: &&Value| {
         let action = event["eventAction"].as_str();
-        action.is_some_and(|it| it.eq_ignore_ascii_case("expiration"))
+        action.is_some_and(|it| it.eq_ignore_ascii_case(event_action))
     };
     let Some(event) = events.find(is_expiry) else {
         return Ok(None);

@@ -1,5 +1,6 @@
 //! The `domain` check: finds the registry, and evaluates its record of the domain.
 
+use base::Wall;
 use config_reader::text::rfc3339;
 use model::{InconclusiveReason, Reason};
 use net::{Close, ConnectOptions, ProbeError};
@@ -7,9 +8,10 @@ use ring::digest::{SHA256, digest};
 use url::Url;
 
 use super::Domain;
-use super::client::{Client, Received, Route};
+use super::client::{Client, Route};
 use super::name::Name;
-use super::registration::Registration;
+use super::registrar::paid_until;
+use super::registration::{Record, Registration};
 use crate::{Preparer, Run};
 
 pub(crate) struct PreparedDomain {
@@ -60,36 +62,36 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         None => ("", &domain.url),
     };
     let name = domain.name.registered(zone);
-    let (received, refresh_error) = client.registration(server, name).await?;
+    let (mut url, path) = (server.clone(), server.path().trim_end_matches('/'));
+    url.set_path(&format!("{path}/domain/{name}"));
+    let (received, refresh_error) = client.registration(&url, name).await?;
     if let Some(error) = refresh_error {
         let (at, why) = (rfc3339(received.wall), error.description());
         run.trace.note(&format!("as of {at} ({why})"));
     }
-    evaluate(run, name, &received)
+    let Registration::Present(record) = &received.document else {
+        let detail = format!("{name} is unknown to its registry");
+        return Err(ProbeError::new(Reason::DomainNotRegistered, detail));
+    };
+    match paid_until(&mut client, name, record, (&url, received.wall)).await {
+        Ok(expiry) => {
+            run.trace.domain_expiry.set(expiry);
+            if expiry != record.expiry {
+                run.trace.note("the expiry date is the registrar's");
+            }
+        }
+        // A check without an expiry date neither begins nor ends a warning.
+        Err(why) => (run.trace).note(&format!("the last renewal may be unpaid ({why})")),
+    }
+    evaluate(run, name, record, received.wall)
 }
 
-fn evaluate(
-    run: &Run<'_>,
-    name: &str,
-    received: &Received<Registration>,
-) -> Result<(), ProbeError> {
+/// Only the registry's record decides the result.
+fn evaluate(run: &Run<'_>, name: &str, record: &Record, received: Wall) -> Result<(), ProbeError> {
     let fail = |reason, what: &str| Err(ProbeError::new(reason, format!("{name} {what}")));
     let doubt = |reason, what: &str| Err(ProbeError::local(reason, format!("{name} {what}")));
-    let Registration::Present {
-        expiry,
-        suspended,
-        is_provisional,
-    } = received.document
-    else {
-        return fail(Reason::DomainNotRegistered, "is unknown to its registry");
-    };
-    run.trace.domain_expiry.set(expiry);
-    if is_provisional {
-        run.trace
-            .note("in the auto-renew period, so the renewal may be unpaid");
-    }
-    match (expiry, suspended) {
-        (Some(at), _) if at <= received.wall => fail(
+    match (record.expiry, record.suspended) {
+        (Some(at), _) if at <= received => fail(
             Reason::DomainExpired,
             &format!("expired at {}", rfc3339(at)),
         ),

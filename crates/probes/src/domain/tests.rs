@@ -16,6 +16,8 @@ use super::public_domain;
 use crate::Shared;
 use crate::tests::servers::{Target, assert_failed, assert_passed, parse_request};
 
+mod registrar;
+
 const MINUTE: Duration = Duration::from_mins(1);
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = Duration::from_hours(24);
@@ -150,8 +152,13 @@ fn an_expired_unregistered_or_suspended_domain_fails() {
     let check = |response| Registry::responding(response).check(MINUTE, "www.example.co.uk");
     let expired = check(object(name, -1, "active"));
     assert_failed(&expired, Reason::DomainExpired, "example.co.uk expired at");
-    for body in ["", r#"{"errorCode":404}"#] {
-        let unknown = check(response(404, "", body));
+    for (headers, body) in [
+        ("Content-Type: application/rdap+json\r\n", ""),
+        ("content-type: Application/RDAP+JSON; charset=utf-8\r\n", ""),
+        ("", r#"{"errorCode":404}"#),
+        ("", r#"{"errorCode":"404"}"#),
+    ] {
+        let unknown = check(response(404, headers, body));
         assert_failed(&unknown, Reason::DomainNotRegistered, name);
     }
     for (status, expected) in [
@@ -204,6 +211,12 @@ fn a_failure_of_the_registry_is_inconclusive() {
         (response(503, "", ""), "status 503"),
         (response(429, "", ""), "status 429"),
         (response(403, "", ""), "status 403"),
+        (response(404, "", ""), "status 404"),
+        (
+            response(404, "Content-Type: text/html\r\n", ""),
+            "status 404",
+        ),
+        (response(404, "", r#"{"errorCode":"E1"}"#), "status 404"),
         (response(404, "", "<h1>Not Found</h1>"), "status 404"),
         (response(404, "", r#"{"message":"no route"}"#), "status 404"),
         (response(200, "", "<html>"), "not an RDAP domain"),
