@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::Slot;
 
 use super::Why;
+use super::yields::is_in_contact;
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
 use crate::cluster_view::Dated;
@@ -41,9 +42,7 @@ impl Verdicts {
             }
             CheckResult::Inconclusive(inconclusive) => {
                 if inconclusive.is_about_registry() {
-                    // This node works. Domains that wait for their registry must not stop its watermark, which
-                    // would make its other targets stale and have it reported as down.
-                    self.advance_watermark(cx, slot);
+                    self.settle_without_registry(cx, slot, inconclusive, detail.clone());
                 }
                 return self.count_inconclusive(cx, slot, inconclusive, detail);
             }
@@ -77,6 +76,30 @@ impl Verdicts {
             self.reasons.remove(&slot);
         }
         self.conclude(cx, slot, (before, next), (reason, detail));
+    }
+
+    /// Includes a check that a domain's registry left inconclusive in the watermark. This node works, and a
+    /// stopped watermark would make its other targets stale and have it reported as down. But a watermark
+    /// vouches for the stored status, so `up` is replaced first.
+    fn settle_without_registry(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        inconclusive: InconclusiveReason,
+        detail: Option<Arc<str>>,
+    ) {
+        // Requests queue up after every restart and takeover, and the last result is recent for a while.
+        let is_brief = inconclusive == InconclusiveReason::RegistryQueued
+            && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
+        if !is_brief && self.newest(cx, slot).state == State::Up {
+            // A disconnected node must not overwrite the status of a target that others can check.
+            if cx.cluster.others() > 0 && !is_in_contact(cx) {
+                return;
+            }
+            self.drop_vote_round(cx, slot);
+            self.declare(cx, slot, State::Unknown, Reason::Unchecked, detail);
+        }
+        self.advance_watermark(cx, slot);
     }
 
     /// Acts on a pass or a failure. `before` holds the previous counters, and `next` the new state, if any.

@@ -91,6 +91,12 @@ impl Yields {
         self.inconclusive.get(&slot).map(|(_, cause)| cause)
     }
 
+    /// How long the checks of a target have had no result.
+    pub(super) fn inconclusive_for(&self, now: Time, slot: Slot) -> Duration {
+        let known = self.inconclusive.get(&slot);
+        known.map_or(Duration::ZERO, |(since, _)| now.since(*since))
+    }
+
     /// Forgets a target's [`Relay`], and returns whether it had one.
     pub(super) fn end_relay(&mut self, slot: Slot) -> bool {
         self.relays.remove(&slot).is_some()
@@ -145,6 +151,11 @@ impl Yields {
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.retries.insert((at, slot));
     }
+}
+
+/// Whether a peer would learn of a write to the store.
+pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
+    cx.now.since(cx.cluster.last_packet) < CONTACT
 }
 
 /// The target's own second in the next period. Fixed times spread the targets, and merge the retries that
@@ -329,7 +340,7 @@ impl Verdicts {
         self.yields.inconclusive.insert(slot, (since, cause));
         self.yields.failed.remove(&slot);
         let is_lasting = self.calls_for_yield(cx, slot, inconclusive, now.since(since));
-        if is_lasting && !is_outdated && now.since(cx.cluster.last_packet) < CONTACT {
+        if is_lasting && !is_outdated && is_in_contact(cx) {
             self.yield_target(cx, slot, Unable::CannotProbe);
         }
     }
