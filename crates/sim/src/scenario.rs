@@ -208,6 +208,8 @@ pub struct Target {
     /// Whether an external program checks the target. If so, the node sees only an exit status for each
     /// failure, and does not learn the target's address.
     pub plugin: bool,
+    /// Whether the target is a domain's registration, whose record each process caches.
+    pub domain: bool,
     /// The length of the path in the target's URL.
     pub path: u32,
     /// If above zero, the target is a job that must send a heartbeat this often.
@@ -273,6 +275,7 @@ impl Default for Target {
             by_name: false,
             vpn: false,
             plugin: false,
+            domain: false,
             path: 0,
             every: Duration::ZERO,
             cron: false,

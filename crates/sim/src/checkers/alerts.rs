@@ -18,10 +18,12 @@ pub(super) const NODE_DOWN: &str = "NodeDown";
 pub(super) const ZONE_UNREACHABLE: &str = "ZoneUnreachable";
 pub(super) const PARTIAL: &str = "TargetDownFromSomeZones";
 pub(super) const FLAPPING: &str = "TargetFlapping";
+const DOMAIN_ENDS: &str = "DomainEndsSoon";
 /// The `alertname` of each warning, with the kind of step that causes it.
-pub(super) const WARNINGS: [(&str, Action); 2] = [
+pub(super) const WARNINGS: [(&str, Action); 3] = [
     ("TargetSlow", Action::Slow),
     ("CertificateEndsSoon", Action::Expiring),
+    (DOMAIN_ENDS, Action::Expiring),
 ];
 /// The time within which a problem of a node, zone or sink must be notified.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
@@ -237,7 +239,11 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let partial =
                     (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;
                 due.push(("a failing zone", partial - &of(PARTIAL)));
-                for (alertname, action) in WARNINGS.into_iter().filter(|_| edition.warn) {
+                let applies = |(alertname, _): &(&str, Action)| match *alertname == DOMAIN_ENDS {
+                    true => edition.domain,
+                    false => edition.warn && !edition.domain,
+                };
+                for (alertname, action) in WARNINGS.into_iter().filter(applies) {
                     let warned = truth.spans(action, target) & &sees(Verdict::Up) & &sends;
                     due.push(("a warning", warned.held(limit) - &of(alertname)));
                 }

@@ -22,6 +22,9 @@ pub(super) const CALENDAR: Calendar = Calendar(|schedule, at| {
 });
 
 fn probe(name: &str, target: &Target) -> ProbeSpec {
+    if target.domain {
+        return ProbeSpec::new(ProbeSpec::DOMAIN_TAG, |w| w.field_bytes(1, name.as_bytes()));
+    }
     if !target.is_job() {
         let path = "x".repeat(target.path as usize);
         return ProbeSpec::http_get(&format!("http://{name}/{path}"));

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 use health::alerting::{self, Act, Answer, Item, alert_name};
 use health::{
-    Check, CheckResult, Connection, Heartbeat, InconclusiveReason, Input, Outcome, Phase, Probed,
-    Reason, Scope,
+    Check, CheckResult, Connection, Expiry, Heartbeat, InconclusiveReason, Input, Outcome, Phase,
+    Probed, Reason, Scope,
 };
 use world::EPOCH_MS;
 
@@ -77,28 +77,54 @@ impl Cluster {
         let kind = if is_vote { "votes on" } else { "checks" };
         let name = &env.targets[target].name;
         self.trace(node, Some(name), || format!("{kind} {name}: {result:?}"));
-        let days = if env.is(Action::Expiring, target, now) {
-            10
-        } else {
-            900
-        };
-        let has_certificate = result == CheckResult::Passed && env.original(target).warn;
+        let is_domain = env.original(target).domain;
         let probed = Probed {
             slot: check.slot,
             ticket: check.ticket,
             result,
             late: Duration::ZERO,
             timeout,
-            local: env.original(target).local,
-            address: (!env.original(target).plugin).then(|| self.address_of_target(node, target)),
+            local: env.original(target).local || is_domain,
+            address: (!env.original(target).plugin && !is_domain)
+                .then(|| self.address_of_target(node, target)),
             is_routed: env.original(target).vpn,
             latency: Some(took),
-            expiry: has_certificate
-                .then(|| health::Expiry::certificate(Wall(EPOCH_MS.cast_signed() + days * DAY_MS))),
+            expiry: self
+                .expiry(target)
+                .filter(|_| result == CheckResult::Passed),
             excerpt: None,
             detail: None,
         };
         self.send_at(now + took, node, Message::Probed(now + took, probed));
+    }
+
+    /// The expiry that a passed check finds.
+    fn expiry(&self, target: usize) -> Option<Expiry> {
+        let is = |action| self.env.is(action, target, self.now);
+        let days = if is(Action::Expiring) { 10 } else { 900 };
+        let at = Wall(EPOCH_MS.cast_signed() + days * DAY_MS);
+        let target = self.env.original(target);
+        match target.domain {
+            true => (!is(Action::RegistrarDown)).then_some(Expiry::domain(at)),
+            false => target.warn.then_some(Expiry::certificate(at)),
+        }
+    }
+
+    /// The result of a `domain` check. A cached record lasts longer than any scenario.
+    fn look_up_domain(&mut self, node: usize, target: usize) -> CheckResult {
+        let (now, env) = (self.now, Rc::clone(&self.env));
+        let is_reachable = self.gets_through(env.path_to_target(node, target, now));
+        let cache = &mut self.process(node).resolved;
+        let faults = [Action::RegistryDown, Action::RegistryBusy];
+        CheckResult::Inconclusive(match env.meets(&faults, target, node, now) {
+            _ if cache.contains_key(&target) => return CheckResult::Passed,
+            None if is_reachable => {
+                cache.insert(target, now);
+                return CheckResult::Passed;
+            }
+            Some(Action::RegistryBusy) => InconclusiveReason::RegistryQueued,
+            _ => InconclusiveReason::RegistryUnavailable,
+        })
     }
 
     /// The IP address of a target as `node` sees it. All targets of one scenario entry share an address. The
@@ -160,6 +186,9 @@ impl Cluster {
                 CheckResult::Inconclusive(InconclusiveReason::Descriptors),
                 Duration::ZERO,
             );
+        }
+        if env.original(target).domain {
+            return (self.look_up_domain(node, target), Duration::from_millis(1));
         }
         if env.original(target).by_name {
             let resolved = &mut self.process(node).resolved;

@@ -93,8 +93,14 @@ pub enum Action {
     Error,
     /// A target responds slower than its warning threshold.
     Slow,
-    /// A target's certificate expires in ten days.
+    /// A target's certificate or domain expires in ten days.
     Expiring,
+    /// A domain's registry fails for the nodes in `by`. A process that has a record keeps using it.
+    RegistryDown,
+    /// Like [`Self::RegistryDown`], but requests for other domains come first.
+    RegistryBusy,
+    /// A domain's registry has renewed it, but its registrar does not respond.
+    RegistrarDown,
     /// A job reports a success to a node in `by`.
     Succeed,
     /// A job reports a failure to a node in `by`.

@@ -3,6 +3,7 @@
 
 mod defect_list;
 mod defects;
+mod domains;
 mod files;
 mod forecast;
 mod generated;
