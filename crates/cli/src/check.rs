@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use base::Wall;
 use clap::Args;
-use health::{CheckResult, Definition, Locations, Outcome, Phase};
+use health::{CheckResult, Definition, Locations, Outcome, Phase, ProbeSpec};
 use net::guard::Trust;
 use probes::Probe;
 use probes::{Shared, prepare, probe_once};
@@ -162,6 +162,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
             results.push(Checked {
                 target: Arc::clone(&target.name),
                 from: target.from.clone(),
+                is_timed: target.probe.tag() != ProbeSpec::DOMAIN_TAG,
                 at,
                 outcome,
             });
@@ -173,6 +174,8 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
 struct Checked {
     target: Arc<str>,
     from: Option<Locations>,
+    /// A `domain` check has no phases, because it does not contact the target.
+    is_timed: bool,
     at: SystemTime,
     outcome: Outcome,
 }
@@ -195,12 +198,15 @@ impl Checked {
         let why = why.map_or_else(String::new, |why| format!(": {why}"));
         let detail = outcome.detail.as_deref();
         let detail = detail.map_or_else(String::new, |detail| format!(" ({detail})"));
-        let took = millis(in_millis(phases.total()));
+        let took = match self.is_timed {
+            true => format!(" in {}", millis(in_millis(phases.total()))),
+            false => String::new(),
+        };
         let mut lines = vec![plain(&format!(
-            "{} {result}{why}{detail} in {took}",
+            "{} {result}{why}{detail}{took}",
             self.target
         ))];
-        for phase in Phase::ALL {
+        for phase in Phase::ALL.into_iter().filter(|_| self.is_timed) {
             let time = phases.get(phase);
             let time = match time.is_zero() {
                 true => "-".to_owned(),

@@ -20,19 +20,27 @@ struct Registry {
     bootstrap: Server,
     /// `None` while the registry is down.
     expiry: Arc<Mutex<Option<SystemTime>>>,
+    /// The server to which the records link.
+    registrar: Arc<Mutex<Option<String>>>,
 }
 
 impl Registry {
     fn start() -> Self {
         let expiry = Arc::<Mutex<Option<SystemTime>>>::default();
-        let shared = Arc::clone(&expiry);
+        let registrar = Arc::<Mutex<Option<String>>>::default();
+        let (shared, related) = (Arc::clone(&expiry), Arc::clone(&registrar));
         let server = Server::start(move |request| {
             let Some(at) = *shared.lock().expect("no panic") else {
                 return http::empty(503);
             };
             let date = humantime::format_rfc3339_seconds(at).to_string();
+            let name = request.line.rsplit('/').next().expect("a name");
+            let link = related.lock().expect("no panic").clone().map(|url| {
+                let href = format!("{url}/domain/{name}");
+                json!({ "rel": "related", "type": "application/rdap+json", "href": href })
+            });
             let object = json!({
-                "objectClassName": "domain", "ldhName": request.line.rsplit('/').next(),
+                "objectClassName": "domain", "ldhName": name, "links": Vec::from_iter(link),
                 "events": [{ "eventAction": "expiration", "eventDate": date }],
             });
             http::response(200, "application/rdap+json", object)
@@ -43,6 +51,7 @@ impl Registry {
             server,
             bootstrap: Server::start(move |_| http::json(&file)),
             expiry,
+            registrar,
         }
     }
 
@@ -174,7 +183,45 @@ fn check_reports_an_expired_domain() {
     let exit = roundsman(&["check", &node.config(), "shop"]);
     let text = exit.text();
     assert_eq!(exit.code, 1, "{text}");
-    assert!(text.contains("domain expired"), "{text}");
+    let lines = Vec::from_iter(text.trim().lines());
+    assert_eq!(lines.len(), 2, "{text}");
+    let is_result = lines[0].starts_with("shop failed: domain expired") && lines[0].ends_with(')');
+    assert!(is_result && lines[1].ends_with(" ago"), "{text}");
+}
+
+#[test]
+fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
+    let (registry, registrar) = (Registry::start(), Registry::start());
+    let (webhook, hook) = Webhook::start();
+    *registry.registrar.lock().expect("no panic") = Some(registrar.server.url.clone());
+    let expiry = registry.expire_in(2);
+    let target = registry.target("shop", "interval: 100ms");
+    let alerts = format!("alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]");
+    let mut node = Node::start(&format!("{alerts}\ntargets:\n{target}"));
+    assert!(wait_message(&node, &webhook, 1).starts_with("domain warning"));
+
+    registry.expire_in(365 * 24);
+    node.stop();
+    node.boot();
+    node.wait_shows("/v1/targets/shop/explain", "may be unpaid");
+    assert_eq!(node.state("shop"), "up");
+    assert!(node.shows("/", "domain registration expires in"));
+
+    // The registrar's date for the same term differs by some hours.
+    assert!(registrar.expire_in(9) > expiry);
+    node.stop();
+    node.boot();
+    node.wait_shows(
+        "/v1/targets/shop/explain",
+        "the expiry date is the registrar",
+    );
+    assert!(node.shows("/", "domain registration expires in 1 h"));
+
+    registrar.expire_in(365 * 24);
+    node.stop();
+    node.boot();
+    assert!(wait_message(&node, &webhook, 2).contains("was renewed"));
+    assert_eq!(webhook.messages().len(), 2);
 }
 
 #[test]
