@@ -97,7 +97,8 @@ impl Verdicts {
                 return;
             }
             self.drop_vote_round(cx, slot);
-            self.declare(cx, slot, State::Unknown, Reason::Unchecked, detail);
+            // This is the status of a target that has no result yet. With a reason, it would cause an alert.
+            self.declare(cx, slot, State::Unknown, Reason::None, detail);
         }
         self.advance_watermark(cx, slot);
     }

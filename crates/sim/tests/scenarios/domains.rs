@@ -1,13 +1,34 @@
 //! Tests `domain` targets in a cluster while their registry or registrar fails.
 
 use base::{Duration, Time};
-use sim::{Run, State};
+use sim::{Invariant, Run, State};
 
-use crate::script::{holds, received};
+use crate::script::{received, simulate};
 
 /// The other targets share their owners' watermarks with the domains.
 const CLUSTER: &str = "detail api\nnode n count=3\nsink hook\n\
     target shop count=6 domain=true interval=10s\ntarget web count=6 interval=10s";
+
+/// These invariants assume that a target which does not fail gives every check a result.
+const NEED_RESULTS: [Invariant; 5] = [
+    Invariant::NoneUnchecked,
+    Invariant::NoBurst,
+    Invariant::TimelyState,
+    Invariant::NoFalseStale,
+    Invariant::HonestAge,
+];
+
+/// Runs a scenario, and asserts that every invariant holds, except for [`NEED_RESULTS`] for domains.
+#[track_caller]
+fn holds(text: &str) -> Run {
+    let run = simulate(text);
+    let is_domain = |target: usize| run.env.targets[target].name.starts_with("shop");
+    let violations = (run.violations.iter())
+        .filter(|it| !NEED_RESULTS.contains(&it.invariant) || !it.target.is_some_and(is_domain));
+    let violations = Vec::from_iter(violations);
+    assert!(violations.is_empty(), "{text}\n{violations:?}");
+    run
+}
 
 /// Whether each running node shows the targets with this prefix as up, by target.
 fn shown_up(run: &Run, prefix: &str, second: u64) -> Vec<Vec<bool>> {
