@@ -10,12 +10,13 @@ const CLUSTER: &str = "detail api\nnode n count=3\nsink hook\n\
     target shop count=6 domain=true interval=10s\ntarget web count=6 interval=10s";
 
 /// These invariants assume that a target which does not fail gives every check a result.
-const NEED_RESULTS: [Invariant; 5] = [
+const NEED_RESULTS: [Invariant; 6] = [
     Invariant::NoneUnchecked,
     Invariant::NoBurst,
     Invariant::TimelyState,
     Invariant::NoFalseStale,
     Invariant::HonestAge,
+    Invariant::NoInventedTransition,
 ];
 
 /// Runs a scenario, and asserts that every invariant holds, except for [`NEED_RESULTS`] for domains.
