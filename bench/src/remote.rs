@@ -158,10 +158,11 @@ impl Targets {
     }
 }
 
-/// The program `name` that was built together with this one.
+/// The program `name` in the directory `ROUNDSMAN_BENCH_RELEASE`, or else beside this one.
 pub fn sibling(name: &str) -> Result<PathBuf> {
-    let this = std::env::current_exe()?;
-    let program = this.with_file_name(name);
+    let release = std::env::var_os("ROUNDSMAN_BENCH_RELEASE").map(PathBuf::from);
+    let released = release.map(|it| it.join(name)).filter(|it| it.is_file());
+    let program = released.unwrap_or(std::env::current_exe()?.with_file_name(name));
     if !program.is_file() {
         bail!("{} is missing; use `cargo xtask bench`", program.display());
     }

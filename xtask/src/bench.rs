@@ -1,10 +1,10 @@
-//! Builds and runs the benchmarks, most of them in release mode.
+//! Builds and runs the benchmarks. Those that start a program use the binaries of a release.
 
 use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::process::{self, cargo, root};
-use crate::tools;
+use crate::{dist, tools};
 
 /// The available benchmarks.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -39,7 +39,7 @@ pub(crate) enum Name {
 pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     let binary = match name {
         Name::Fleet => return fleet(rest),
-        Name::Cluster => return cluster(rest),
+        Name::Cluster => "cluster",
         Name::Core => "core",
         Name::Ownership => "ownership",
         Name::Store => "store",
@@ -52,39 +52,19 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     };
     let mut build = cargo(&["build", "--release", "--package", "roundsman-bench"]);
     build.args(["--bin", binary]);
-    match name {
-        Name::Probes | Name::Exporter => {
-            tools::install(&tools::TOOLS);
-            build.args(["--bin", "target"]);
-            build.args(["--package", "roundsman", "--bin", "roundsman"]);
+    let runs_programs = matches!(
+        name,
+        Name::Cluster | Name::Probes | Name::Exporter | Name::Groups
+    );
+    let mut command = std::process::Command::new(root().join("target/release").join(binary));
+    if runs_programs {
+        tools::install(&tools::TOOLS);
+        build.args(["--bin", "target", "--features", "etcd,zookeeper"]);
+        if !rest.iter().any(|it| it.starts_with("--binary")) {
+            command.env("ROUNDSMAN_BENCH_RELEASE", dist::build()?);
         }
-        Name::Groups => {
-            tools::install(&tools::TOOLS);
-            build.args(["--package", "rebalanser-cli", "--bin", "rebalanser"]);
-            build.args(["--features", "etcd,zookeeper"]);
-        }
-        _ => {}
     }
     process::run(&mut build)?;
-    let program = root().join("target/release").join(binary);
-    let mut command = std::process::Command::new(program);
-    process::run(command.args(rest).current_dir(root()))
-}
-
-/// Runs the cluster benchmark. With `--binary`, the program under test exists already, so only the
-/// benchmark is built, in the development profile.
-fn cluster(rest: &[String]) -> Result<()> {
-    let mut build = cargo(&["build", "--package", "roundsman-bench"]);
-    build.args(["--bin", "cluster", "--bin", "target"]);
-    let is_binary = |argument: &String| argument.split('=').next() == Some("--binary");
-    let program = if rest.iter().any(is_binary) {
-        "target/debug/cluster"
-    } else {
-        build.args(["--release", "--package", "roundsman", "--bin", "roundsman"]);
-        "target/release/cluster"
-    };
-    process::run(&mut build)?;
-    let mut command = std::process::Command::new(root().join(program));
     process::run(command.args(rest).current_dir(root()))
 }
 

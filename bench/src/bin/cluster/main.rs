@@ -39,7 +39,7 @@ use webhook::Webhook;
 struct Arguments {
     #[command(flatten)]
     selection: Selection,
-    /// The roundsman binary [default: a release build]
+    /// The roundsman binary [default: the one that `cargo xtask dist` builds]
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
     /// Length of the steady phase; use a multiple of 60, because history is saved every minute
