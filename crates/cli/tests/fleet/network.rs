@@ -246,8 +246,12 @@ impl Namespace {
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn();
-        let Ok(mut child) = child else {
-            return false;
+        let mut child = match child {
+            Ok(child) => child,
+            Err(error) => {
+                let _ = writeln!(std::io::stderr(), "cannot start {program}: {error}");
+                return false;
+            }
         };
         let mut input = child.stdin.take().expect("it is piped");
         let is_written = input.write_all(script.as_bytes()).is_ok();

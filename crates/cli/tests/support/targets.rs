@@ -64,7 +64,12 @@ impl Targets {
             state: Arc::default(),
         };
         let server = targets.clone();
-        std::thread::spawn(move || runtime.block_on(server.accept(listener)));
+        std::thread::spawn(move || {
+            // The thread stands for other machines, and its targets would really time out if it had to
+            // wait for a busy one. Only root may raise the priority.
+            let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), -15);
+            runtime.block_on(server.accept(listener));
+        });
         targets
     }
 
