@@ -82,6 +82,7 @@ struct Run {
     excused: Vec<(Wall, Wall)>,
     /// Spans into which a wrong clock may have recorded.
     misdated: Vec<(Wall, Wall)>,
+    began: Wall,
 }
 
 /// Runs `rounds` faults drawn from `faults` on a cluster of `nodes`, and returns the time at the end.
@@ -95,8 +96,10 @@ pub fn run(
     rounds: usize,
     defect: Option<Defect>,
 ) -> Result<Wall, Violation> {
+    let cluster = Cluster::new(seed, defect);
     let mut run = Run {
-        cluster: Cluster::new(seed, defect),
+        began: cluster.now(),
+        cluster,
         excused: Vec::new(),
         misdated: Vec::new(),
     };
@@ -326,13 +329,16 @@ impl Run {
                 let cell = periods.get(&(ring, period)).copied().unwrap_or_default();
                 let (seen, shown) = (cell.seen_ms(), u64::from(cell.down_ms));
                 let (missing, extra) = (excused + SLACK, misdated + SLACK);
+                // History that is dated before the first result makes the time up to that result a gap.
+                let ends_gap = (from..until).contains(&self.began)
+                    && self.misdated.iter().any(|(at, _)| *at < self.began);
                 let violated = if down > missing && shown == 0 {
                     Invariant::OutageShown
                 } else if seen + missing < up + down || shown + missing < down {
                     Invariant::NothingLost
                 } else if seen > up + down + extra || shown > down + extra {
                     Invariant::NothingCountedTwice
-                } else if cell.is_partial {
+                } else if cell.is_partial && !ends_gap {
                     Invariant::PartialClears
                 } else {
                     continue;

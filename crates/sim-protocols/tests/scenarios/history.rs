@@ -12,6 +12,11 @@ fn history_survives_replacement_crashes_wrong_clocks_full_disks_and_damage() {
 }
 
 #[test]
+fn nodes_join_a_standalone_node_whose_clock_was_a_day_behind() {
+    run(17_986_059_193_080, 1, &Fault::ALL, 12, None).unwrap();
+}
+
+#[test]
 fn every_resolution_of_the_history_is_correct_after_more_than_a_year() {
     for seed in world::fewer_seeds(1, 100).take(200) {
         run(
