@@ -42,6 +42,26 @@ impl Truth<'_> {
         Spans::from_iter(remote.into_iter().map(responds)).complement()
     }
 
+    /// Returns the times when every target is silent for `node` because of its own routes, while some respond
+    /// to another node. The node then suspects its uplink, and rightly shows no outage.
+    pub(super) fn looks_isolated(&self, node: usize) -> Spans {
+        let env = self.env;
+        let probed = || (0..env.targets.len()).filter(|it| !env.original(*it).is_job());
+        let responds = |node: usize| -> Spans {
+            let each = probed().map(|target| {
+                self.when(Some((Subject::Target, target)), |_, at| {
+                    env.meets(&[Action::Drop], target, node, at).is_none()
+                })
+            });
+            each.collect()
+        };
+        let silent = responds(node).complement();
+        if silent.first().is_none() {
+            return silent;
+        }
+        silent & &(0..env.nodes.len()).map(responds).collect()
+    }
+
     /// The nodes that started a check of the target within `period` and saw it fail.
     pub(super) fn saw_failure(&self, target: usize, period: (Time, Time)) -> BTreeSet<usize> {
         let failed = self.probes_in(target, period);

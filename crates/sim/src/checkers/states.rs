@@ -266,6 +266,8 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
 pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let settled = (truth.unsettled() | &truth.reconnecting()).complement();
     let looks_lost = truth.looks_reset() | &truth.looks_offline();
+    let nodes = 0..truth.env.nodes.len();
+    let looks_lost = Vec::from_iter(nodes.map(|it| truth.looks_isolated(it) | &looks_lost));
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
@@ -307,8 +309,9 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             let can_confirm = has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
             // If a target fails from only some zones and the other zones become unreachable, all remaining
             // nodes see it fail. Do not require it to be shown as down then.
-            let fails =
-                sees(Verdict::Down) - &truth.lost_support(node, target, edition) - &looks_lost;
+            let fails = sees(Verdict::Down)
+                - &truth.lost_support(node, target, edition)
+                - &looks_lost[node];
             let rules: [(Spans, &str, Predicate); 5] = [
                 (fails.held(down), "fails", |it| it.state.is_outage()),
                 (

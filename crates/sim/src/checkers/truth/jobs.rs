@@ -58,11 +58,10 @@ impl Truth<'_> {
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let offline = self.during(|it| it == Action::Offline);
         let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
-        let late = |at: Time| {
+        let late = |at: Time, is_run: bool| {
             let (every, grace) = (settings.every, Target::GRACE);
             // After a job has run, its next heartbeat is due a whole number of periods later (`has_rhythm`).
             // Its first heartbeat, and the first after `resets`, may come at any time within a period.
-            let is_run = at != created;
             let lost_until = unreachable
                 .around(at)
                 .filter(|_| is_run)
@@ -93,11 +92,15 @@ impl Truth<'_> {
                 }
             }
         };
-        let is_late: Spans = successes.chain([created]).map(late).collect();
-        // Nodes that have lost their data forget that a job was late, and wait for another whole period.
-        let losses = self.data_losses();
+        let starts = successes.map(|at| (at, true)).chain([(created, false)]);
+        let is_late: Spans = starts.map(|(at, is_run)| late(at, is_run)).collect();
+        // Nodes that have lost their data, or the job's definition, forget that the job was late. They wait
+        // for its first heartbeat again.
+        let (losses, removals) = (self.data_losses(), self.removals_of(job));
         let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
-        let forgotten = losses.map(|it| (it.0, it.1 + settings.every + Target::GRACE));
+        let forgotten = losses
+            .chain(removals.iter())
+            .map(|it| (it.0, late(it.1, false).0.min(next_success(it.1))));
         [may_be_late, is_late - &forgotten.collect()]
     }
 }
