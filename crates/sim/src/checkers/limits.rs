@@ -95,9 +95,8 @@ impl Truth<'_> {
             if original.confirm == 0 {
                 // With `confirm: 0`, no other node votes. The stored status then names only the target's last
                 // owner as having seen the failure, so keep only that node.
-                let last = self
-                    .probes_in(target, (from - original.timeout, until))
-                    .last();
+                let probes = self.probes_in(target, (from - original.timeout, until));
+                let last = probes.filter(|it| it.response != Response::Good).last();
                 witnesses.retain(|node| last.is_some_and(|it| usize::from(it.node) == *node));
             }
             let is_alone = self.when(None, |moment, _| {
