@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Slot, Version};
+use base::{Duration, Slot, Version};
 
 use super::Node;
 use crate::active_checks::Role;
@@ -361,7 +361,12 @@ impl Node {
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
-        match (row.is_paused(), row.state() == State::Paused) {
+        let (is_paused, shows_pause) = (row.is_paused(), row.state() == State::Paused);
+        // A pause has ended the warnings. If they were kept, a resume would notify them again before any check.
+        if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
+            self.incidents(|it, cx| it.store_warnings(cx, slot, &[], Duration::ZERO));
+        }
+        match (is_paused, shows_pause) {
             (true, false) => self.declare(slot, State::Paused, Reason::None, None),
             (false, true) => self.declare(slot, State::Unknown, Reason::None, None),
             (true, true) | (false, false) => {}

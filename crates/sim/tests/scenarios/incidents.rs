@@ -782,3 +782,15 @@ fn an_outage_that_looks_like_a_lost_uplink_is_notified_as_a_gap() {
         assert!(is_timely, "{text}: {alerts:?}");
     }
 }
+
+#[test]
+fn a_warning_returns_after_a_pause_only_if_its_cause_remains() {
+    for (slow_until, expected) in [(60, &[true, false][..]), (200, &[true, false, true])] {
+        let run = holds(&format!(
+            "end 130s\nnode n count=3\ntarget db warn=true\nsink hook\n\
+             20s..{slow_until}s slow db\n45s..90s pause db"
+        ));
+        let problems = Vec::from_iter(alerts(&run, "db").into_iter().map(|it| it.1));
+        assert_eq!(problems, expected, "{slow_until}");
+    }
+}
