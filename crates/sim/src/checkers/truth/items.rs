@@ -60,7 +60,9 @@ impl Truth<'_> {
     /// Returns the times when a node has an open window for the target, apart from its last second.
     pub(crate) fn in_window(&self, node: usize, target: usize) -> Spans {
         let certain = |(shown, open): (Spans, Spans)| {
-            shown & &open.iter().map(|it| (it.0, it.1 - SECOND)).collect()
+            // A window opens by the node's clock, which may be a little behind.
+            let open = open.iter().map(|it| (it.0 + SECOND / 20, it.1 - SECOND));
+            shown & &open.collect()
         };
         self.windows_on(node, target).map(certain).collect()
     }
