@@ -129,7 +129,13 @@ impl Path {
             }
             previous = c;
         }
-        Ok(guarded)
+        // The parser panics if the text ends within a `\u` escape.
+        match quote {
+            Some(quote) => Err(format!(
+                "the JSONPath is not valid: a string has no closing {quote}; add it"
+            )),
+            None => Ok(guarded),
+        }
     }
 
     /// Whether the path visits each value at most once.
@@ -261,6 +267,13 @@ mod tests {
             let found = select(path, body, 60_000).unwrap();
             assert_eq!(Vec::from_iter(&found), expected, "{path}");
             assert_eq!(found.len(), count, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_path_that_ends_within_an_escape_is_an_error() {
+        for path in [r"$['\u", r#"$..[?"\ud"#, r"$['\ud83d\u"] {
+            assert!(Path::parse(path).unwrap_err().contains("no closing"));
         }
     }
 
