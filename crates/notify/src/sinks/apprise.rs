@@ -25,9 +25,13 @@ use crate::service::{classify, utf16_len};
 /// Apprise does not shorten a message unless a URL asks for it, and SMS gateways accept little more.
 const TEXT_MAX: usize = 1_500;
 const URLS_MAX: usize = 20;
-/// Added to the number of a request that reached only some of its services. Apprise cannot send to
-/// the others alone, so each retry is a duplicate for some, and there is only one.
-const PARTLY: u64 = 1_000;
+/// Added to the number of a request, one more for each attempt that misses some of its services.
+const PARTLY: [u64; 5] = [1_000, 2_000, 3_000, 4_000, 5_000];
+/// The attempts that send such a request: the first, and those after about 15 s and 4 minutes. Apprise
+/// cannot send to the missed services alone, so each retry is a duplicate for the others. The other
+/// attempts fail without a request, so that the sink does not look healthy.
+const REQUESTING: [usize; 3] = [0, 1, 4];
+const NOT_REPEATED: &str = "a service has failed, and Apprise cannot retry it alone; see its log";
 const NOTHING_SENT: &str =
     "status 204: Apprise sent nothing, because the key has no configuration or the URL is invalid";
 
@@ -67,6 +71,12 @@ impl SinkKind for Apprise {
         let content = Content::of(&delivery, FORMAT);
         let (mut reached, mut requests) = (delivery.message.reached.clone(), JoinSet::new());
         for number in (1..=self.urls.len().max(1) as u64).filter(|it| !reached.contains(it)) {
+            let marks = PARTLY.iter().filter(|it| reached.contains(&(*it + number)));
+            if !REQUESTING.contains(&marks.count()) {
+                let answer = Answer::Partial(Vec::new(), NOT_REPEATED.into());
+                requests.spawn(async move { (number, answer) });
+                continue;
+            }
             let request = self.request(&content, self.urls.get(number as usize - 1));
             let client = Arc::clone(delivery.client);
             let answer = post(client, request, self.endpoint.secrets());
@@ -75,12 +85,13 @@ impl SinkKind for Apprise {
         let mut failures = requests.join_all().await;
         failures.sort_by_key(|(number, _)| *number);
         failures.retain(|(number, answer)| {
-            let is_partial = matches!(answer, Answer::Partial(..));
-            let is_done =
-                *answer == Answer::Delivered || is_partial && reached.contains(&(PARTLY + number));
-            reached.extend(is_done.then_some(*number));
-            reached.extend((is_partial && !is_done).then_some(PARTLY + number));
-            !is_done
+            let mut marks = PARTLY.into_iter().map(|mark| mark + number);
+            reached.extend(match answer {
+                Answer::Delivered => Some(*number),
+                Answer::Partial(..) => marks.find(|mark| !reached.contains(mark)),
+                _ => None,
+            });
+            *answer != Answer::Delivered
         });
         combined(reached, failures, self.urls.len() > 1)
     }

@@ -105,17 +105,19 @@ fn a_failing_url_is_reported_without_its_secret_and_retried_alone() {
 }
 
 #[test]
-fn a_failing_service_of_a_stored_configuration_is_reported_and_retried_only_once() {
+fn a_failing_service_of_a_stored_configuration_is_retried_twice_and_stays_reported() {
     let server = server();
     let keys = keys(&server, "{ url: URL/notify/ops, tag: all }");
     let mut message = outage();
-    let Answer::Partial(reached, why) = deliver(&keys, &message) else {
-        panic!("one service fails")
-    };
-    assert!(why.starts_with("status 424: Failed to send"), "{why}");
-    message.reached = reached;
-    assert_eq!(deliver(&keys, &message), Answer::Delivered);
-    assert_eq!(server.requests().len(), 2);
+    let (failed, skipped) = ("status 424: Failed to send", "a service has failed");
+    for expected in [failed, failed, skipped, skipped, failed, skipped, skipped] {
+        let Answer::Partial(reached, why) = deliver(&keys, &message) else {
+            panic!("one service fails")
+        };
+        assert!(why.starts_with(expected), "{why}");
+        message.reached = reached;
+    }
+    assert_eq!(server.requests().len(), 3);
 }
 
 #[test]
