@@ -44,7 +44,7 @@ pub struct Reading {
     pub last: Option<CheckRecord>,
     /// Its phases.
     pub phases: Phases,
-    /// The error detail; `None` if the check passed.
+    /// The error detail, or the notes of a check that passed.
     pub detail: Option<Arc<str>>,
     /// The address that was probed.
     pub address: Option<IpAddr>,

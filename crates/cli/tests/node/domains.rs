@@ -204,6 +204,7 @@ fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
     node.stop();
     node.boot();
     node.wait_shows("/v1/targets/shop/explain", "may be unpaid");
+    assert!(node.shows("/targets/shop", "may be unpaid"));
     assert_eq!(node.state("shop"), "up");
     assert!(node.shows("/", "domain registration expires in"));
 

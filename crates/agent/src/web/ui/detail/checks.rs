@@ -36,7 +36,9 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
 
 pub(in crate::web::ui) fn verdict(result: CheckResult, detail: Option<&str>) -> Markup {
     match result {
-        CheckResult::Passed => html! { b.up { "passed" } },
+        CheckResult::Passed => {
+            html! { b.up { "passed" } @if let Some(note) = detail { " " (note) } }
+        }
         CheckResult::Failed(reason) => html! {
             b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
         },
