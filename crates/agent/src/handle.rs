@@ -163,6 +163,12 @@ impl NodeHandle {
         all.get(target).cloned().unwrap_or_default()
     }
 
+    /// The names of the targets that have an active warning.
+    pub(crate) fn warned_targets(&self) -> Vec<Arc<str>> {
+        let all = self.warnings.read().unwrap_or_else(PoisonError::into_inner);
+        all.keys().cloned().collect()
+    }
+
     /// Adds a record to the journal, or deletes it.
     pub fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
         let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);

@@ -9,13 +9,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base::{Duration, Time};
 use health::{Placement, View};
 
-use super::alerts::has_warning;
+use super::alerts::is_flapping;
 use crate::handle::NodeHandle;
 
 /// How long an inventory is reused, per target: 20 s at 100,000 targets.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(200);
 /// Up to this number of targets, every request makes its own inventory.
 const ALWAYS_CURRENT: usize = 500;
+/// The most targets whose kinds and labels are suggested. Decoding a million would take half a second.
+const SAMPLE_MAX: usize = 10_000;
 const LABEL_KEYS_MAX: usize = 20;
 const LABEL_VALUES_MAX: usize = 25;
 
@@ -74,8 +76,11 @@ impl InventoryCache {
 
 impl Inventory {
     fn of(handle: &NodeHandle, view: &View, last: Option<&Self>) -> Self {
-        let warned = view.all_rows();
-        let warned = warned.filter(|row| has_warning(handle, row) && row.zone().is_none());
+        // The pass reads neither names nor definitions, which are elsewhere in memory.
+        let flapping = view.all_rows().filter(|row| is_flapping(handle, row));
+        let names = handle.warned_targets();
+        let warned = names.iter().filter_map(|name| view.get(name));
+        let warned = warned.chain(flapping).filter(|row| row.zone().is_none());
         let unchanged = last.filter(|last| last.placement.is_same(view.placement()));
         Self {
             warned: warned.map(|row| row.name().into()).collect(),
@@ -88,7 +93,7 @@ impl Inventory {
 
 fn terms(view: &View) -> Arc<[String]> {
     let (mut tags, mut labels) = (BTreeSet::new(), BTreeMap::<_, BTreeSet<_>>::new());
-    for row in view.all_rows() {
+    for row in view.all_rows().step_by(view.len().div_ceil(SAMPLE_MAX) | 1) {
         tags.insert(row.probe_tag());
         for (key, value) in row.labels() {
             if labels.len() < LABEL_KEYS_MAX {
