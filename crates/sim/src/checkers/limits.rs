@@ -74,10 +74,10 @@ impl Truth<'_> {
         probes.filter(move |it| (period.0..period.1).contains(&it.at))
     }
 
-    /// Returns the times when `node` shows an outage, but is connected with no witness (a node that saw the
-    /// target fail). Only a passed check on a witness ends the outage, so `node` must wait for one. The wait
+    /// Returns the times when `node` shows an outage, but is connected with no observer (a node that saw the
+    /// target fail). Only a passed check on an observer ends the outage, so `node` must wait for one. The wait
     /// is at most [`RESTART_MAX`], or unlimited if other nodes saw the target pass during the outage.
-    pub(super) fn lacks_witness(&self, node: usize, target: usize) -> Spans {
+    pub(super) fn lacks_observer(&self, node: usize, target: usize) -> Spans {
         let shown = self.record.nodes[node].shows(target, |it| it.state.is_outage());
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {
             return Spans::default();
@@ -90,17 +90,17 @@ impl Truth<'_> {
             // A failure from long before the outage was declared had no part in it.
             let declared = (anywhere.clone() & &Spans::from_iter([(from, until)])).first();
             let recent = declared.map_or(Time::ZERO, |at| at - self.longest(target, verdict_time));
-            let mut witnesses =
+            let mut observers =
                 self.saw_failure(target, (recent.max(from - original.timeout), until));
             if original.confirm == 0 {
                 // With `confirm: 0`, no other node votes. The stored status then names only the target's last
                 // owner as having seen the failure, so keep only that node.
                 let probes = self.probes_in(target, (from - original.timeout, until));
                 let last = probes.filter(|it| it.response != Response::Good).last();
-                witnesses.retain(|node| last.is_some_and(|it| usize::from(it.node) == *node));
+                observers.retain(|node| last.is_some_and(|it| usize::from(it.node) == *node));
             }
             let is_alone = self.when(None, |moment, _| {
-                !witnesses.is_empty() && !moment.side(node).any(|it| witnesses.contains(&it))
+                !observers.is_empty() && !moment.side(node).any(|it| observers.contains(&it))
             });
             let waits = is_alone & &Spans::from_iter([(from, next)]) & &self.runs[node];
             let mut probes = self.probes_in(target, (from, until));

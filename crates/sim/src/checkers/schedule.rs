@@ -176,7 +176,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // Only a node that saw an outage may end the outage. While all such nodes are absent, each other node
         // yields the target but keeps retrying it. Those extra checks are allowed, so exclude these periods
         // from `healthy`.
-        let waits = truth.nodes().map(|it| truth.lacks_witness(it.0, target));
+        let waits = truth.nodes().map(|it| truth.lacks_observer(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
         // A yield causes extra checks, because the old owner keeps retrying the target while the new owner
         // checks it. The old owner may also take the target back before the new owner has seen a recovery,

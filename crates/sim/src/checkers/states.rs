@@ -247,7 +247,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
         let wrong = truth.nodes_with_capacity().filter_map(|(node, record)| {
             let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
                 & &truth.has_reported(target, edition);
-            let passes = passes - &truth.lacks_witness(node, target);
+            let passes = passes - &truth.lacks_observer(node, target);
             let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
             Some((
                 (due & &record.shows(target, |it| it.is_stale)).first()?,
@@ -305,7 +305,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                     truth.failing(target).recently(up).extended_by(&apart) & &apart
                 }
                 None => held.clone(),
-            } | &truth.lacks_witness(node, target);
+            } | &truth.lacks_observer(node, target);
             let can_confirm = has_quorum(truth, node, edition) - &truth.lossy.recently(SECOND * 15);
             // If a target fails from only some zones and the other zones become unreachable, all remaining
             // nodes see it fail. Do not require it to be shown as down then.

@@ -96,7 +96,9 @@ impl Truth<'_> {
         let is_late: Spans = starts.map(|(at, is_run)| late(at, is_run)).collect();
         // Nodes that have lost their data, or the job's definition, forget that the job was late. They wait
         // for its first heartbeat again.
-        let (losses, removals) = (self.data_losses(), self.removals_of(job));
+        let is_only_edited = settings.api && self.spans(Action::Delete, job).first().is_none();
+        let removals = Some(self.removals_of(job)).filter(|_| !is_only_edited);
+        let (losses, removals) = (self.data_losses(), removals.unwrap_or_default());
         let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
         let forgotten = losses
             .chain(removals.iter())

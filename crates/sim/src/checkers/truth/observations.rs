@@ -63,7 +63,7 @@ impl<'a> Truth<'a> {
             let verdicts = self.verdicts(target, edition);
             verdicts[node].when(|it| *it != Some(Verdict::Up)) | &self.lacks_zone(node, edition)
         });
-        without_pass.collect::<Spans>().complement() - &self.lacks_witness(node, target)
+        without_pass.collect::<Spans>().complement() - &self.lacks_observer(node, target)
     }
 
     /// If each zone checks the target separately, returns the times when `node` may lack some zone's results.
