@@ -128,15 +128,20 @@ impl VoteRounds {
         }
     }
 
-    /// Opens a round and returns its id. An overdue round is reopened and keeps its votes newer than `since`.
+    /// Opens a round and returns its id. An overdue round is reopened and keeps its votes newer than `since`,
+    /// except for passes that contradicted another kind of failure.
     /// Returns `None` if the target already has a running round or too many rounds are open.
     pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
         match self.of(vote_round.slot) {
             Some(old) if old.stage != Stage::Overdue => return None,
             Some(old) => {
+                let is_same_failure = old.reason == vote_round.reason;
                 for (voter, reply) in &mut vote_round.voters {
                     let earlier = old.voters.get(voter).copied().flatten();
-                    *reply = earlier.filter(|(_, last_packet)| *last_packet > vote_round.since);
+                    *reply = earlier.filter(|(result, at)| {
+                        *at > vote_round.since
+                            && (is_same_failure || *result != CheckResult::Passed)
+                    });
                 }
                 // Keep the id, so that votes still in transit match.
                 (vote_round.id, vote_round.members) = (old.id, old.members);
