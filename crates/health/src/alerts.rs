@@ -51,6 +51,7 @@ use silences::Silences;
 use crate::defect::Defect;
 use crate::status::State;
 use crate::uplink::Avoided;
+pub(crate) use due::AHEAD;
 
 /// After a stall, sending pauses this long so that the node learns what its peers have sent.
 const CATCH_UP: Duration = Duration::from_secs(4);

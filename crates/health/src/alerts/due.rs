@@ -26,7 +26,7 @@ const FLAPPING_OUTAGE_MIN: Duration = Duration::from_mins(2);
 /// After a restore from backup, each open incident is sent again once its last notification is this old.
 const RESTORED_AFTER: Duration = Duration::from_mins(1);
 /// A timestamp this far in the future comes from a wrong clock.
-const AHEAD: Duration = Duration::from_mins(10);
+pub(crate) const AHEAD: Duration = Duration::from_mins(10);
 
 /// The inputs for working out which alerts are due for one sink.
 pub(super) struct Evaluation<'a> {

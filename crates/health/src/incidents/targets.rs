@@ -237,7 +237,8 @@ impl Incidents {
             // Measure the outage's age from its start, not from its verdict, as a partition can delay votes.
             let outage = subject.incident(alerts::Kind::Outage);
             let began = outage.map_or(row.status.since, |it| it.began);
-            let is_late = alerts::after(began, OLD) < wall
+            let is_misdated = began > alerts::after(wall, alerts::AHEAD);
+            let is_late = (alerts::after(began, OLD) < wall || is_misdated)
                 && (waited.is_some()
                     || !self.core.has_outage(row.name())
                     || self.core.has_gap(row.name())
