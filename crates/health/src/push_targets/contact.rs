@@ -97,6 +97,10 @@ impl PushTargets {
     pub(crate) fn allow_for_restart(&mut self, cx: &mut Context<'_>) {
         if cx.is_booting || !cx.cluster.is_ready() {
             self.catching_up_until = cx.now + CATCH_UP;
+            // Peers that have restarted too may be about to extend a deadline.
+            if !cx.is_alone {
+                self.draining_until = self.catching_up_until;
+            }
             return;
         }
         // The API rejects a job's heartbeats until the view shows the job's target. Count that time as
