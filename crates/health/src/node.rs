@@ -157,7 +157,8 @@ impl Node {
                 // The target's owner does this too, unless it has just died.
                 if let Some(entry) = cx.known(&name).filter(|it| !it.in_file) {
                     let row = cx.masked(entry.slot).unwrap_or_else(|| cx.row(entry.slot));
-                    self.journal.target_deleted(cx, &name, &row.status());
+                    self.journal
+                        .target_deleted(cx, &name, &row.status(), cx.now);
                 }
                 self.config_sync(|it, cx| it.delete(cx, request, &name))
             }

@@ -100,20 +100,24 @@ impl Orphans {
         deleted
     }
 
-    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this.
-    pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) {
-        let now = cx.now;
+    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this. Returns
+    /// them, each with the time at which its definition was first missing.
+    pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
+        let (now, mut deleted) = (cx.now, Vec::new());
         if self.statuses.is_empty() || !cx.cluster.may_sweep() {
-            return;
+            return deleted;
         }
-        for (name, _) in self
+        for (name, since) in self
             .statuses
             .extract_if(.., |_, since| now.since(*since) > ORPHAN_TTL)
         {
             if cx.known(&name).is_none() {
+                let stored = cx.cluster.held_status(&name).0;
                 cx.cluster.write(now, status_key(&name), None);
+                deleted.extend(stored.map(|entry| (name, entry.status, since)));
             }
         }
+        deleted
     }
 
     /// Records whether a target name has heartbeat or warning entries that no definition needs.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, hash64};
+use base::{Duration, Slot, Time, Wall, hash64};
 
 use super::retention::Retention;
 use super::{Acknowledgement, Entry, Fact, Notification, RecordId};
@@ -77,10 +77,18 @@ impl JournalWriter {
         self.append(cx, entry);
     }
 
-    /// Ends the outage of a target that was deleted, if it has one.
-    pub(crate) fn target_deleted(&mut self, cx: &mut Context<'_>, name: &Arc<str>, last: &Status) {
+    /// Ends the outage of a target that was deleted at the time `at`, if it has one.
+    pub(crate) fn target_deleted(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        last: &Status,
+        at: Time,
+    ) {
         if last.is_outage() {
-            let closed = last.changed(State::Paused, cx.wall(), Reason::Deleted, None, 0);
+            let ago = i64::try_from(cx.now.since(at).as_millis()).unwrap_or(i64::MAX);
+            let at = Wall(cx.wall().0.saturating_sub(ago));
+            let closed = last.changed(State::Paused, at, Reason::Deleted, None, 0);
             if let Some(entry) = Entry::of_status(name, &closed).pop() {
                 self.append(cx, entry);
             }

@@ -129,8 +129,8 @@ impl Node {
                     let cx = &mut self.shared.context();
                     for (name, status) in self.orphans.file_applied(cx, has_targets) {
                         self.events(|it, cx| it.close_outage(cx, &name, &status));
-                        self.journal
-                            .target_deleted(&mut self.shared.context(), &name, &status);
+                        let cx = &mut self.shared.context();
+                        self.journal.target_deleted(cx, &name, &status, cx.now);
                     }
                     self.end_boot();
                 }

@@ -212,8 +212,11 @@ impl Node {
         self.verdicts(|it, cx| it.take_back_target(cx, &name));
         if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {
             let cx = &mut self.shared.context();
-            self.journal.target_deleted(cx, &name, &status);
+            self.journal.target_deleted(cx, &name, &status, cx.now);
             orphans::delete_status(cx, &name);
+        } else if status.is_outage() {
+            // The target may have no owner, for example while the only node of its zone restarts.
+            self.orphans.status_stored(&self.shared.context(), &name);
         }
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
@@ -316,8 +319,8 @@ impl Node {
         self.put(row.with_status(&status, &None));
         self.recount(slot);
         if self.owns(slot) {
-            self.journal
-                .target_deleted(&mut self.shared.context(), name, &row.status());
+            let cx = &mut self.shared.context();
+            self.journal.target_deleted(cx, name, &row.status(), cx.now);
             self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
             self.pause_or_resume(slot);
         }

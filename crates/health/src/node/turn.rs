@@ -106,7 +106,10 @@ impl Node {
         self.scheduler.forget_stopped(now);
         self.notices.delete_expired(&mut self.shared.context());
         self.journal.flush(&mut self.shared.context());
-        self.orphans.sweep_statuses(&mut self.shared.context());
+        for (name, status, since) in self.orphans.sweep_statuses(&mut self.shared.context()) {
+            let cx = &mut self.shared.context();
+            self.journal.target_deleted(cx, &name, &status, since);
+        }
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
         }
