@@ -11,7 +11,7 @@ use base::{Duration, NodeId, Time};
 
 use super::node::{Call, Observation, PACKET_SIZE, Peer};
 use super::truth::{Connectivity, Truth};
-use world::{Happened, Host, Plan, Step, World};
+use world::{Happened, Host, Network, Plan, Step, World};
 
 /// An invariant of the membership protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +29,8 @@ pub enum Invariant {
     /// left gracefully is listed as left, not as dead.
     NoFalseDeath,
     /// No node accuses running members more than a few times a minute. A node with bad reception
-    /// lowers its own health score first.
+    /// lowers its own health score first. It may accuse members to which it has no path, as long as
+    /// it has one to another.
     FewFalseAccusations,
     /// No node that can reach the others lists a dead process as alive for long.
     DeathIsNoticed,
@@ -119,7 +120,7 @@ impl Checker {
         self.follow_the_world(world, step);
         if let Some(host) = step.host {
             for observation in &step.observed {
-                self.observe(host, observation);
+                self.observe(&world.network, host, observation);
             }
             self.check_table(world, host);
         }
@@ -176,7 +177,7 @@ impl Checker {
         }
     }
 
-    fn observe(&mut self, host: Host, observation: &Observation) {
+    fn observe(&mut self, network: &Network, host: Host, observation: &Observation) {
         match observation {
             Observation::Began(me) => self.begin(host, me),
             Observation::Changed(member) => self.changed(host, member),
@@ -188,7 +189,7 @@ impl Checker {
                 table.members.remove(id);
                 table.learned.remove(id);
             }
-            Observation::Accused(whom, by, _) => self.accused(host, *whom, *by),
+            Observation::Accused(whom, by, _) => self.accused(network, host, *whom, *by),
             Observation::Refused(_) | Observation::MassLoss(..) => {}
             Observation::Left => self.record_leave(host),
         }
@@ -241,17 +242,23 @@ impl Checker {
         self.one_name(host, member);
     }
 
-    fn accused(&mut self, host: Host, whom: NodeId, by: NodeId) {
-        let runs = self
-            .truth
-            .identity(whom)
-            .is_some_and(|identity| identity.runs);
+    /// Whether `from` has a two-way link, but neither a link nor a relay to `to`.
+    fn has_no_path(&self, network: &Network, from: Host, to: Host) -> bool {
+        let is_linked = |a, b| a == b || network.is_open(a, b) && network.is_open(b, a);
+        let others = self.tables.keys().copied().filter(|it| *it != from);
+        let linked = Vec::from_iter(others.filter(|it| is_linked(from, *it)));
+        !linked.is_empty() && !linked.iter().any(|it| is_linked(*it, to))
+    }
+
+    fn accused(&mut self, network: &Network, host: Host, whom: NodeId, by: NodeId) {
+        let is_false = (self.truth.identity(whom))
+            .is_some_and(|it| it.runs && !self.has_no_path(network, host, it.host));
         let now = self.now;
         let table = self
             .tables
             .get_mut(&host)
             .expect("a node reports only after it has started");
-        if !runs || by != table.of {
+        if !is_false || by != table.of {
             return;
         }
         let minute = Duration::from_secs(60);

@@ -45,6 +45,13 @@ fn every_invariant_holds_under_all_kinds_of_faults() {
     invariants_hold(world::seeds(CI_SEEDS), Scenario::generate);
 }
 
+/// Two overlapping one-way cuts leave a node with good links, but without a path to three members.
+#[test]
+fn a_node_may_accuse_members_to_which_it_has_no_path() {
+    let seed = 17_986_130_855_040;
+    invariants_hold(seed..seed + 1, Scenario::generate);
+}
+
 #[test]
 fn no_reachable_member_is_declared_dead_under_packet_loss() {
     invariants_hold(world::fewer_seeds(CI_SEEDS, 2), Scenario::lossy);
