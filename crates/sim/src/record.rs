@@ -22,8 +22,8 @@ pub struct Record {
     pub runs: Vec<Vec<(Time, bool)>>,
     /// The requests that sinks accepted, earliest first.
     pub notifications: Vec<Notification>,
-    /// The calls to the dead man's switch.
-    pub alive_calls: Vec<Time>,
+    /// The calls to the dead man's switch, each with its node.
+    pub alive_calls: Vec<(Time, usize)>,
     /// Operators' requests to the API.
     pub writes: Vec<Write>,
     /// How often each test message of [`Action::Ping`](crate::scenario::Action::Ping) arrived, by sender,

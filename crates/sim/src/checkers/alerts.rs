@@ -215,7 +215,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                     - &covered
                     - &edits
             };
-            let (mut anywhere, mut reported) = (Spans::default(), None);
+            let (mut unsent, mut reported) = (Vec::new(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
                 // If a new config file is rolled out by restarts, the exact time of a target's removal is
@@ -252,7 +252,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                     .filter_map(|(what, times)| Some((times.first()?, node, *what)))
                     .min();
                 reported = reported.into_iter().chain(first).min();
-                anywhere = anywhere | &missing(&listed);
+                unsent.push((node, missing(&listed)));
             }
             if let Some((at, node, what)) = reported {
                 let (sink, sender) = (&settings.name, truth.node_name(node));
@@ -262,12 +262,13 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let about = (Some(node), Some(target));
                 violations.add(Invariant::NoSilence, at, about, message);
             }
-            if let Some(&at) = truth
-                .record
-                .alive_calls
-                .iter()
-                .find(|at| anywhere.contains(**at))
-            {
+            // The caller cannot know which outages and sinks exist beyond a partition.
+            let is_dishonest = |&&(at, caller): &&(Time, usize)| {
+                let joined = |node| truth.when(None, |it, _| it.side(caller).any(|it| it == node));
+                (unsent.iter())
+                    .any(|(node, times)| times.contains(at) && joined(*node).contains(at))
+            };
+            if let Some(&(at, _)) = truth.record.alive_calls.iter().find(is_dishonest) {
                 let message = format!(
                     "the dead man's switch was called while {} had no alert about {name}",
                     settings.name
@@ -399,7 +400,9 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
         let is_open = matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         moment.sides[node].is_none() || !is_open
     });
-    let apart = apart.held(SECOND * 10);
+    // A node needs some seconds to notice a closed path, and notices nothing during a brief stall.
+    let is_brief = |(from, until): &(Time, Time)| until.since(*from) < SECOND * 10;
+    let apart = (apart - &stalls.iter().filter(is_brief).collect()).held(SECOND * 10);
     let mut returns = apart.iter().map(|it| it.1);
     at.since(since) > recovery + SECOND * 30 + truth.transfer_time()
         || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))

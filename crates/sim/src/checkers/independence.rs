@@ -105,7 +105,11 @@ pub fn check_independence(
                 let about = (it.alertname, it.name);
                 it.sink == sink && (about == (alertname, name) || Some(about) == zone)
             });
+            // The zone's alert outlasts that of a node that is forgotten.
+            let forgets = node.filter(|_| zone.is_some());
+            let forgotten = forgets.and_then(|it| truths[0].spans(Action::Forget, it).first());
             own.map(super::pairing::Incident::open).collect::<Spans>()
+                - &forgotten.map(Spans::since).unwrap_or_default()
         });
         let differs = (with.clone() - &without) | &(without.clone() - &with);
         // A restart loses the writes that a failing disk has refused. The node then forgets the alerts that

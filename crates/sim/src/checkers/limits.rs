@@ -84,7 +84,13 @@ impl Truth<'_> {
         }
         let original = self.env.original(target);
         let anywhere = self.any_shows(target, |it| it.state.is_outage());
-        let periods = Vec::from_iter(self.failing(target).iter());
+        let mut periods = Vec::from_iter(self.failing(target).iter());
+        // A fault that no node saw does not replace the observers of an earlier one.
+        periods.retain(|it| {
+            !self
+                .saw_failure(target, (it.0 - original.timeout, it.1))
+                .is_empty()
+        });
         let ends = periods.iter().skip(1).map(|it| it.0).chain([NEVER]);
         let of = |(&(from, until), next): (&(Time, Time), Time)| {
             // A failure from long before the outage was declared had no part in it.
@@ -92,15 +98,19 @@ impl Truth<'_> {
             let recent = declared.map_or(Time::ZERO, |at| at - self.longest(target, verdict_time));
             let mut observers =
                 self.saw_failure(target, (recent.max(from - original.timeout), until));
-            if original.confirm == 0 {
+            let failures = self.probes_in(target, (from - original.timeout, until));
+            let last = failures.filter(|it| it.response != Response::Good).last();
+            let has_votes = original.confirm > 0;
+            if let Some(last) = last.filter(|_| !has_votes) {
                 // With `confirm: 0`, no other node votes. The stored status then names only the target's last
-                // owner as having seen the failure, so keep only that node.
-                let probes = self.probes_in(target, (from - original.timeout, until));
-                let last = probes.filter(|it| it.response != Response::Good).last();
-                observers.retain(|node| last.is_some_and(|it| usize::from(it.node) == *node));
+                // owner as having seen the failure. During a handover, that may be either of two nodes.
+                let owners = self.saw_failure(target, (last.at - original.interval / 2, until));
+                observers.retain(|node| owners.contains(node));
             }
             let is_alone = self.when(None, |moment, _| {
-                !observers.is_empty() && !moment.side(node).any(|it| observers.contains(&it))
+                let present = moment.side(node).filter(|it| observers.contains(it));
+                let needed = if has_votes { 1 } else { observers.len() };
+                !observers.is_empty() && present.count() < needed
             });
             let waits = is_alone & &Spans::from_iter([(from, next)]) & &self.runs[node];
             let mut probes = self.probes_in(target, (from, until));

@@ -438,7 +438,7 @@ impl Cluster {
         if is_mine && is_healthy && now >= process.alive_at {
             process.alive_at = now + ALIVE_EVERY;
             if self.gets_through(env.path_to_sink(node, sink, now)) {
-                self.record.alive_calls.push(now);
+                self.record.alive_calls.push((now, node));
             }
         }
     }

@@ -77,9 +77,11 @@ impl Truth<'_> {
                 };
                 // If no node was reachable when the heartbeat was due, the heartbeat may have been lost. The
                 // nodes then wait for the job's next run, so move the deadline.
+                // A first heartbeat counts as missed only once a check has found it missing.
+                let unnoticed = (settings.interval + SECOND) * u32::from(!has_rhythm);
                 let missed = unreachable
                     .iter()
-                    .filter(|it| it.0 <= due + grace && sent <= it.1);
+                    .filter(|it| it.0 <= due + grace + unnoticed && sent <= it.1);
                 let reset = resets.iter().filter(|it| it.0 <= from + every + grace);
                 let [missed, reset] = [missed.last(), reset.last()].map(|it| Some(it?.1));
                 match missed.max(reset).filter(|until| *until > from) {
