@@ -271,10 +271,16 @@ impl Job {
                 why.to_owned(),
             );
         }
-        // Only a heartbeat ends an outage. Raising `every`, a pause or a clock change does not.
-        let stays_down = self.record.is_missed && status.state != State::Up
+        // Only a heartbeat ends an outage. Raising `every`, a pause or a clock change does not. Before the
+        // outage, `is_missed` is the opinion of one owner, whose clock may be wrong, so a voter decides
+        // by its own clock.
+        let was_up = status.recent.last().is_some_and(|it| it.from == State::Up);
+        let is_waiting = status.state == State::Unknown && was_up && !status.is_outage();
+        let is_on_time = self.overdue(push, now).is_zero();
+        let is_refuted = status.state == State::Up || is_waiting && is_on_time;
+        let stays_down = self.record.is_missed && !is_refuted
             || self.record.last.is_none() && status.is_outage();
-        if !stays_down && self.overdue(push, now).is_zero() {
+        if !stays_down && is_on_time {
             let last = self.record.last.as_ref();
             let words = last.map_or(FIRST_HEARTBEAT, |last| &last.words);
             return (CheckResult::Passed, words.to_owned());

@@ -208,6 +208,9 @@ impl Node {
             Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
             Effect::Suspect(name, is_suspect) => {
                 if self.scheduler.set_suspect(&name, is_suspect) {
+                    // On a lossy link, most suspicions are refuted before the next periodic update.
+                    self.push_targets
+                        .track_contact(&self.shared.context(), self.scheduler.suspects());
                     self.review_roles();
                 }
             }

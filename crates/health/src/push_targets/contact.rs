@@ -22,7 +22,7 @@ const CATCH_UP: Duration = Duration::from_secs(4);
 const PARTITION_MAX: Duration = Duration::from_mins(10);
 /// A member that goes missing repeatedly may have a lossy link, so it counts as absent for this long after
 /// each return.
-const UNSTEADY_FOR: Duration = Duration::from_secs(30);
+const UNSTEADY_FOR: Duration = Duration::from_secs(25);
 
 /// A member that is or recently was unreachable.
 #[derive(Debug)]

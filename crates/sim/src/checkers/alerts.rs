@@ -433,7 +433,10 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
             };
             moment.sides[node].is_some() && !moment.side(node).any(has_result)
         });
-        none | &truth.lost_support(node, target, edition)
+        // A node that has just started waits for the absent zones before it decides a failing target's state.
+        let starts = truth.record.nodes[node].boots.iter().map(|it| it.from);
+        let waits = Spans::after(starts, SECOND * 25) & &truth.lacks_zone(node, edition);
+        none | &truth.lost_support(node, target, edition) | &(waits & &truth.failing(target))
     };
     let looks_lost = (truth.looks_reset() | &truth.looks_offline()) & &truth.failing(target);
     truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links() | &looks_lost

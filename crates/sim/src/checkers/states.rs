@@ -57,9 +57,34 @@ impl Truth<'_> {
             let until = it.at + edition.every + Target::GRACE;
             let edit = edits.iter().find(|edit| edit.0 >= it.at);
             let ends = [lost, edit].into_iter().flatten().map(|it| it.0);
-            (it.at, ends.fold(until, Time::min))
+            (it.at, ends.chain(self.misdated(it)).fold(until, Time::min))
         };
         received.map(valid).collect()
+    }
+
+    /// Returns the starts of the processes that can date `heartbeat` only by a timestamp which looks too old.
+    /// A node learns the true age by seeing the heartbeat arrive, and needs 2 s to store it by its own clock.
+    fn misdated(&self, heartbeat: &Probe) -> Vec<Time> {
+        let (at, receiver) = (heartbeat.at, usize::from(heartbeat.node));
+        let mut starts = Vec::new();
+        for (node, record) in self.nodes() {
+            let ahead = self.spans(Action::Ahead, node);
+            let behind = self.spans(Action::Behind, receiver).around(at);
+            // For up to 15 s, a new process cannot distinguish new heartbeats from replicated old ones.
+            for boot in record.boots.iter().filter(|it| at < it.from + SECOND * 15) {
+                let changed = match (ahead.around(boot.from), behind) {
+                    _ if node == receiver && boot.from <= at => continue,
+                    (Some((from, _)), _) => from,
+                    (None, Some((_, until))) if node == receiver && until <= boot.from => until,
+                    (None, Some(_)) if node != receiver => at,
+                    (None, _) => continue,
+                };
+                if self.runs[node].length(changed.max(at), boot.from) < SECOND * 2 {
+                    starts.push(boot.from.max(at));
+                }
+            }
+        }
+        starts
     }
 
     /// Returns the times when a node that saw the target fail from only some zones no longer gets results

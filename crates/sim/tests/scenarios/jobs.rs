@@ -107,6 +107,19 @@ fn a_job_is_not_down_while_the_node_that_it_reports_to_is_stopped() {
 }
 
 #[test]
+fn a_deadline_that_was_extended_beyond_a_partition_does_not_end_an_outage() {
+    let job = "target job every=1800s manual=true interval=5s confirm=0 fall=1";
+    let mut script = Script::new(&format!("seed 1\nnode n count=3\n{job}\nsink oncall"));
+    script.wait(20);
+    script.step("succeed job by=n1");
+    script.wait(980);
+    script.during(1_100, "partition n1");
+    script.wait(1_000);
+    script.during(5, "stop n2,n3");
+    expect(&mut script, 150, State::Down);
+}
+
+#[test]
 fn a_silent_job_goes_down_although_a_node_that_it_never_reported_to_is_dead() {
     let mut script = script(3, 20);
     for run in 0..7 {
