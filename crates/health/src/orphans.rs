@@ -111,7 +111,8 @@ impl Orphans {
             .statuses
             .extract_if(.., |_, since| now.since(*since) > ORPHAN_TTL)
         {
-            if cx.known(&name).is_none() {
+            // A definition from a newer release has no row on this node, but its target exists.
+            if cx.known(&name).is_none() && !has_stored_definition(cx, &name) {
                 let stored = cx.cluster.held_status(&name).0;
                 cx.cluster.write(now, status_key(&name), None);
                 deleted.extend(stored.map(|entry| (name, entry.status, since)));
