@@ -83,7 +83,8 @@ impl Incidents {
     /// sinks waits only [`CONFIRM_MAX`] for a check to confirm an outage. That wait may end before the next
     /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
-        let owned = cx.active.iter().filter(|(_, it)| it.role == Role::Owner);
+        // A target that is being handed to the returned node may come back, if that node yields it.
+        let owned = cx.active.iter().filter(|(_, it)| it.role != Role::None);
         for (slot, _) in owned.filter(|(_, it)| it.counters.state == State::Down) {
             let target = split_zone(cx.row(slot).name()).0;
             if !self.core.has_outage_by_sink(target).all(|has| has) {
