@@ -43,6 +43,11 @@ pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()
 }
 
+/// The key under which a node stores, next to its gaps, that a member has been absent since its own start.
+pub(crate) fn unseen_member(name: &str) -> Arc<str> {
+    format!("unseen {name}").into()
+}
+
 /// Why a target cannot be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cause {

@@ -414,6 +414,12 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
+    /// The names of the members that are stored on disk, but have not been seen since this node started.
+    pub(crate) fn unseen_names(&self) -> impl Iterator<Item = &Arc<str>> {
+        let names = self.peers.remembered().map(|(_, it)| &it.name);
+        names.filter(|name| self.living(name).is_none())
+    }
+
     /// Whether checks may have stopped while this node was down. This is the case if some members are missing
     /// and no live member was running at that time.
     pub(crate) fn lacks_cover(&self) -> bool {

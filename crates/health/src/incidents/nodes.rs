@@ -9,6 +9,7 @@ use super::Incidents;
 use crate::alerts::absences::{self, Why};
 use crate::alerts::{self, Able, Key, Subject};
 use crate::context::Context;
+use crate::gaps::{Gaps, unseen_member};
 use crate::uplink::Uplink;
 use crate::verdicts::Verdicts;
 
@@ -99,6 +100,7 @@ impl Incidents {
                 // The node with the incident is not a known member. But this node has just started, and may
                 // not know all members yet, so keep the incident open.
                 false if has_just_started => continue,
+                false if !cx.cluster.knows(&name) && is_known_to_a_peer(cx, &name) => continue,
                 false => Subject::forgotten(&id, wall),
             };
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
@@ -216,4 +218,16 @@ impl Incidents {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
     }
+}
+
+/// Whether a live peer knows a member only from its disk. `membership` does not announce such a member, so a
+/// node that has joined since would take it for forgotten.
+fn is_known_to_a_peer(cx: &Context<'_>, name: &str) -> bool {
+    let peers = cx.cluster.living_members();
+    peers.filter(|it| it.name != cx.cluster.name).any(|peer| {
+        let key = Key::Gaps(Arc::clone(&peer.name)).to_bytes();
+        let mut gaps = Gaps::default();
+        gaps.restore(cx.now, cx.cluster.store.get(&key).unwrap_or_default());
+        gaps.inherited(&unseen_member(name)).is_some()
+    })
 }

@@ -13,7 +13,7 @@ use crate::alerts::{self, Absences, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
-use crate::gaps::{Cause, SERVERS_RESPONDED, zone_loss};
+use crate::gaps::{Cause, SERVERS_RESPONDED, unseen_member, zone_loss};
 use crate::outcome::{InconclusiveReason, Reason};
 use crate::pause::Pauses;
 use crate::row::OpenRow;
@@ -50,7 +50,9 @@ impl Incidents {
         self.zone_losses.extend(zones);
         self.zone_losses.retain(|_, (_, until)| *until > cx.now);
         let zones = (self.zone_losses.iter()).map(|(key, (since, _))| (Arc::clone(key), *since));
-        let facts = absences.chain(servers).chain(zones).collect();
+        let unseen = (cx.cluster.unseen_names()).filter(|name| self.is_node_out(name));
+        let unseen = unseen.map(|name| (unseen_member(name), Wall(0)));
+        let facts = absences.chain(servers).chain(zones).chain(unseen).collect();
         if let Some(value) = self.gaps.take_change(cx.now, facts) {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
