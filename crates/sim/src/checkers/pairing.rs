@@ -79,7 +79,20 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
             let about = (Some(request.node), target);
             violations.add(Invariant::RecoveryHasEvidence, request.at, about, message);
         }
-        let overdue = incident.open() & &must_be_closed(truth, incident);
+        // A node beyond a partition may open the incident again, which the other side cannot know.
+        let open = incident.open();
+        let overdue = open.iter().map(|span| {
+            let is_apart = !truth.united.contains(span.0);
+            let mut problems = incident
+                .alerts
+                .iter()
+                .filter(|it| is_apart && it.1.end.is_none());
+            let opening = problems
+                .find(|it| it.0.at == span.0)
+                .map_or(first, |it| it.0);
+            must_be_closed(truth, incident, opening) & &Spans::from_iter([span])
+        });
+        let overdue: Spans = overdue.collect();
         let message = |_| {
             format!(
                 "{sink} has had no recovery of the {what} from {}",
@@ -245,9 +258,8 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
 
 /// Returns the times when an incident must be resolved. At those times, its target, node or zone has been
 /// healthy or removed for as long as the alert deadline, and the sink has been reachable.
-fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>) -> Spans {
-    let first = incident.alerts[0].0;
-    let (opened, sender) = (first.at, first.node);
+fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notification) -> Spans {
+    let (opened, sender) = (opening.at, opening.node);
     let target = truth.target_of(incident.alertname, incident.name);
     if incident.alertname == NODE_DOWN && incident.name.ends_with('+') {
         return Spans::default();
