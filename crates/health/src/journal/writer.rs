@@ -99,7 +99,9 @@ impl JournalWriter {
     pub(crate) fn sending(&mut self, message: &Message) {
         let is_recorded = |item: &&Item| {
             let is_outage = item.kind == Kind::Outage && !item.subject.is_node;
+            // A retry for the remaining recipients is not another notification.
             is_outage
+                && message.reached.is_empty()
                 && match message.act {
                     Act::Begins => !item.subject.is_unchecked && item.times <= REMINDERS_MAX,
                     Act::Ends => true,

@@ -83,6 +83,17 @@ fn an_incident_survives_the_death_of_its_owner_and_a_restart_of_all_other_nodes(
 }
 
 #[test]
+fn the_retries_of_a_partial_delivery_are_not_listed_as_notifications() {
+    let mut cluster = new_cluster(1, 1);
+    let partial = alerts::Answer::Partial(vec![1], "mailbox full".into());
+    cluster.hosts[0].failure = Some(partial);
+    cluster.all_see("t0", REFUSED);
+    cluster.run(120);
+    assert!(cluster.hosts[0].alerts.len() > 2);
+    assert_eq!(recorded(&cluster, 0)[0].notifications.len(), 1);
+}
+
+#[test]
 fn a_node_that_was_down_during_more_outages_than_a_status_holds_lists_them_all() {
     let mut cluster = new_cluster(4, 4);
     cluster.kill(3);

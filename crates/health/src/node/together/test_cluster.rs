@@ -78,8 +78,10 @@ pub(super) struct Agent {
     /// Ignores requests for owner statistics, which a real agent never does.
     pub(super) ignores_stats_requests: bool,
     pub(super) log_events: Vec<LogEvent>,
-    /// The notifications that the node has sent. Every delivery succeeds.
+    /// The notifications that the node has sent.
     pub(super) alerts: Vec<alerts::Message>,
+    /// The result of every delivery, unless it succeeds.
+    pub(super) failure: Option<alerts::Answer>,
     pub(super) has_left: bool,
     /// The diff of each config load, with the number of targets in the view when the diff was reported.
     pub(super) loads: Vec<(crate::Diff, usize)>,
@@ -396,7 +398,11 @@ impl TestCluster {
     fn replied(&mut self, at: usize, reply: Reply) {
         match reply {
             Reply::WallClock => self.send_wall_clock(at),
-            Reply::Alerted(id) => self.handle(at, Input::Alerted(id, alerts::Answer::Delivered)),
+            Reply::Alerted(id) => {
+                let failure = self.hosts[at].failure.clone();
+                let answer = failure.unwrap_or(alerts::Answer::Delivered);
+                self.handle(at, Input::Alerted(id, answer));
+            }
             Reply::Connected(server) => {
                 let connection = crate::Connection::Prompt(crate::Scope::Public);
                 self.handle(at, Input::Connected(server, connection));
