@@ -8,7 +8,7 @@ use base::Duration;
 use config_reader::decode::Decoder;
 use config_reader::secret::Secret;
 use config_reader::yaml::Node;
-use model::alerting::Answer;
+use model::alerting::{Act, Answer};
 use net::http_client::{HttpClient, HttpRequest};
 use regex::Regex;
 use serde_json::json;
@@ -25,12 +25,13 @@ use crate::service::{classify, utf16_len};
 /// Apprise does not shorten a message unless a URL asks for it, and SMS gateways accept little more.
 const TEXT_MAX: usize = 1_500;
 const URLS_MAX: usize = 20;
-/// Added to the number of a request, one more for each attempt that misses some of its services.
-const PARTLY: [u64; 5] = [1_000, 2_000, 3_000, 4_000, 5_000];
-/// The attempts that send such a request: the first, and those after about 15 s and 4 minutes. Apprise
-/// cannot send to the missed services alone, so each retry is a duplicate for the others. The other
-/// attempts fail without a request, so that the sink does not look healthy.
-const REQUESTING: [usize; 3] = [0, 1, 4];
+/// When a request that has missed some of its services is sent, in seconds after its first attempt. Apprise
+/// cannot send to the missed services alone, so each retry is a duplicate for the others. The times fall just
+/// before a node's own retries, and also bound the retries of a cluster whose nodes take turns.
+const SENT_AFTER: [u64; 3] = [0, 10, 200];
+/// `Message::reached` holds the number of each finished request, and `second * MARK + number` for each
+/// attempt that may have missed some of its services.
+const MARK: u64 = URLS_MAX as u64 + 1;
 const NOT_REPEATED: &str = "a service has failed, and Apprise cannot retry it alone; see its log";
 const NOTHING_SENT: &str =
     "status 204: Apprise sent nothing, because the key has no configuration or the URL is invalid";
@@ -70,29 +71,48 @@ impl SinkKind for Apprise {
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let content = Content::of(&delivery, FORMAT);
         let (mut reached, mut requests) = (delivery.message.reached.clone(), JoinSet::new());
+        let second = u64::try_from(delivery.origin.now.0 / 1_000).map_or(1, |it| it.max(1));
         for number in (1..=self.urls.len().max(1) as u64).filter(|it| !reached.contains(it)) {
-            let marks = PARTLY.iter().filter(|it| reached.contains(&(*it + number)));
-            if !REQUESTING.contains(&marks.count()) {
+            let marks = reached.iter().filter(|it| *it % MARK == number);
+            let first = marks.clone().min().map_or(second, |it| it / MARK);
+            let wait = SENT_AFTER.get(marks.count());
+            if wait.is_none_or(|wait| second.abs_diff(first) < *wait) {
+                // Fail without a request, so that the sink does not look healthy.
                 let answer = Answer::Partial(Vec::new(), NOT_REPEATED.into());
-                requests.spawn(async move { (number, answer) });
+                requests.spawn(async move { (number, answer, None) });
                 continue;
             }
             let request = self.request(&content, self.urls.get(number as usize - 1));
             let client = Arc::clone(delivery.client);
             let answer = post(client, request, self.endpoint.secrets());
-            requests.spawn(async move { (number, answer.await) });
+            let mark = Some(second * MARK + number);
+            requests.spawn(async move { (number, answer.await, mark) });
         }
-        let mut failures = requests.join_all().await;
+        let mut failures = Vec::new();
+        for (number, answer, mark) in requests.join_all().await {
+            match answer {
+                Answer::Delivered => reached.push(number),
+                // A repeated recovery could reach the other services during the target's next outage.
+                Answer::Partial(_, why) if delivery.message.act == Act::Ends => {
+                    let (sink, why) = (&*delivery.message.sink, &*why);
+                    tracing::warn!(
+                        event = "apprise_service_failed",
+                        sink,
+                        why,
+                        "a service has missed a recovery"
+                    );
+                    reached.push(number);
+                }
+                _ => {
+                    let is_retry = reached.iter().any(|it| it % MARK == number);
+                    let is_duplicate = is_retry && matches!(answer, Answer::Lost(_));
+                    let is_partial = matches!(answer, Answer::Partial(..));
+                    reached.extend(mark.filter(|_| is_partial || is_duplicate));
+                    failures.push((number, answer));
+                }
+            }
+        }
         failures.sort_by_key(|(number, _)| *number);
-        failures.retain(|(number, answer)| {
-            let mut marks = PARTLY.into_iter().map(|mark| mark + number);
-            reached.extend(match answer {
-                Answer::Delivered => Some(*number),
-                Answer::Partial(..) => marks.find(|mark| !reached.contains(mark)),
-                _ => None,
-            });
-            *answer != Answer::Delivered
-        });
         combined(reached, failures, self.urls.len() > 1)
     }
 }

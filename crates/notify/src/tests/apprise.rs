@@ -104,20 +104,41 @@ fn a_failing_url_is_reported_without_its_secret_and_retried_alone() {
     assert_eq!(counts.map(|it| requests.matches(it).count()), [1, 2, 2]);
 }
 
-#[test]
-fn a_failing_service_of_a_stored_configuration_is_retried_twice_and_stays_reported() {
+/// Retries a message for a key with one failing service at the given seconds. Returns the seconds at which
+/// the server received it, and the last result.
+fn retried(act: Act, seconds: &[i64]) -> (Vec<i64>, Answer) {
     let server = server();
     let keys = keys(&server, "{ url: URL/notify/ops, tag: all }");
-    let mut message = outage();
-    let (failed, skipped) = ("status 424: Failed to send", "a service has failed");
-    for expected in [failed, failed, skipped, skipped, failed, skipped, skipped] {
-        let Answer::Partial(reached, why) = deliver(&keys, &message) else {
-            panic!("one service fails")
-        };
-        assert!(why.starts_with(expected), "{why}");
-        message.reached = reached;
+    let (channel, client) = (parse(&keys).unwrap().channel, Arc::new(HttpClient::new()));
+    let (mut message, mut origin) = (Message { act, ..outage() }, origin());
+    let (start, mut sent, mut answer) = (origin.now.0, Vec::new(), Answer::Delivered);
+    for second in seconds {
+        origin.now = Wall(start + second * 1_000);
+        answer = block_on(channel.deliver(&message, &origin, &client));
+        if let Answer::Partial(reached, _) = &answer {
+            message.reached.clone_from(reached);
+        }
+        sent.resize(server.requests().len(), *second);
     }
-    assert_eq!(server.requests().len(), 3);
+    (sent, answer)
+}
+
+#[test]
+fn a_failing_service_of_a_stored_configuration_is_retried_twice_and_stays_reported() {
+    let one_node = [0, 15, 45, 105, 225, 465, 765];
+    let five_nodes = [0, 0, 1, 1, 2, 15, 15, 16, 45, 105, 225, 225, 465];
+    for seconds in [&one_node[..], &five_nodes] {
+        let (sent, answer) = retried(Act::Begins, seconds);
+        assert_eq!(sent, [0, 15, 225]);
+        assert!(
+            matches!(answer, Answer::Partial(_, why) if why.starts_with("a service has failed"))
+        );
+    }
+}
+
+#[test]
+fn a_recovery_that_one_service_misses_is_not_repeated_and_does_not_keep_the_sink_failing() {
+    assert_eq!(retried(Act::Ends, &[0]), (vec![0], Answer::Delivered));
 }
 
 #[test]
