@@ -24,6 +24,7 @@ const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
 /// Ignored tests that have a row of their own, or that only take screenshots.
 const ELSEWHERE: &str = "(binary_id(=roundsman::fleet) & test(/^upgrade::/)) \
     | binary_id(=rebalanser-cli::faults) | package(=rebalanser-rabbitmq) \
+    | (binary_id(=rebalanser::group) & test(/^churn::/)) \
     | (binary_id(=roundsman-agent::web) & test(screenshots_of))";
 /// The time for each fuzz target.
 const FUZZ_SECONDS: u64 = 30;
@@ -48,6 +49,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("advisories", task(advisories)),
         ("vendored-tls", task(vendored_tls)),
         ("labs", task(labs)),
+        ("churn", task(churn)),
         ("rabbitmq", task(rabbitmq)),
         ("long-simulation", simulated(true)),
         ("kubernetes", task(kubernetes)),
@@ -272,6 +274,13 @@ fn labs() -> Result<Outcome> {
     command.args(["--package", "roundsman-maelstrom"]);
     command.args(["--test", "labs", "--test", "defects"]);
     command.env("ROUNDSMAN_SEEDS", "20");
+    run_tests(command)
+}
+
+/// A million resources are too many for the development build.
+fn churn() -> Result<Outcome> {
+    let mut command = cargo(&["test", "--release", "--package", "rebalanser"]);
+    command.args(["--test", "group", "--", "--ignored", "churn::"]);
     run_tests(command)
 }
 
