@@ -161,6 +161,15 @@ async fn a_row_shows_its_recent_checks_with_the_newest_on_the_right() {
 }
 
 #[tokio::test]
+async fn a_large_fleet_suggests_labels_that_alternate_between_targets() {
+    let page = get(&node(fake::populated(12_000)).1, "/").await.text;
+    let terms = between(&page, "<datalist", "</datalist>");
+    for term in ["team=pay", "team=infra", "kind:tcp", "kind:http"] {
+        assert!(terms.contains(&format!("\"{term}\"")), "{term}");
+    }
+}
+
+#[tokio::test]
 async fn search_terms_are_combined_and_phrases_still_match() {
     let (handle, router) = node(fake::populated(16));
     fake::label(&handle, "cdn-us-0015", "note", "kind:odd \"one\" out");
