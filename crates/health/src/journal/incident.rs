@@ -95,9 +95,14 @@ impl Incident {
     }
 
     fn observe(&mut self, at: Wall, new: Observation) {
-        let index = self.observations.partition_point(|it| it.0 < at);
-        // An amendment or a status repeats the time of its transition. Keep the most complete values.
-        let Some((_, old)) = self.observations.get_mut(index).filter(|it| it.0 == at) else {
+        let index = self.observations.partition_point(|it| it.0 <= at);
+        // An amendment or a status repeats the time of its transition. Keep the most complete values. A failure
+        // may also be confirmed at the time at which it became unconfirmed, which is another transition.
+        let is_unconfirmed = |seen: &Observation| seen.reason == Reason::Unconfirmed;
+        let earlier = self.observations[..index].iter_mut().rev();
+        let mut repeated = earlier.take_while(|it| it.0 == at);
+        let Some((_, old)) = repeated.find(|it| is_unconfirmed(&it.1) == is_unconfirmed(&new))
+        else {
             return self.observations.insert(index, (at, new));
         };
         let cast = |seen: &Observation| seen.votes.iter().filter(|it| it.passed.is_some()).count();

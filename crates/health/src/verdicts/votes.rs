@@ -203,6 +203,12 @@ impl Verdicts {
 
     fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, decision: Decision) {
         let slot = vote_round.slot;
+        let is_confirmed =
+            cx.row(slot).state() == State::Down && !self.is_down_on_one_vote(cx, slot);
+        if decision == Decision::Unconfirmed && is_confirmed && !self.ahead.contains_key(&slot) {
+            // Another owner has confirmed the outage during this round.
+            return self.drop_vote_round(cx, slot);
+        }
         let decision = self.adjusted(cx, vote_round, decision);
         let is_timeout = vote_round.reason.is_timeout();
         if is_timeout && decision == Decision::Outvoted {
