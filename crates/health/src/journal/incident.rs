@@ -123,6 +123,14 @@ pub(super) fn assemble(entries: Vec<Entry>, statuses: &[(Arc<str>, Status)]) -> 
     let mut by_name: BTreeMap<Arc<str>, Vec<Entry>> = BTreeMap::new();
     let implied = statuses.iter();
     let implied = implied.flat_map(|(name, status)| Entry::of_status(name, status));
+    // A status can only guess the start of an outage whose first transition it has dropped.
+    let is_misdated = |guess: &Entry| {
+        let is_same =
+            |it: &&Entry| (&it.name, it.number, it.at) == (&guess.name, guess.number, guess.at);
+        let stored = entries.iter().find(is_same);
+        stored.is_some_and(|it| it.outage != guess.outage)
+    };
+    let implied = Vec::from_iter(implied.filter(|it| !is_misdated(it)));
     for entry in entries.into_iter().chain(implied) {
         let of_name = by_name.entry(Arc::clone(&entry.name)).or_default();
         of_name.push(entry);
