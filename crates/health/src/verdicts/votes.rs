@@ -355,7 +355,8 @@ impl Verdicts {
         self.effects.push_back(Effect::CountersReset(slot));
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
-        let is_enough = *times >= OUTVOTED_MAX;
+        // An unconfirmed outage has an open alert, which only a node that sees the target pass can end.
+        let is_enough = *times >= OUTVOTED_MAX || self.is_unconfirmed(cx, slot);
         // Rewrite the status with the new votes. This is not a transition, so it causes no event.
         let status = self.newest(cx, slot);
         self.write_entry(cx, slot, status, Some(votes));
