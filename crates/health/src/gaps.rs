@@ -34,6 +34,9 @@ const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
+/// The detail of the gaps on a node that has an uplink, but receives nothing from its peers.
+pub(crate) const NO_PEER: &str = "no other node responds";
+
 /// The key under which a node stores, next to its gaps, that the servers for uplink tests have responded. The
 /// value is a hash of those servers instead of a time.
 pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
@@ -148,7 +151,9 @@ impl Gaps {
         definition: &Definition,
         cause: &Cause,
     ) -> Option<Wall> {
-        let grace = match definition.probe.is_push() {
+        // A node that is cut off has a gap for every job, including those that are not late.
+        let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
+        let grace = match is_late_job {
             true => GRACE_OF_JOBS,
             false => GRACE + definition.timeout,
         };
@@ -174,7 +179,7 @@ impl Gaps {
             (group.count, group.since) = (group.count + 1, group.since.max(since));
             group.found_within = group.found_within.max(definition.interval + grace);
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
-            let joins_at = match definition.probe.is_push() {
+            let joins_at = match is_late_job {
                 true => now + GRACE_OF_JOBS / 2,
                 false if is_domain => now + GRACE_OF_DOMAINS / 2,
                 // From `joins_at` on, this gap may share another gap's notification. A lost uplink gets the

@@ -9,7 +9,7 @@ use crate::active_checks::Role;
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::gaps::Cause;
+use crate::gaps::{Cause, NO_PEER};
 use crate::outcome::{InconclusiveReason, Reason};
 use crate::row::Row;
 use crate::status::State;
@@ -151,8 +151,7 @@ impl Verdicts {
                 Some(Cause::silent_owner())
             }
             false => {
-                let detail =
-                    (!self.uplink.is_disconnected()).then(|| "no other node responds".into());
+                let detail = (!self.uplink.is_disconnected()).then(|| NO_PEER.into());
                 Some(Cause::of(InconclusiveReason::NothingAnswers, detail))
             }
         };
