@@ -559,7 +559,9 @@ pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
         let (name, about) = (truth.node_name(node), (Some(node), None));
         for (index, known, _) in silences(truth) {
             let listed = record.silences.when(|listed| listed.contains(&index));
-            let missing = (known & &truth.runs[node]) - &listed;
+            // A node that joins needs time to receive the silence.
+            let has_synced = truth.runs[node].held(SECOND * 15 + truth.transfer_time());
+            let missing = (known & &has_synced) - &listed;
             let message = |_: Time| format!("{name} does not list silence {index}");
             violations.forbid(Invariant::AlertStatusIsCurrent, &missing, about, message);
         }

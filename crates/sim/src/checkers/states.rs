@@ -294,6 +294,12 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let nodes = 0..truth.env.nodes.len();
     let looks_lost = Vec::from_iter(nodes.map(|it| truth.looks_isolated(it) | &looks_lost));
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
+    // A late heartbeat may be on a node that has gone missing repeatedly, until it has been back for 25 s.
+    let absences = Vec::from_iter(truth.whole.complement().iter());
+    let relapses = absences
+        .windows(2)
+        .filter(|it| it[1].0.since(it[0].1) < SECOND * 25);
+    let relapses = Spans::after(relapses.map(|it| it[1].1), SECOND * 25);
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
         // If each zone checks the target, allow extra time: the overall state changes only once every zone
@@ -336,7 +342,11 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             // nodes see it fail. Do not require it to be shown as down then.
             let fails = sees(Verdict::Down)
                 - &truth.lost_support(node, target, edition)
-                - &looks_lost[node];
+                - &looks_lost[node]
+                - &edition
+                    .is_job()
+                    .then(|| relapses.clone())
+                    .unwrap_or_default();
             let rules: [(Spans, &str, Predicate); 5] = [
                 (fails.held(down), "fails", |it| it.state.is_outage()),
                 (
