@@ -47,6 +47,7 @@ pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
 }
 
 /// The key under which a node stores, next to its gaps, that a member has been absent since its own start.
+/// The value is the member's id instead of a time.
 pub(crate) fn unseen_member(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }

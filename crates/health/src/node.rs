@@ -11,7 +11,7 @@ mod effects;
 mod targets;
 mod turn;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Time};
@@ -291,7 +291,8 @@ impl Node {
     }
 
     fn forget(&mut self, request: Request, name: &str) {
-        let ids = self.shared.cluster.forget(self.shared.now, name);
+        let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
+        ids.extend(self.incidents(|it, cx| it.forget_unseen(cx, name)));
         let is_known = self.incidents(|it, cx| it.end_absence(cx, name)) || !ids.is_empty();
         for id in ids {
             origins::request_retirement(&mut self.shared.context(), id);

@@ -414,10 +414,10 @@ impl Cluster {
             .filter(|(name, _)| self.living(name).is_none())
     }
 
-    /// The names of the members that are stored on disk, but have not been seen since this node started.
-    pub(crate) fn unseen_names(&self) -> impl Iterator<Item = &Arc<str>> {
-        let names = self.peers.remembered().map(|(_, it)| &it.name);
-        names.filter(|name| self.living(name).is_none())
+    /// The members that are stored on disk, but have not been seen since this node started.
+    pub(crate) fn unseen_members(&self) -> impl Iterator<Item = (NodeId, &Arc<str>)> {
+        let members = self.peers.remembered().map(|(id, it)| (*id, &it.name));
+        members.filter(|(_, name)| self.living(name).is_none())
     }
 
     /// Whether checks may have stopped while this node was down. This is the case if some members are missing

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Duration, Time};
+use base::{Duration, NodeId, Time};
 
 use super::Incidents;
 use crate::alerts::absences::{self, Why};
@@ -100,7 +100,7 @@ impl Incidents {
                 // The node with the incident is not a known member. But this node has just started, and may
                 // not know all members yet, so keep the incident open.
                 false if has_just_started => continue,
-                false if !cx.cluster.knows(&name) && is_known_to_a_peer(cx, &name) => continue,
+                false if !remembered_by(cx, &name).is_empty() => continue,
                 false => Subject::forgotten(&id, wall),
             };
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
@@ -201,6 +201,18 @@ impl Incidents {
         is_kept
     }
 
+    /// Returns the ids under which peers remember a member that is being forgotten. Live peers withdraw their
+    /// entries about it when those ids are retired. The entries of the others are deleted here.
+    pub(crate) fn forget_unseen(&mut self, cx: &mut Context<'_>, name: &str) -> Vec<NodeId> {
+        let (peers, ids): (Vec<_>, Vec<_>) = remembered_by(cx, name).into_iter().unzip();
+        for peer in peers {
+            if cx.cluster.living(&peer).is_none() {
+                self.delete_gaps_of(cx, &peer);
+            }
+        }
+        ids
+    }
+
     /// Publishes this node's sinks, and whether it is isolated from its targets. Called once a second.
     pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
         let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
@@ -220,14 +232,19 @@ impl Incidents {
     }
 }
 
-/// Whether a live peer knows a member only from its disk. `membership` does not announce such a member, so a
-/// node that has joined since would take it for forgotten.
-fn is_known_to_a_peer(cx: &Context<'_>, name: &str) -> bool {
-    let peers = cx.cluster.living_members();
-    peers.filter(|it| it.name != cx.cluster.name).any(|peer| {
+/// The peers that know the member `name` only from their disks, each with the member's id. `membership` does
+/// not announce such a member, so a node that has joined since would take it for forgotten.
+fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
+    if cx.cluster.knows(name) {
+        return Vec::new();
+    }
+    let peers = cx.cluster.membership.members();
+    let peers = peers.filter(|it| it.name != cx.cluster.name);
+    Vec::from_iter(peers.filter_map(|peer| {
         let key = Key::Gaps(Arc::clone(&peer.name)).to_bytes();
         let mut gaps = Gaps::default();
-        gaps.restore(cx.now, cx.cluster.store.get(&key).unwrap_or_default());
-        gaps.inherited(&unseen_member(name)).is_some()
-    })
+        gaps.restore(cx.now, cx.cluster.store.get(&key)?);
+        let id = gaps.inherited(&unseen_member(name))?.0.cast_unsigned();
+        Some((Arc::clone(&peer.name), NodeId(id)))
+    }))
 }

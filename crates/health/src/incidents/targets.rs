@@ -50,8 +50,8 @@ impl Incidents {
         self.zone_losses.extend(zones);
         self.zone_losses.retain(|_, (_, until)| *until > cx.now);
         let zones = (self.zone_losses.iter()).map(|(key, (since, _))| (Arc::clone(key), *since));
-        let unseen = (cx.cluster.unseen_names()).filter(|name| self.is_node_out(name));
-        let unseen = unseen.map(|name| (unseen_member(name), Wall(0)));
+        let unseen = (cx.cluster.unseen_members()).filter(|(_, name)| self.is_node_out(name));
+        let unseen = unseen.map(|(id, name)| (unseen_member(name), Wall(id.0.cast_signed())));
         let facts = absences.chain(servers).chain(zones).chain(unseen).collect();
         if let Some(value) = self.gaps.take_change(cx.now, facts) {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));

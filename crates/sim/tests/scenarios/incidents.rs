@@ -534,6 +534,17 @@ fn a_stall_before_or_during_a_failing_check_delays_the_alert_by_less_than_a_minu
 }
 
 #[test]
+fn a_node_that_joined_after_a_full_restart_can_forget_a_dead_node() {
+    let start = "seed 0\nend 400s\nnode n2\nnode n3\nnode n4\nsink hook\n\
+        0s..200s kill n4\n40s.. kill n3\n140s..150s kill *\n270s forget n3 by=n4";
+    for last in ["", "260s..330s kill n2"] {
+        let run = holds(&format!("{start}\n{last}"));
+        let alerts = received(&run.record, "n3").map(|it| it.end);
+        assert_eq!(Vec::from_iter(alerts), [None, Some("deleted")], "{last}");
+    }
+}
+
+#[test]
 fn a_dependency_that_cannot_be_checked_hides_no_outage() {
     let run = holds(
         "end 160s\nnode n count=2\nnode far zone=far\ntarget db from=far interval=5s\n\
