@@ -294,14 +294,10 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let nodes = 0..truth.env.nodes.len();
     let looks_lost = Vec::from_iter(nodes.map(|it| truth.looks_isolated(it) | &looks_lost));
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
-    // A late heartbeat may be on a node that has gone missing repeatedly, until it has been back for 25 s.
-    let absences = Vec::from_iter(truth.whole.complement().iter());
-    let relapses = absences
-        .windows(2)
-        .filter(|it| it[1].0.since(it[0].1) < SECOND * 25);
-    let relapses = Spans::after(relapses.map(|it| it[1].1), SECOND * 25);
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
+        let relapses = edition.is_job().then(|| relapses(truth));
+        let relapses = relapses.unwrap_or_default();
         // If each zone checks the target, allow extra time: the overall state changes only once every zone
         // has a result or has become stale.
         let extra = if edition.each.is_some() {
@@ -343,10 +339,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             let fails = sees(Verdict::Down)
                 - &truth.lost_support(node, target, edition)
                 - &looks_lost[node]
-                - &edition
-                    .is_job()
-                    .then(|| relapses.clone())
-                    .unwrap_or_default();
+                - &relapses;
             let rules: [(Spans, &str, Predicate); 5] = [
                 (fails.held(down), "fails", |it| it.state.is_outage()),
                 (
@@ -390,6 +383,25 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             violations.add(Invariant::TimelyState, at, about, message);
         }
     }
+}
+
+/// Returns the 25 s after each return of a node that had gone missing again soon after an earlier return. A
+/// late heartbeat may still be on that node.
+fn relapses(truth: &Truth<'_>) -> Spans {
+    let mut returns = Vec::new();
+    for (node, _) in truth.nodes() {
+        let away = truth.when(None, |moment, _| {
+            moment.running().any(|it| !moment.connects(node, it))
+        });
+        let mut unsteady_until = None;
+        for (from, until) in away.iter() {
+            let is_relapse = Some(from) < unsteady_until;
+            returns.extend(is_relapse.then_some(until));
+            unsteady_until =
+                Some(until.min(truth.env.end()) + SECOND * if is_relapse { 27 } else { 12 });
+        }
+    }
+    Spans::after(returns, SECOND * 25)
 }
 
 /// The times at which an operator changed the targets.
