@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,9 @@ use super::http::response;
 
 /// The address of the first target on loopback.
 pub(crate) const FIRST: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
+
+/// How often the server measures its own response time.
+const SAMPLE: Duration = Duration::from_millis(100);
 
 /// How one target responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +38,8 @@ pub(crate) struct Targets {
     first: Ipv4Addr,
     pub(crate) port: u16,
     state: Arc<Mutex<BTreeMap<usize, Target>>>,
+    /// The slowest of the server's connections to itself: when it was due, and how long it took.
+    slowest: Arc<Mutex<(Instant, Duration)>>,
 }
 
 #[derive(Default)]
@@ -62,12 +68,12 @@ impl Targets {
             first,
             port: listener.local_addr().expect("it is bound").port(),
             state: Arc::default(),
+            slowest: Arc::new(Mutex::new((Instant::now(), Duration::ZERO))),
         };
         let server = targets.clone();
         std::thread::spawn(move || {
-            // The thread stands for other machines, and its targets would really time out if it had to
-            // wait for a busy one. Only root may raise the priority.
-            let _ = rustix::process::setpriority_process(Some(rustix::thread::gettid()), -15);
+            raise_priority();
+            runtime.spawn(server.clone().measure());
             runtime.block_on(server.accept(listener));
         });
         targets
@@ -105,6 +111,29 @@ impl Targets {
     /// Whether a target has received a request since `from`.
     pub(crate) fn is_checked_since(&self, nth: usize, from: Instant) -> bool {
         self.requests(nth).last().is_some_and(|(at, _)| *at >= from)
+    }
+
+    /// When the server was slowest to respond, and how long it took. Beyond a check's timeout, its
+    /// healthy targets really failed.
+    pub(crate) fn slowest_response(&self) -> (Instant, Duration) {
+        *self.slowest.lock().expect("no panic")
+    }
+
+    /// Times empty connections, which wait in the same queues as the nodes' requests.
+    async fn measure(self) {
+        loop {
+            let due = Instant::now() + SAMPLE;
+            tokio::time::sleep(SAMPLE).await;
+            if let Ok(mut stream) = TcpStream::connect(self.address(0)).await {
+                let _ = stream.shutdown().await;
+                let _ = stream.read(&mut [0]).await;
+            }
+            let took = due.elapsed();
+            let mut slowest = self.slowest.lock().expect("no panic");
+            if took > slowest.1 {
+                *slowest = (due, took);
+            }
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Target>> {
@@ -153,4 +182,17 @@ impl Targets {
         target.requests.push((Instant::now(), node.unwrap_or('?')));
         target.mode
     }
+}
+
+/// Lets this thread run before all others, if the user may raise priorities. It stands for other
+/// machines, and its targets would really time out if it had to wait for a busy one.
+fn raise_priority() {
+    let thread = rustix::thread::gettid();
+    // A nice value only counts within the process's scheduling group. The real-time class has no
+    // such limit, but some containers refuse it.
+    let _ = rustix::process::setpriority_process(Some(thread), -15);
+    let id = thread.as_raw_nonzero().to_string();
+    let _ = Command::new("chrt")
+        .args(["--fifo", "--pid", "1", &id])
+        .output();
 }
