@@ -134,12 +134,13 @@ impl Fleet {
     pub(crate) fn changes(&self) -> BTreeSet<(String, u64, String, String)> {
         let mut all = BTreeSet::new();
         for node in &self.nodes {
-            for line in node.log().lines().filter(|l| l.contains("\"transition\"")) {
+            for line in node.log().lines() {
                 let Ok(line) = serde_json::from_str::<Value>(line) else {
                     continue;
                 };
                 let fields = &line["fields"];
-                if fields["event"] != "target_state_changed" {
+                // The oldest releases log no `event`.
+                if fields["event"] != "target_state_changed" && fields["message"] != "transition" {
                     continue;
                 }
                 let text = |key: &str| fields[key].as_str().unwrap_or_default().to_owned();

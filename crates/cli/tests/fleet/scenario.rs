@@ -268,9 +268,22 @@ impl Scenario {
         self.report
             .none("responses that report a healthy target as down", &alarms);
         self.report.note(&format!("of {polls} polls"));
-        let spurious: Vec<String> = self
-            .fleet
-            .changes()
+        let (at, took) = self.fleet.targets.slowest_response();
+        self.report.note(&format!(
+            "the targets' slowest response took {} ms, at {:.1} s",
+            took.as_millis(),
+            (at - self.zero).as_secs_f64()
+        ));
+        let changes = self.fleet.changes();
+        // Without these, the logs would say nothing about spurious changes either.
+        let unlogged: Vec<String> = (0..self.size.targets)
+            .filter(|nth| always_fails(*nth))
+            .map(|nth| format!("t{nth}"))
+            .filter(|name| !changes.iter().any(|it| it.0 == *name && it.3 == "down"))
+            .collect();
+        self.report
+            .none("failing targets that no log reports", &unlogged);
+        let spurious: Vec<String> = changes
             .into_iter()
             .filter(|(name, number, _, _)| name.starts_with('t') && *number > 1)
             .filter(|(name, _, _, to)| {
