@@ -167,6 +167,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let stalls = truth.during(|it| it == Action::Stall);
     let troubled = truth.united.complement() | &truth.imperfect() | &truth.rough | &stalls;
     let troubled = (troubled | &clocks).recently(takeover) | &edits;
+    let isolated = Vec::from_iter(truth.nodes().map(|it| truth.looks_isolated(it.0)));
     for (target, edition) in truth
         .editions()
         .filter(|it| !it.1.is_job() && truth.env.editions(it.0).count() == 1)
@@ -189,10 +190,13 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
         // If the interval is over 10 s, a node that is cut off from the network may retry an inconclusive
         // check early. `repeats` holds the times at which such a retry is allowed.
-        let repeats = match interval > SECOND * 10 {
-            true => lost.recently(interval + SECOND * 10),
+        let after = |cut_off: &Spans| match interval > SECOND * 10 {
+            true => cut_off.recently(interval + SECOND * 10),
             false => Spans::default(),
         };
+        let repeats = after(&lost);
+        // A node that reaches only its peers is cut off too, but that excuses no other node.
+        let own_repeats = Vec::from_iter(isolated.iter().map(after));
         let unsure = healthy.complement() | &troubled | &restarts | &repeats;
         let mut problems = Vec::new();
         for checks in truth.checks(target, edition).into_values() {
@@ -209,6 +213,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                         // A node that is cut off from some peers may probe both as owner and as voter.
                         && !split.contains(check.at)
                         && !repeats.contains(check.at)
+                        && !own_repeats[usize::from(check.node)].contains(check.at)
                         && !clocks.recently(SECOND * 2).contains(check.at)
                 });
                 let any = nth
