@@ -321,7 +321,8 @@ impl Cluster {
         self.log(Some(node), target, || format!("{log_event:?}"));
     }
 
-    pub(super) fn read_final_state(&mut self, node: usize) {
+    /// Records the node's working links. Those that do not work now keep their previous record.
+    pub(super) fn read_links(&mut self, node: usize) {
         let Some(process) = &self.machines[node].process else {
             return;
         };
@@ -335,6 +336,14 @@ impl Cluster {
                 .links
                 .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
         }
+    }
+
+    pub(super) fn read_final_state(&mut self, node: usize) {
+        self.read_links(node);
+        let Some(process) = &self.machines[node].process else {
+            return;
+        };
+        let record = &mut self.record.nodes[node];
         // Skip the targets that never changed state. Their only transition is their first result.
         for row in process
             .node
