@@ -15,6 +15,7 @@ mod monitor;
 mod network;
 mod partitions;
 mod report;
+mod responses;
 mod scenario;
 mod sites;
 mod stalls;

@@ -10,6 +10,7 @@ use crate::gaps::Gap;
 use crate::monitor::{FailedTargets, Monitor};
 use crate::network::{NODES, Network, NetworkFault};
 use crate::report::Report;
+use crate::responses::ResponseMeter;
 use crate::stalls::StallMeter;
 use crate::support::node::Node;
 use crate::support::targets::Mode;
@@ -63,6 +64,7 @@ pub(crate) struct Scenario {
     pub(crate) fleet: Fleet,
     pub(crate) report: Report,
     stalls: StallMeter,
+    responses: ResponseMeter,
     pub(crate) monitor: Monitor,
     writer: Writer,
     failed: FailedTargets,
@@ -86,6 +88,7 @@ impl Scenario {
         let failed = FailedTargets::default();
         Self {
             monitor: Monitor::observe(&fleet, &failed),
+            responses: ResponseMeter::start(&fleet.targets),
             failed,
             writer: Writer::start(&fleet, u64::from(std::process::id())),
             fleet,
@@ -268,12 +271,7 @@ impl Scenario {
         self.report
             .none("responses that report a healthy target as down", &alarms);
         self.report.note(&format!("of {polls} polls"));
-        let (at, took) = self.fleet.targets.slowest_response();
-        self.report.note(&format!(
-            "the targets' slowest response took {} ms, at {:.1} s",
-            took.as_millis(),
-            (at - self.zero).as_secs_f64()
-        ));
+        self.report.note(&self.responses.summary());
         let changes = self.fleet.changes();
         // Without these, the logs would say nothing about spurious changes either.
         let unlogged: Vec<String> = (0..self.size.targets)

@@ -17,9 +17,6 @@ use super::http::response;
 /// The address of the first target on loopback.
 pub(crate) const FIRST: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
 
-/// How often the server measures its own response time.
-const SAMPLE: Duration = Duration::from_millis(100);
-
 /// How one target responds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -38,8 +35,6 @@ pub(crate) struct Targets {
     first: Ipv4Addr,
     pub(crate) port: u16,
     state: Arc<Mutex<BTreeMap<usize, Target>>>,
-    /// The slowest of the server's connections to itself: when it was due, and how long it took.
-    slowest: Arc<Mutex<(Instant, Duration)>>,
 }
 
 #[derive(Default)]
@@ -68,12 +63,10 @@ impl Targets {
             first,
             port: listener.local_addr().expect("it is bound").port(),
             state: Arc::default(),
-            slowest: Arc::new(Mutex::new((Instant::now(), Duration::ZERO))),
         };
         let server = targets.clone();
         std::thread::spawn(move || {
             raise_priority();
-            runtime.spawn(server.clone().measure());
             runtime.block_on(server.accept(listener));
         });
         targets
@@ -111,29 +104,6 @@ impl Targets {
     /// Whether a target has received a request since `from`.
     pub(crate) fn is_checked_since(&self, nth: usize, from: Instant) -> bool {
         self.requests(nth).last().is_some_and(|(at, _)| *at >= from)
-    }
-
-    /// When the server was slowest to respond, and how long it took. Beyond a check's timeout, its
-    /// healthy targets really failed.
-    pub(crate) fn slowest_response(&self) -> (Instant, Duration) {
-        *self.slowest.lock().expect("no panic")
-    }
-
-    /// Times empty connections, which wait in the same queues as the nodes' requests.
-    async fn measure(self) {
-        loop {
-            let due = Instant::now() + SAMPLE;
-            tokio::time::sleep(SAMPLE).await;
-            if let Ok(mut stream) = TcpStream::connect(self.address(0)).await {
-                let _ = stream.shutdown().await;
-                let _ = stream.read(&mut [0]).await;
-            }
-            let took = due.elapsed();
-            let mut slowest = self.slowest.lock().expect("no panic");
-            if took > slowest.1 {
-                *slowest = (due, took);
-            }
-        }
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<usize, Target>> {
@@ -184,9 +154,9 @@ impl Targets {
     }
 }
 
-/// Lets this thread run before all others, if the user may raise priorities. It stands for other
-/// machines, and its targets would really time out if it had to wait for a busy one.
-fn raise_priority() {
+/// Lets this thread run before all others, if the user may raise priorities. The server stands for
+/// other machines, and its targets would really time out if it had to wait for a busy one.
+pub(crate) fn raise_priority() {
     let thread = rustix::thread::gettid();
     // A nice value only counts within the process's scheduling group. The real-time class has no
     // such limit, but some containers refuse it.
