@@ -50,8 +50,8 @@ pub struct NodeRecord {
     pub deaths: Vec<(Time, usize)>,
     /// The route changes that the node logged since its last start, each as the peer and the new transport.
     pub reroutes: Vec<(usize, &'static str)>,
-    /// The transport and the round-trip time to each peer at the end of the run, or with packet loss, at
-    /// most 3 s earlier.
+    /// The transport and the round-trip time to each peer at the end of the run. With packet loss, those
+    /// of a link that depends on TCP may be up to 3 s older.
     pub links: BTreeMap<usize, (&'static str, Option<Duration>)>,
     /// The sinks that `/v1/alerts` showed as failing.
     pub failing_sinks: Series<BTreeSet<usize>>,

@@ -15,6 +15,8 @@ use crate::spans::Spans;
 const JITTER: Duration = Duration::from_millis(240);
 /// How long a node may take to run its overdue checks after a start, a stall or a takeover.
 const CATCH_UP: Duration = Duration::from_secs(4);
+/// How often a node that is cut off may retry a target early within one interval.
+const RETRIES_MAX: usize = 4;
 
 impl Truth<'_> {
     /// Returns a target's scheduled checks, without the probes made for votes. If each zone checks the target
@@ -167,7 +169,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let stalls = truth.during(|it| it == Action::Stall);
     let troubled = truth.united.complement() | &truth.imperfect() | &truth.rough | &stalls;
     let troubled = (troubled | &clocks).recently(takeover) | &edits;
-    let isolated = Vec::from_iter(truth.nodes().map(|it| truth.looks_isolated(it.0)));
+    // A node that reaches only its peers is cut off too, but that excuses no other node.
+    let cut_off = Vec::from_iter(truth.nodes().map(|it| truth.looks_isolated(it.0) | &lost));
     for (target, edition) in truth
         .editions()
         .filter(|it| !it.1.is_job() && truth.env.editions(it.0).count() == 1)
@@ -188,19 +191,17 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
-        // If the interval is over 10 s, a node that is cut off from the network may retry an inconclusive
-        // check early. `repeats` holds the times at which such a retry is allowed.
-        let after = |cut_off: &Spans| match interval > SECOND * 10 {
+        // If the interval is over 10 s, a node that is cut off may retry an inconclusive check early.
+        let may_retry = |cut_off: &Spans| match interval > SECOND * 10 {
             true => cut_off.recently(interval + SECOND * 10),
             false => Spans::default(),
         };
-        let repeats = after(&lost);
-        // A node that reaches only its peers is cut off too, but that excuses no other node.
-        let own_repeats = Vec::from_iter(isolated.iter().map(after));
-        let unsure = healthy.complement() | &troubled | &restarts | &repeats;
+        let unsure = healthy.complement() | &troubled | &restarts | &may_retry(&lost);
+        let may_retry = Vec::from_iter(cut_off.iter().map(may_retry));
         let mut problems = Vec::new();
         for checks in truth.checks(target, edition).into_values() {
             let mut last_by_node = BTreeMap::new();
+            let mut retries: BTreeMap<_, Vec<Time>> = BTreeMap::new();
             for (nth, check) in checks.iter().enumerate() {
                 let record = &truth.record.nodes[usize::from(check.node)];
                 let own = last_by_node.insert(check.node, check.at).filter(|&at| {
@@ -212,9 +213,17 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                         && !edits.meets(at, check.at)
                         // A node that is cut off from some peers may probe both as owner and as voter.
                         && !split.contains(check.at)
-                        && !repeats.contains(check.at)
-                        && !own_repeats[usize::from(check.node)].contains(check.at)
                         && !clocks.recently(SECOND * 2).contains(check.at)
+                        && check.at.since(at) < least
+                });
+                let own = own.filter(|_| {
+                    if !may_retry[usize::from(check.node)].contains(check.at) {
+                        return true;
+                    }
+                    let retries = retries.entry(check.node).or_default();
+                    retries.retain(|at| check.at.since(*at) < interval);
+                    retries.push(check.at);
+                    retries.len() > RETRIES_MAX
                 });
                 let any = nth
                     .checked_sub(1)

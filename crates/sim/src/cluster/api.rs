@@ -321,8 +321,8 @@ impl Cluster {
         self.log(Some(node), target, || format!("{log_event:?}"));
     }
 
-    /// Records the node's working links. Those that do not work now keep their previous record.
-    pub(super) fn read_links(&mut self, node: usize) {
+    /// Records the node's working links whose transport is `wanted`. The others keep their previous record.
+    pub(super) fn read_links(&mut self, node: usize, wanted: fn(&str) -> bool) {
         let Some(process) = &self.machines[node].process else {
             return;
         };
@@ -332,14 +332,14 @@ impl Cluster {
                 .router
                 .as_ref()
                 .and_then(|it| it.link(self.network.address(peer)));
-            record
-                .links
-                .extend(link.map(|it| (peer, (it.route.name(), it.rtt))));
+            let link = link.map(|it| (it.route.name(), it.rtt));
+            let link = link.filter(|(transport, _)| wanted(transport));
+            record.links.extend(link.map(|it| (peer, it)));
         }
     }
 
     pub(super) fn read_final_state(&mut self, node: usize) {
-        self.read_links(node);
+        self.read_links(node, |_| true);
         let Some(process) = &self.machines[node].process else {
             return;
         };

@@ -58,7 +58,7 @@ impl Cluster {
         // A connection counts as broken while TCP retransmits a lost segment, and the run may end just then.
         let is_lossy = env.sites.iter().any(|it| it.loss > 0);
         if is_lossy && env.end().since(self.now) <= Duration::from_secs(3) {
-            self.read_links(node);
+            self.read_links(node, |transport| transport != "udp");
         }
         let next = self.now + Duration::from_secs(1);
         if next < env.effects[effect].until && second < u8::MAX {
