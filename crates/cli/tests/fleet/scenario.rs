@@ -277,7 +277,10 @@ impl Scenario {
         let unlogged: Vec<String> = (0..self.size.targets)
             .filter(|nth| always_fails(*nth))
             .map(|nth| format!("t{nth}"))
-            .filter(|name| !changes.iter().any(|it| it.0 == *name && it.3 == "down"))
+            .filter(|name| {
+                let mut own = changes.iter().filter(|it| it.0 == *name);
+                !own.any(|(_, number, _, to)| *number >= 1 && to == "down")
+            })
             .collect();
         self.report
             .none("failing targets that no log reports", &unlogged);
