@@ -289,12 +289,29 @@ impl Alerts {
 
     /// For each configured sink, whether it is known to have received an outage alert about `id`.
     pub(crate) fn has_outage_by_sink(&self, id: &str) -> impl Iterator<Item = bool> {
-        let is_outage = |it: &DeliveryRecord| it.is_delivered && it.kind == Kind::Outage;
         let sinks = self
             .deliveries
             .values()
             .filter(|it| it.sink.is_some() || it.is_elsewhere);
-        sinks.map(move |it| it.records(id).iter().any(is_outage))
+        sinks.map(move |it| it.has_outage(id))
+    }
+
+    /// Whether one sink has an alert about the gap of `id`, but another sink lacks it, although that sink's
+    /// matchers select the target and its delay has passed.
+    pub(crate) fn is_gap_partly_reported(&self, id: &str, wall: Wall) -> bool {
+        let subject = self.subjects.get(id).filter(|it| it.is_unchecked);
+        let Some((subject, began)) = subject.zip(self.outage_began(id)) else {
+            return false;
+        };
+        let is_due = |sink: &Sink| {
+            let patterns = self.silences.patterns;
+            sink.subscriptions.down
+                && after(began, sink.after) <= wall
+                && (sink.of.iter()).all(|it| it.holds(subject, Kind::Outage, patterns))
+        };
+        let mut all = self.deliveries.values();
+        self.has_outage_by_sink(id).any(|has| has)
+            && all.any(|it| !it.has_outage(id) && it.sink.as_deref().is_some_and(is_due))
     }
 
     /// The start time of the latest outage of `id` that any sink may have been notified of.

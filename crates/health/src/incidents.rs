@@ -292,9 +292,10 @@ impl Incidents {
 
     /// Delays calls to a dead man's switch while outages may be undetected. Called once a second.
     ///
-    /// This applies in two cases. A node that starts without some peers does not know which outages they saw,
+    /// This applies in three cases. A node that starts without some peers does not know which outages they saw,
     /// so it waits while `is_checking` returns true. A node whose uplink has just returned waits until each
-    /// failing target with an unreported gap has a verdict.
+    /// failing target with an unreported gap has a verdict. After a start or a lost uplink, a node also
+    /// waits for the verdicts of those whose gaps were reported to only some sinks.
     pub(crate) fn await_first_verdicts(
         &mut self,
         cx: &mut Context<'_>,
@@ -303,6 +304,7 @@ impl Incidents {
     ) {
         let is_recent = |at| cx.now.since(at) < FIRST_VERDICTS_MAX;
         if verdicts.uplink().restored().is_some_and(is_recent) && self.awaits_verdict(cx, verdicts)
+            || self.owes_verdict(cx, verdicts)
         {
             self.handle(cx, alerts::Input::CatchingUp);
         }

@@ -162,6 +162,12 @@ impl Delivery {
         self.records.get(id).map_or(&[], Vec::as_slice)
     }
 
+    /// Whether the sink is known to have received an outage alert about `id`.
+    pub(super) fn has_outage(&self, id: &str) -> bool {
+        let mut records = self.records(id).iter();
+        records.any(|it| it.is_delivered && it.kind == Kind::Outage)
+    }
+
     pub(super) fn record(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
         records.find(|record| record.key() == alert.record.key())

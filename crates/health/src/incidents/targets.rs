@@ -103,6 +103,22 @@ impl Incidents {
         })
     }
 
+    /// Whether some target is failing but has no verdict yet, and has a gap that only some of its sinks know
+    /// of. The others get no alert about a gap that is over, so they depend on the verdict. Only the first
+    /// verdict after the node's start or the return of its uplink counts.
+    pub(super) fn owes_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
+        let (wall, restored) = (cx.wall(), verdicts.uplink().restored());
+        let resumed = restored.unwrap_or(cx.cluster.began());
+        let own = self.gaps.incidents().take_while(|_| restored.is_some());
+        own.chain(self.pending.keys().copied()).any(|slot| {
+            cx.targets.rows().get(slot).is_some_and(|row| {
+                verdicts.is_failing(cx, slot)
+                    && self.core.is_gap_partly_reported(row.name(), wall)
+                    && cx.now.since(resumed) < row.open().definition.verdict_time() + CONFIRM_MAX
+            })
+        })
+    }
+
     /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>, away: Duration) {
         if away <= OLD {

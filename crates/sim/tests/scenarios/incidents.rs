@@ -66,6 +66,20 @@ fn a_lost_uplink_causes_one_alert_within_three_intervals_and_a_minute() {
 }
 
 #[test]
+fn the_switch_does_not_wait_for_sinks_to_which_no_alert_about_a_gap_is_due() {
+    let run = holds(
+        "end 900s\nsite cloud\nsite office\nnode a count=2 site=cloud zone=cloud\n\
+         node b site=office zone=office\ntarget db count=4 interval=60s fall=5 from=cloud\n\
+         sink mail private=true site=cloud\nsink switch alive=true\n\
+         sink escalation after=1800s\nsink other team=pay\n100s..600s offline cloud\n590s.. error db*",
+    );
+    let calls = run.record.alive_calls.iter().map(|it| it.0.0 / 1_000_000);
+    let next = calls.filter(|at| *at >= 600).min();
+    assert!(matches!(next, Some(..=660)), "{next:?}");
+    assert!(downs(&run).iter().all(|at| *at > 660), "{:?}", downs(&run));
+}
+
+#[test]
 fn the_return_of_an_uplink_during_a_check_causes_no_alert() {
     for (nodes, until) in [(1, 380), (3, 380), (7, 270)] {
         let run = holds(&format!(

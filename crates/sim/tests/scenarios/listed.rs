@@ -2,7 +2,7 @@
 
 use sim::scenario::parse_all;
 
-use crate::script::{KNOWN, has_no_new_failure};
+use crate::script::KNOWN;
 
 /// If this test fails, a bug has been fixed. Move its entry from `known_failures.txt` to `regressions.txt`.
 #[test]
@@ -27,5 +27,8 @@ fn every_known_failure_still_fails() {
 fn scenarios_that_once_failed_still_pass() {
     let scenarios = parse_all(include_str!("../data/regressions.txt")).expect("a valid list");
     assert!(!scenarios.is_empty());
-    scenarios.iter().for_each(has_no_new_failure);
+    // A known failure must not excuse these, or it would hide the return of a similar bug.
+    for scenario in &scenarios {
+        assert_eq!(sim::run(scenario, None).violations, [], "{}", scenario.name);
+    }
 }
