@@ -296,8 +296,8 @@ impl Alerts {
         sinks.map(move |it| it.has_outage(id))
     }
 
-    /// Whether one sink has an alert about the gap of `id`, but another sink lacks it, although that sink's
-    /// matchers select the target and its delay has passed.
+    /// Whether one sink has an alert about the gap of `id`, but another lacks it only because it could not
+    /// be notified in time.
     pub(crate) fn is_gap_partly_reported(&self, id: &str, wall: Wall) -> bool {
         let subject = self.subjects.get(id).filter(|it| it.is_unchecked);
         let Some((subject, began)) = subject.zip(self.outage_began(id)) else {
@@ -306,10 +306,12 @@ impl Alerts {
         let is_due = |sink: &Sink| {
             let patterns = self.silences.patterns;
             sink.subscriptions.down
+                && sink.subscriptions.unknown
                 && after(began, sink.after) <= wall
                 && (sink.of.iter()).all(|it| it.holds(subject, Kind::Outage, patterns))
         };
-        let mut all = self.deliveries.values();
+        let mut all = (self.deliveries.values())
+            .filter(|it| !it.held.contains_key(id) && !it.explained.contains(id));
         self.has_outage_by_sink(id).any(|has| has)
             && all.any(|it| !it.has_outage(id) && it.sink.as_deref().is_some_and(is_due))
     }

@@ -39,6 +39,8 @@ const FIRST_RESULTS: Duration = Duration::from_secs(10);
 /// The longest wait for verdicts after a start or reconnection. Without a limit, the wait might never end:
 /// among many targets, some check is always failing.
 const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
+/// The same limit for targets whose gaps only some sinks know of. It is longer, because an alert is missing.
+const OWED_VERDICTS_MAX: Duration = Duration::from_mins(30);
 
 /// An action that the `incidents` component requests from the rest of the node.
 #[derive(Debug)]
@@ -303,8 +305,10 @@ impl Incidents {
         is_checking: &dyn Fn(&Context<'_>) -> bool,
     ) {
         let is_recent = |at| cx.now.since(at) < FIRST_VERDICTS_MAX;
-        if verdicts.uplink().restored().is_some_and(is_recent) && self.awaits_verdict(cx, verdicts)
-            || self.owes_verdict(cx, verdicts)
+        let restored = verdicts.uplink().restored();
+        let resumed = restored.unwrap_or(cx.cluster.began());
+        if restored.is_some_and(is_recent) && self.awaits_verdict(cx, verdicts)
+            || cx.now.since(resumed) < OWED_VERDICTS_MAX && self.owes_verdict(cx, verdicts)
         {
             self.handle(cx, alerts::Input::CatchingUp);
         }

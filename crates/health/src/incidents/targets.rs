@@ -104,17 +104,13 @@ impl Incidents {
     }
 
     /// Whether some target is failing but has no verdict yet, and has a gap that only some of its sinks know
-    /// of. The others get no alert about a gap that is over, so they depend on the verdict. Only the first
-    /// verdict after the node's start or the return of its uplink counts.
+    /// of. The others get no alert about a gap that is over, so they depend on the verdict.
     pub(super) fn owes_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
-        let (wall, restored) = (cx.wall(), verdicts.uplink().restored());
-        let resumed = restored.unwrap_or(cx.cluster.began());
-        let own = self.gaps.incidents().take_while(|_| restored.is_some());
-        own.chain(self.pending.keys().copied()).any(|slot| {
+        let wall = cx.wall();
+        let mut slots = self.gaps.incidents().chain(self.pending.keys().copied());
+        slots.any(|slot| {
             cx.targets.rows().get(slot).is_some_and(|row| {
-                verdicts.is_failing(cx, slot)
-                    && self.core.is_gap_partly_reported(row.name(), wall)
-                    && cx.now.since(resumed) < row.open().definition.verdict_time() + CONFIRM_MAX
+                verdicts.is_failing(cx, slot) && self.core.is_gap_partly_reported(row.name(), wall)
             })
         })
     }

@@ -76,7 +76,9 @@ fn the_switch_does_not_wait_for_sinks_to_which_no_alert_about_a_gap_is_due() {
     let calls = run.record.alive_calls.iter().map(|it| it.0.0 / 1_000_000);
     let next = calls.filter(|at| *at >= 600).min();
     assert!(matches!(next, Some(..=660)), "{next:?}");
-    assert!(downs(&run).iter().all(|at| *at > 660), "{:?}", downs(&run));
+    // Otherwise the verdicts would have ended a wait.
+    let verdicts = Vec::from_iter(downs(&run).into_iter().filter(|at| *at >= 590));
+    assert!(matches!(verdicts[..], [780.., ..]), "{verdicts:?}");
 }
 
 #[test]

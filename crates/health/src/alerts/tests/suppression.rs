@@ -262,3 +262,38 @@ fn a_clock_that_is_behind_does_not_prolong_a_silence() {
     harness.seconds(2);
     assert_eq!(harness.received(), ["Begins 0 web"]);
 }
+
+#[test]
+fn a_gap_is_partly_reported_only_if_its_alert_is_due_to_a_sink_that_lacks_it() {
+    let is_partly_reported = |change: fn(&mut Sink), is_silenced: bool| {
+        let mut harness = Harness::new();
+        let mut pager = Sink::new("pager");
+        pager.after = Duration::from_mins(2);
+        change(&mut pager);
+        harness.plan.sinks.push(pager);
+        harness.refusing_sink = Some("pager");
+        harness.boot();
+        let since = harness.wall();
+        harness.set_state_with("web", State::Up, |it| {
+            *it = (it.clone()).unchecked((since, since), ("no uplink".into(), None), &[]);
+        });
+        harness.run_minutes(1);
+        assert_eq!(harness.received(), ["Begins 0 web"]);
+        if is_silenced {
+            harness.silence("web", 60, Quieting::Silence);
+        }
+        harness.run_minutes(2);
+        harness.core.is_gap_partly_reported("web", harness.wall())
+    };
+    assert!(is_partly_reported(|_| {}, false));
+    assert!(!is_partly_reported(|_| {}, true));
+    let others: [fn(&mut Sink); 4] = [
+        |it| it.subscriptions.unknown = false,
+        |it| it.subscriptions.down = false,
+        |it| it.after = Duration::from_mins(10),
+        |it| it.of = [Matcher::equal("target", "db")].into(),
+    ];
+    for (nth, change) in others.into_iter().enumerate() {
+        assert!(!is_partly_reported(change, false), "case {nth}");
+    }
+}
