@@ -78,7 +78,7 @@ fn the_switch_does_not_wait_for_sinks_to_which_no_alert_about_a_gap_is_due() {
     assert!(matches!(next, Some(..=660)), "{next:?}");
     // Otherwise the verdicts would have ended a wait.
     let verdicts = Vec::from_iter(downs(&run).into_iter().filter(|at| *at >= 590));
-    assert!(matches!(verdicts[..], [780.., ..]), "{verdicts:?}");
+    assert!(matches!(verdicts.first(), Some(780..)), "{verdicts:?}");
 }
 
 #[test]
