@@ -1,5 +1,7 @@
 //! Stores a server's log, vote and last snapshot in a crash-safe file.
 
+use std::fs;
+use std::ops::Bound::Unbounded;
 use std::ops::RangeBounds;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -7,8 +9,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use openraft::{AnyError, Entry, LogId, Vote};
+use redb::backends::FileBackend;
 use redb::{
-    Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction,
+    Database, DatabaseError, ReadableDatabase, ReadableTable, StorageBackend, TableDefinition,
+    WriteTransaction,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -172,6 +176,7 @@ impl Disk {
 fn create(path: &Path) -> Result<Database, DatabaseError> {
     let until = Instant::now() + Duration::from_secs(10);
     loop {
+        empty_if_unfinished(path)?;
         match Database::builder().set_cache_size(CACHE_BYTES).create(path) {
             Err(DatabaseError::DatabaseAlreadyOpen) if Instant::now() < until => {
                 thread::sleep(Duration::from_millis(20));
@@ -181,6 +186,30 @@ fn create(path: &Path) -> Result<Database, DatabaseError> {
     }
 }
 
+/// Empties an unfinished file. The server then gets a new id, as with an empty directory.
+fn empty_if_unfinished(path: &Path) -> Result<(), DatabaseError> {
+    if is_unfinished(path) {
+        let file = FileBackend::new(fs::File::options().read(true).write(true).open(path)?)?;
+        // Another process may be creating the file, or may have finished since.
+        let is_in_use = matches!(file.try_lock_range(Unbounded, Unbounded), Ok(false));
+        if !is_in_use && is_unfinished(path) {
+            tracing::warn!(event = "log_file_empty", path = %path.display(), "the log file has no data; creating it again");
+            file.set_len(0)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the file's creation was interrupted. redb sizes a new file to about 1 MiB, writes its header page
+/// and only then its magic number, and refuses a file without one.
+fn is_unfinished(path: &Path) -> bool {
+    let is_blank = |bytes: Vec<u8>| {
+        let pages = bytes.get(4_096..);
+        pages.is_some_and(|pages| bytes[0] == 0 && pages.iter().all(|it| *it == 0))
+    };
+    fs::metadata(path).is_ok_and(|it| it.len() <= 2 << 20) && fs::read(path).is_ok_and(is_blank)
+}
+
 /// Runs blocking disk I/O outside the async runtime.
 pub(super) async fn aside<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Failure> + Send + 'static,
@@ -188,4 +217,26 @@ pub(super) async fn aside<T: Send + 'static>(
     let done = tokio::task::spawn_blocking(work).await;
     let done = done.unwrap_or_else(|error| Err(error.into()));
     done.map_err(|error| AnyError::error(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_creation_is_repeated_but_a_damaged_log_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
+        let id = Disk::open(&path).unwrap().1;
+        let mut bytes = fs::read(&path).unwrap();
+        bytes[..9].fill(0);
+        fs::write(&path, &bytes).unwrap();
+        assert!(Disk::open(&path).is_err());
+        assert!(fs::read(&path).unwrap() == bytes);
+
+        bytes.truncate(4_096);
+        bytes.resize(1_056_768, 0);
+        fs::write(&path, &bytes).unwrap();
+        assert_ne!(Disk::open(&path).unwrap().1, id);
+    }
 }

@@ -189,6 +189,7 @@ impl Store {
     }
 
     fn open(&self) -> Result<Database, redb::Error> {
+        loss::empty_if_unfinished(&self.path)?;
         self.open_at(&self.path)
     }
 
