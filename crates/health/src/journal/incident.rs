@@ -164,6 +164,8 @@ struct Run {
     numbers: (u32, u32),
     /// The start according to the latest entry. All entries with that start belong to the same incident.
     outage: Wall,
+    /// The start and the number of the latest entry, if that is an end.
+    end: Option<(Wall, u32)>,
 }
 
 impl Run {
@@ -184,6 +186,7 @@ impl Run {
             incident,
             numbers,
             outage: entry.outage,
+            end: None,
         }
     }
 
@@ -200,13 +203,16 @@ impl Run {
 
     fn add(&mut self, entry: Entry) {
         let (incident, is_last) = (&mut self.incident, entry.number >= self.numbers.1);
+        // A node that was cut off may record the same end long after another node has. The first one counts.
+        let end = matches!(entry.fact, Fact::Ended(..)).then_some((entry.outage, entry.number));
+        let is_repeated = std::mem::replace(&mut self.end, end) == end;
         (self.numbers.1, self.outage) = (self.numbers.1.max(entry.number), entry.outage);
         match entry.fact {
             Fact::Failing(seen) => {
                 incident.ended.take_if(|_| is_last);
                 incident.observe(entry.at, seen);
             }
-            Fact::Ended(state, reason) if is_last => {
+            Fact::Ended(state, reason) if is_last && !is_repeated => {
                 if incident.observations.is_empty() {
                     let detail = Some("the cause was not recorded".into());
                     incident.observe(

@@ -134,6 +134,16 @@ fn an_outage_that_both_sides_of_a_partition_recorded_is_one_incident() {
 }
 
 #[test]
+fn a_recovery_that_a_returning_node_records_again_does_not_extend_the_incident() {
+    let entries = [
+        numbered(2, failing("a", 100, 100, "x")),
+        numbered(3, recovered("a", 100, 900)),
+        numbered(3, recovered("a", 100, 200)),
+    ];
+    assert_eq!(spans(&entries), [(100, 200, Ending::Recovered)]);
+}
+
+#[test]
 fn an_end_from_a_wrong_clock_ends_its_own_incident_and_no_other() {
     for (end, shown) in [(50, 100), (9_000, 9_000)] {
         let entries = [
