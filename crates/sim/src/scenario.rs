@@ -166,6 +166,17 @@ pub struct Node {
     pub alias_of: String,
 }
 
+impl Node {
+    pub(crate) fn shortest_commit(&self) -> Duration {
+        self.disk / 4
+    }
+
+    /// Latencies are spread evenly around the mean.
+    pub(crate) fn longest_commit(&self) -> Duration {
+        self.shortest_commit() + self.disk * 3 / 2
+    }
+}
+
 impl Default for Node {
     fn default() -> Self {
         Self {

@@ -6,13 +6,15 @@ use base::{Duration, Time};
 use super::truth::{AMPLIFICATION, SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::{Status, Write};
-use crate::scenario::{Action, Target};
+use crate::scenario::{Action, Node, Target};
 use crate::spans::{NEVER, Series, Spans};
 
 /// The time from the end of the last fault until all nodes must agree.
 pub(crate) const CONVERGENCE: Duration = Duration::from_secs(5);
 /// The time that a change takes to reach all nodes.
 const SPREAD: Duration = Duration::from_millis(1_500);
+/// The largest backlog that nodes push to each other (docs/internals/store.md).
+const PUSH_BACKLOG_BYTES: u64 = 32 << 10;
 /// The time that a config takes to be in effect on all nodes.
 const ROLLOUT: Duration = Duration::from_secs(20);
 /// Nodes that start within this time from the beginning of the run are the cluster's founding members.
@@ -297,9 +299,11 @@ pub(super) fn calm(truth: &Truth<'_>) -> (Spans, Duration) {
     let reconnection = truth.detection_times()[0] - SECOND * 6;
     let calm = calm.held(CONVERGENCE + reconnection + truth.distance() * 20);
     // A node shows a change only once the change is on disk. Allow time for two disk commits: one that is
-    // already in progress, and the one that saves the change.
-    let disks = truth.env.scenario.nodes.iter().map(|it| it.disk);
-    let commits = disks.max().unwrap_or_default() * 2;
+    // already in progress, and the one that saves the change. A backlog that is too large to push takes a
+    // third, because a node requests no exchange until the previous large one is on disk.
+    let disks = truth.env.scenario.nodes.iter().map(Node::longest_commit);
+    let count = 2 + u32::from(truth.config_bytes() > PUSH_BACKLOG_BYTES);
+    let commits = disks.max().unwrap_or_default() * count;
     let spread =
         SPREAD + truth.env.poll_period() + truth.transfer_time() + truth.distance() * 8 + commits;
     (calm, spread)

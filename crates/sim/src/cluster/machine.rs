@@ -257,10 +257,11 @@ impl Cluster {
     /// Submits a batch of writes to the disk. The disk writes the records of one batch at a time. Each batch
     /// then waits for its commit, and these waits may overlap.
     pub(super) fn commit(&mut self, node: usize, batch: Batch, writes: Vec<health::Write>) {
-        let (now, mean) = (self.now, self.env.nodes[node].0.disk);
+        let (now, declared) = (self.now, &self.env.nodes[node].0);
+        let (shortest, longest) = (declared.shortest_commit(), declared.longest_commit());
         let slow = self.env.active(Action::SlowDisk, node, now);
         let slowness: Duration = slow.map(|it| it.step.delay).sum();
-        let commit = mean / 4 + self.up_to(mean * 3 / 2) + slowness;
+        let commit = shortest + self.up_to(longest - shortest) + slowness;
         let is_full = self.env.is(Action::FullDisk, node, now);
         let commits = &mut self.process(node).commits;
         commits.last = batch;
