@@ -74,6 +74,8 @@ pub type Violation = (Invariant, String);
 
 /// The tolerance for rounding and for a handover that overlaps a checkpoint, in milliseconds.
 const SLACK: u64 = 2_000;
+/// The tolerance for a week, whose rounding alone can exceed `SLACK` (docs/internals/history.md).
+const WEEK_SLACK: u64 = 3_100;
 
 struct Run {
     cluster: Cluster,
@@ -315,6 +317,10 @@ impl Run {
         });
         let periods = self.cluster.read(reader, target, peers, &slices);
         for (ring, first, last) in slices {
+            let slack = match ring {
+                Ring::Minutes | Ring::Hours | Ring::Days => SLACK,
+                Ring::Weeks => WEEK_SLACK,
+            };
             for period in (first..=last).filter(|period| ring.start(period + 1) <= limit) {
                 let (from, until) = (ring.start(period), ring.start(period + 1));
                 let parts = self.cluster.truth[target]
@@ -328,7 +334,7 @@ impl Run {
                 let excused: u64 = self.excused.iter().map(overlap).sum();
                 let cell = periods.get(&(ring, period)).copied().unwrap_or_default();
                 let (seen, shown) = (cell.seen_ms(), u64::from(cell.down_ms));
-                let (missing, extra) = (excused + SLACK, misdated + SLACK);
+                let (missing, extra) = (excused + slack, misdated + slack);
                 // History that is dated before the first result makes the time up to that result a gap.
                 let ends_gap = (from..until).contains(&self.began)
                     && self.misdated.iter().any(|(at, _)| *at < self.began);
