@@ -59,6 +59,14 @@ fn every_invariant_holds_for_odd_seeds() {
 }
 
 #[test]
+fn work_that_ended_before_an_eviction_is_not_shown_as_served_after_the_member_rejoins() {
+    let seed = 17_986_729_662_756;
+    if let Some(violation) = run(&Scenario::generate(seed), 0).violation {
+        panic!("{}", describe(seed, &violation));
+    }
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in 0..20 {
         let trace = |seed| run(&Scenario::generate(seed), 200).trace;

@@ -190,6 +190,8 @@ impl Member {
         if std::mem::take(&mut self.work.all_dirty) {
             self.mark_own_dirty();
             let known = self.work.runs.keys().chain(self.work.pending.keys());
+            // After an eviction, the view no longer shows the resources whose work had just ended here.
+            let known = known.chain(self.work.started.keys());
             self.work.dirty.extend(known.cloned());
         }
         for name in std::mem::take(&mut self.work.dirty) {
