@@ -22,7 +22,7 @@ use hosts::Hosts;
 pub(crate) use location::Location;
 pub(crate) use model::{Connection, Scope};
 pub(crate) use witnesses::{Avoided, Witness};
-use witnesses::{Rank, Tests, Witnesses};
+use witnesses::{Rank, SETTLE, Tests, Witnesses};
 
 /// After the uplink returns, timeouts count only for checks that start at least this much later.
 const STEADY: Duration = Duration::from_secs(2);
@@ -243,6 +243,11 @@ impl Uplink {
     /// When the path to public targets last began to work again; `None` while it is lost.
     pub(crate) fn restored(&self) -> Option<Time> {
         self.public().restored.filter(|_| !self.is_lost())
+    }
+
+    /// The latest time at which notifications resume after the path was [restored](Self::restored).
+    pub(crate) fn sends_from(&self) -> Option<Time> {
+        self.restored().map(|at| at + SETTLE)
     }
 
     /// Returns the time after an outage of the path to public targets from which timeouts count again. A

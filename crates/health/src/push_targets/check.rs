@@ -59,10 +59,7 @@ impl PushTargets {
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
-            // If a successful run follows a failed run, voters on older releases see only the success and
-            // vote that the target is up. After two lost votes, stop reporting the failed run.
-            let is_outvoted = verdicts.times_outvoted(slot) > 1;
-            self.settle_failure(cx, &name, status.is_outage(), has_sinks, is_outvoted);
+            self.settle_failure(cx, verdicts, (slot, &name), status.is_outage(), has_sinks);
         }
         let proof = match writes && !status.is_outage() {
             true => self.prove_reachable(cx, verdicts, slot, &name, push),
@@ -263,22 +260,27 @@ impl PushTargets {
     fn settle_failure(
         &mut self,
         cx: &mut Context<'_>,
-        name: &Arc<str>,
+        verdicts: &Verdicts,
+        (slot, name): (Slot, &Arc<str>),
         is_outage: bool,
         has_sinks: bool,
-        is_outvoted: bool,
     ) {
         let Some(job) = self.jobs.get_mut(name) else {
             return;
         };
         job.down_since = is_outage.then(|| job.down_since.unwrap_or(cx.now));
         job.is_notified &= is_outage;
-        let hold = match (has_sinks, job.is_notified) {
-            (false, _) => Duration::ZERO,
-            (true, true) => HOLD_MIN,
-            (true, false) => HOLD_MAX,
+        // No alert is sent right after a reconnection, so that time does not count towards `HOLD_MAX`.
+        let sends_from = verdicts.uplink().sends_from().unwrap_or(Time::ZERO);
+        let shown_at = |since: Time| match (has_sinks, job.is_notified) {
+            (false, _) => since,
+            (true, true) => since + HOLD_MIN,
+            (true, false) => since.max(sends_from) + HOLD_MAX,
         };
-        let is_shown = job.down_since.is_some_and(|at| cx.now.since(at) >= hold);
+        let is_shown = job.down_since.is_some_and(|at| shown_at(at) <= cx.now);
+        // If a successful run follows a failed run, voters on older releases see only the success and vote
+        // that the target is up. After two lost votes, stop reporting the failed run.
+        let is_outvoted = verdicts.times_outvoted(slot) > 1;
         if job.record.pending_failure().is_some() && (is_shown || is_outvoted) {
             job.record.settle_failure();
             self.store_job(cx, name);

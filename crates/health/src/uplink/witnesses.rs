@@ -23,7 +23,7 @@ const PROBATION: u8 = 2;
 /// After an outage of at least this length ends, a server gets no notifications for [`SETTLE`].
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
 /// The time that a reconnected node needs to find its peers and to check its targets again.
-const SETTLE: Duration = Duration::from_secs(20);
+pub(super) const SETTLE: Duration = Duration::from_secs(20);
 /// If the uplink fails again during the [`SETTLE`] wait, the next wait is halved, down to this minimum.
 const SETTLE_MIN: Duration = Duration::from_secs(5);
 /// A failed test adds this to the score in `Tests::losses`, and a slow test subtracts 1. The score grows on a

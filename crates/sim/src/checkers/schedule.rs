@@ -156,9 +156,12 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
     let longer = lost.extended_by(&truth.disturbed);
+    // A site may return while another is still away, which `lost` does not show.
+    let outages = truth.env.effects_of(&[Action::Offline, Action::Blackout]);
     let returns = lost
         .iter()
         .chain(longer.iter())
+        .chain(outages.map(|it| (it.from, it.until)))
         .map(|it| (it.0.max(it.1 - SECOND * 60), it.1));
     let yields = returns
         .map(|it| (it.0 + SECOND * 60, it.1 + SECOND * 85))
