@@ -53,6 +53,8 @@ pub(crate) struct PushTargets {
     /// The jobs that were loaded at startup. Once the node is ready, it extends the deadlines of those jobs
     /// whose heartbeats may have been lost while the node was down.
     restored: Vec<Arc<str>>,
+    /// The node started from a backup, which lacks the heartbeats that arrived after it was made.
+    is_from_backup: bool,
     /// Since when each living member has been reachable, by the hash of its name.
     reachable: BTreeMap<u64, Time>,
     /// Until this time, a heartbeat record that arrives from a peer may have been written long ago.

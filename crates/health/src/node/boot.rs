@@ -134,6 +134,7 @@ impl Node {
         }
         if is_from_backup {
             self.alert(alerts::Input::Restored);
+            self.push_targets.started_from_backup();
         }
     }
 

@@ -93,6 +93,10 @@ impl PushTargets {
         }
     }
 
+    pub(crate) const fn started_from_backup(&mut self) {
+        self.is_from_backup = true;
+    }
+
     /// Extends the deadlines that passed while this node was down, once it has caught up with its peers.
     pub(crate) fn allow_for_restart(&mut self, cx: &mut Context<'_>) {
         if cx.is_booting || !cx.cluster.is_ready() {
@@ -160,7 +164,9 @@ impl PushTargets {
             false => reports_here && (is_alone || job.record.last.is_some()),
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
-        if may_be_lost && !is_planted && job.extend(&push, now, is_restart) {
+        // A backup may show an extension as used up, although the job reported in time afterwards.
+        let is_limited = is_restart && !self.is_from_backup;
+        if may_be_lost && !is_planted && job.extend(&push, now, is_limited) {
             self.store_job(cx, name);
         }
     }

@@ -245,6 +245,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 };
                 for (alertname, action) in WARNINGS.into_iter().filter(applies) {
                     let warned = truth.spans(action, target) & &sees(Verdict::Up) & &sends;
+                    // A warning needs results, and a node without file descriptors gets too few.
+                    let warned = warned - &truth.spans(Action::NoDescriptors, node);
                     due.push(("a warning", warned.held(limit) - &of(alertname)));
                 }
                 let first = due
