@@ -105,7 +105,7 @@ impl Incidents {
 
     /// Whether some target is failing but has no verdict yet, and has a gap that only some of its sinks know
     /// of. The others get no alert about a gap that is over, so they depend on the verdict.
-    pub(super) fn owes_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
+    pub(super) fn owes_verdict(&mut self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
         let wall = cx.wall();
         let mut slots = self.gaps.incidents().chain(self.pending.keys().copied());
         slots.any(|slot| {

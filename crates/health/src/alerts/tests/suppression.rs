@@ -5,6 +5,20 @@ use std::cell::Cell;
 use super::*;
 
 impl Harness {
+    /// A node that knows the same targets and records, while another node sends to `oncall` and `pager`.
+    fn into_peer(self) -> Self {
+        let mut peer = Self::new();
+        (peer.now, peer.plan, peer.entries) = (self.now, self.plan, self.entries);
+        peer.boot();
+        let sender = Able::new(0, ["oncall", "pager"].into_iter());
+        peer.handle(Input::Members(vec![(Member::new("b"), sender)]));
+        for (id, subject) in self.subjects {
+            peer.handle(Input::Subject(id, Some(subject)));
+        }
+        peer.seconds(1);
+        peer
+    }
+
     fn down_behind(&mut self, name: &str, parent: &str) {
         self.set_state_with(name, State::Down, |s| s.depends_on = [parent.into()].into());
     }
@@ -283,7 +297,13 @@ fn a_gap_is_partly_reported_only_if_its_alert_is_due_to_a_sink_that_lacks_it() {
             harness.silence("web", 60, Quieting::Silence);
         }
         harness.run_minutes(2);
-        harness.core.is_gap_partly_reported("web", harness.wall())
+        let on_sender = harness.core.is_gap_partly_reported("web", harness.wall());
+        let mut peer = harness.into_peer();
+        assert_eq!(
+            peer.core.is_gap_partly_reported("web", peer.wall()),
+            on_sender
+        );
+        on_sender
     };
     assert!(is_partly_reported(|_| {}, false));
     assert!(!is_partly_reported(|_| {}, true));
@@ -296,4 +316,24 @@ fn a_gap_is_partly_reported_only_if_its_alert_is_due_to_a_sink_that_lacks_it() {
     for (nth, change) in others.into_iter().enumerate() {
         assert!(!is_partly_reported(change, false), "case {nth}");
     }
+}
+
+#[test]
+fn a_gap_is_not_partly_reported_if_the_other_sink_has_an_alert_about_a_dependency() {
+    let mut harness = Harness::new();
+    let mut pager = Sink::new("pager");
+    pager.of = [Matcher::equal("target", "web")].into();
+    harness.plan.sinks.push(pager);
+    harness.boot();
+    harness.set_state("db", State::Down);
+    harness.down_behind("app", "db");
+    let since = harness.wall();
+    harness.set_state_with("web", State::Up, |it| {
+        *it = (it.clone()).unchecked((since, since), ("no uplink".into(), None), &[]);
+        it.depends_on = ["app".into()].into();
+    });
+    harness.run_minutes(2);
+    assert_eq!(harness.received(), ["Begins 0 db", "Begins 0 web"]);
+    let mut peer = harness.into_peer();
+    assert!(!peer.core.is_gap_partly_reported("web", peer.wall()));
 }
