@@ -221,7 +221,10 @@ impl Job {
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
         // A job that has never reported may run at any time, including while this node was down.
         let is_new = self.record.last.is_none() && self.overdue(push, now) < push.every;
-        let may_renew = !is_restart || is_new || self.is_awaited_run_due(push, now);
+        // A restart early in a run loses no heartbeat, but a run may be somewhat faster than the last.
+        let soonest = || now.calendar.delay_of(push, self.arrival(now)) * 3 / 4;
+        let awaited = self.since_awaited_run(push, now);
+        let may_renew = !is_restart || is_new || awaited.is_some_and(|since| since >= soonest());
         let renews = may_renew && self.overdue(push, now) < EXTENSION_MAX;
         if !is_due || self.record.is_missed || !(extension.is_zero() || renews) {
             return false;
@@ -231,15 +234,22 @@ impl Job {
         // To limit writes, renew the extension only if that adds more than half of the grace period.
         let is_needed = extension + push.grace.min(wait) / 2 < age + wait;
         if is_needed {
-            self.record.extension = age + wait;
+            (self.record.extension, self.record.is_extension_used) = (age + wait, false);
         }
         is_needed
     }
 
-    /// Whether `extend` moved the deadline to a later run of the job, and that run is now due. Returns false
-    /// once an owner of the target has recorded that it was running when the run was due
-    /// (`is_extension_used`).
-    pub(crate) fn is_awaited_run_due(&self, push: &Push, now: Now) -> bool {
+    /// Whether the run that an extended deadline waits for should have reported by now. A scheduled job
+    /// reports when its run ends, so it gets the time that its last run took.
+    pub(crate) fn is_awaited_heartbeat_due(&self, push: &Push, now: Now) -> bool {
+        self.since_awaited_run(push, now)
+            .is_some_and(|since| since >= now.calendar.delay_of(push, self.arrival(now)))
+    }
+
+    /// If `extend` moved the deadline to a later run of the job, returns how long that run has been due.
+    /// Returns `None` before then, and once an owner of the target has recorded that it was running when the
+    /// run's heartbeat was due (`is_extension_used`).
+    fn since_awaited_run(&self, push: &Push, now: Now) -> Option<Duration> {
         let extension = self.record.extension;
         let is_open = !extension.is_zero() && !self.record.is_extension_used;
         // Round the run's due time down to a whole number of periods after the last heartbeat. If the due
@@ -249,7 +259,8 @@ impl Job {
         let offset = latest.checked_rem(push.every.as_millis()).unwrap_or(0);
         // With a cron schedule, the extended deadline is already aligned to a scheduled run.
         let offset = if push.schedule.is_some() { 0 } else { offset };
-        is_open && self.age(now).as_millis() >= latest - offset
+        let due = Duration::from_millis(u64::try_from(latest - offset).ok()?);
+        self.age(now).checked_sub(due).filter(|_| is_open)
     }
 
     /// Checks whether the job has failed or is late. Returns the result and its detail text.

@@ -39,7 +39,7 @@ pub(crate) struct Record {
     /// was due while no node could receive it.
     pub(crate) extension: Duration,
     /// `extension` moves the deadline to a later run of the job. This flag is set if an owner of the target
-    /// was running when that run was due.
+    /// was running when that run's heartbeat was due. A later extension clears it.
     pub(crate) is_extension_used: bool,
     /// The latest failed run. A later successful run does not clear it, so the failure can cause an outage.
     pub(crate) failure: Option<Failure>,
@@ -144,8 +144,9 @@ impl Record {
         if other.rank() == self.rank() {
             self.is_missed |= other.is_missed;
             self.is_late |= other.is_late;
-            self.is_extension_used |= other.is_extension_used;
-            self.extension = self.extension.max(other.extension);
+            // The flag describes one extension, so it does not carry over to a later one.
+            let extension = |it: &Self| (it.extension, it.is_extension_used);
+            (self.extension, self.is_extension_used) = extension(&self).max(extension(&other));
             other.stamps.iter().for_each(|at| self.add_stamp(*at));
         }
         self.failure = self.failure.max(other.failure);
@@ -301,6 +302,18 @@ mod tests {
         let (early, late) = (Record::expecting(Wall(800)), Record::expecting(Wall(900)));
         assert_eq!(merged(&late, &new), new);
         assert_eq!(merged(&late, &early), early);
+    }
+
+    #[test]
+    fn a_used_extension_does_not_use_up_a_later_one() {
+        let extended = |seconds, is_extension_used| Record {
+            extension: Duration::from_secs(seconds),
+            is_extension_used,
+            ..Record::after(None, run(true), Wall(1))
+        };
+        let (used, later) = (extended(5, true), extended(9, false));
+        assert_eq!(merged(&used, &later), later);
+        assert_eq!(merged(&used, &extended(5, false)), used);
     }
 
     #[test]

@@ -133,7 +133,7 @@ impl PushTargets {
             return outcome;
         } else if result == CheckResult::Passed && writes && is_listening && !is_extended {
             self.note_lateness(cx, slot, &name, push, proof);
-        } else if writes && job.is_awaited_run_due(push, now) {
+        } else if writes && job.is_awaited_heartbeat_due(push, now) {
             job.record.is_extension_used = true;
             self.store_job(cx, &name);
         }

@@ -2,7 +2,7 @@
 
 use health::State;
 
-use crate::script::{Script, received};
+use crate::script::{Script, received, simulate};
 
 /// A script with the targets `job` and `other`. A second version of `job` (`edition=1`) is paused.
 fn script(nodes: u32, every: u64) -> Script {
@@ -182,6 +182,20 @@ fn a_silent_job_goes_down_although_the_node_restarts_whenever_a_heartbeat_is_due
         script.wait(1);
     }
     expect(&mut script, 10, State::Down);
+}
+
+#[test]
+fn a_silent_scheduled_job_is_notified_although_its_node_restarts_early_in_every_run() {
+    let run = simulate(
+        "end 200s
+        node n1
+        target job cron=true every=60s interval=1s
+        sink hook
+        45s.. drop job
+        100.3s..100.5s kill n1
+        160.3s..160.5s kill n1",
+    );
+    assert!(received(&run.record, "job").any(|it| it.state == sim::State::Down));
 }
 
 #[test]
