@@ -191,8 +191,12 @@ impl PushTargets {
         let left = left.filter(|name| cx.cluster.living(name).is_none());
         let missing = missing.map(|name| (name, false));
         let missing: BTreeMap<_, _> = left.map(|name| (name, true)).chain(missing).collect();
+        // Every peer is missing when a node starts, which is no sign of a lossy link.
+        let is_starting = now.since(cx.cluster.began()) < STALL;
         self.missing.retain(|_, it| {
-            let span = if it.has_relapsed && !it.has_left {
+            let span = if is_starting {
+                Duration::ZERO
+            } else if it.has_relapsed && !it.has_left {
                 UNSTEADY_FOR
             } else {
                 REJOIN
