@@ -484,8 +484,12 @@ impl Node {
     /// Whether some node has yielded this target, and no node is known to have checked it recently.
     pub(crate) fn is_passed_around(&self, row: &Row) -> bool {
         let is_stale = || {
-            let covered = self.shared.staging.owned(row.slot).carried.get();
-            covered.is_some_and(|at| self.view().is_stale(row, Some(at.age(self.shared.now))))
+            let owned = self.shared.staging.owned(row.slot);
+            match owned.carried.get() {
+                Some(at) => self.view().is_stale(row, Some(at.age(self.shared.now))),
+                // After a restart, the last check's time is unknown, so wait until every node has tried.
+                None => owned.is_fallback,
+            }
         };
         self.is_yielded(row) && is_stale()
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use base::{Duration, Slot, Time, Wall};
 
 use super::cell_store::Location;
-use super::{Cell, History, LastRun, Record, Ring, Terms};
+use super::{Cell, History, LastRun, NOTES_LAG, Record, Ring, Terms};
 
 /// How long to wait before a gap is stored, so that peers can send their history and this node can take over
 /// its targets.
@@ -50,6 +50,8 @@ pub(super) struct Gaps {
     /// The start and end of the last time that this node was stopped or asleep. Kept until `settled_at`.
     absence: Option<(Wall, Wall)>,
     settled_at: Time,
+    /// When to search all targets for the gaps that a sleep has caused. Results that were queued come first.
+    search_at: Option<Time>,
     /// When this node or a peer last returned from an absence. A peer's history can fill only a gap that
     /// began before this time.
     returned_at: Wall,
@@ -67,6 +69,7 @@ impl Gaps {
             elsewhere: BTreeMap::new(),
             absence: Some((stopped, now)),
             settled_at: Time::ZERO + SETTLE,
+            search_at: None,
             returned_at: now,
             began_alone: None,
             is_new: stopped == Wall::default(),
@@ -156,6 +159,11 @@ impl History {
             (gaps.absence, gaps.returned_at) = (Some((from, wall)), wall);
             gaps.elsewhere.clear();
             gaps.unsettle(self.now);
+            gaps.search_at = Some(self.now + Duration::from_millis(NOTES_LAG.unsigned_abs()));
+        } else if gaps.search_at.take_if(|at| *at <= self.now).is_some() {
+            for slot in (0..).map(Slot).take(self.accumulators.len()) {
+                self.find_gap(slot, Wall(wall.0 - NOTES_LAG));
+            }
         } else if self.now >= gaps.settled_at {
             gaps.absence = None;
         }
@@ -196,7 +204,7 @@ impl History {
     /// Whether a target has a gap that is not stored yet, which queries must still report.
     pub(super) fn has_pending_gap(&mut self, name: u64) -> bool {
         if let Some(slot) = self.by_name.get(&name) {
-            self.find_gap(*slot, Wall(self.wall.0 - super::NOTES_LAG));
+            self.find_gap(*slot, Wall(self.wall.0 - NOTES_LAG));
         }
         self.gaps.pending.contains_key(&name)
     }
@@ -239,6 +247,7 @@ impl History {
         let is_long = |(from, until): (Wall, Wall)| until.0 - from.0 > TAKEOVER;
         self.gaps.absence.is_some_and(is_long)
             && (!self.gaps.pending.is_empty()
+                || self.gaps.search_at.is_some()
                 || !self.replication.layout.is_joined
                 || self.by_name.is_empty())
     }
