@@ -189,6 +189,9 @@ impl Scheduler {
             self.unschedule(slot, &row.scheduled());
         }
         cx.active.deactivate(slot);
+        // The next target in this slot must not inherit the time of this target's last check.
+        let owned = Owned::default();
+        self.effects.push_back(Effect::Owners(slot, owned));
     }
 
     /// Stops starting checks, and saves and sends the changed streaks without the usual delay.
