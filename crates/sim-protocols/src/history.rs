@@ -303,6 +303,11 @@ impl Run {
         Ok(())
     }
 
+    fn has_misdated_time(&self, period: u32) -> bool {
+        let (from, until) = (Ring::Minutes.start(period), Ring::Minutes.start(period + 1));
+        self.misdated.iter().any(|(a, b)| *a < until && from < *b)
+    }
+
     /// Compares every period of every ring that ends by `limit` with the truth.
     fn compare(
         &mut self,
@@ -325,6 +330,9 @@ impl Run {
                 let (from, until) = (ring.start(period), ring.start(period + 1));
                 let parts = self.cluster.truth[target]
                     .range(Ring::Minutes.period_at(from)..Ring::Minutes.period_at(until));
+                // A period that also holds misdated time is scaled down to its length, by at most half.
+                let overfull = parts.clone().filter(|it| self.has_misdated_time(*it.0));
+                let scaled: u64 = overfull.map(|(_, part)| part.1 / 2).sum();
                 let (up, down) =
                     parts.fold((0, 0), |(up, down), (_, part)| (up + part.0, down + part.1));
                 let overlap = |(a, b): &(Wall, Wall)| {
@@ -340,7 +348,9 @@ impl Run {
                     && self.misdated.iter().any(|(at, _)| *at < self.began);
                 let violated = if down > missing && shown == 0 {
                     Invariant::OutageShown
-                } else if seen + missing < up + down || shown + missing < down {
+                } else if seen + missing < up + down
+                    || shown + missing + scaled.min(misdated) < down
+                {
                     Invariant::NothingLost
                 } else if seen > up + down + extra || shown > down + extra {
                     Invariant::NothingCountedTwice

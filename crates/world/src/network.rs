@@ -138,6 +138,12 @@ impl Network {
         };
     }
 
+    /// Returns the settings of one direction.
+    #[must_use]
+    pub fn link(&self, from: Host, to: Host) -> &Link {
+        self.links.get(&(from, to)).unwrap_or(&self.default)
+    }
+
     /// Drops all further traffic from `from` to `to`. The other direction is not affected.
     pub fn cut(&mut self, from: Host, to: Host) {
         self.cut.insert((from, to));
@@ -181,7 +187,7 @@ impl Network {
         if !self.is_open(from, to) {
             return Vec::new();
         }
-        let link = self.links.get(&(from, to)).unwrap_or(&self.default).clone();
+        let link = self.link(from, to).clone();
         let Some(leaves) = self.enqueue(now, from, to, way, &link, bytes.len() as u64) else {
             return Vec::new();
         };

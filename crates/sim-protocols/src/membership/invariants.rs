@@ -29,8 +29,8 @@ pub enum Invariant {
     /// left gracefully is listed as left, not as dead.
     NoFalseDeath,
     /// No node accuses running members more than a few times a minute. A node with bad reception
-    /// lowers its own health score first. It may accuse members to which it has no path, as long as
-    /// it has one to another.
+    /// lowers its own health score first. It may accuse members to which it has no path or only a
+    /// lossy relay, as long as it has a path to another.
     FewFalseAccusations,
     /// No node that can reach the others lists a dead process as alive for long.
     DeathIsNoticed,
@@ -242,12 +242,18 @@ impl Checker {
         self.one_name(host, member);
     }
 
-    /// Whether `from` has a two-way link, but neither a link nor a relay to `to`.
+    /// Whether `from` has a two-way link, but neither a link to `to` nor a reliable relay.
     fn has_no_path(&self, network: &Network, from: Host, to: Host) -> bool {
         let is_linked = |a, b| a == b || network.is_open(a, b) && network.is_open(b, a);
         let others = self.tables.keys().copied().filter(|it| *it != from);
         let linked = Vec::from_iter(others.filter(|it| is_linked(from, *it)));
-        !linked.is_empty() && !linked.iter().any(|it| is_linked(*it, to))
+        // If three of a relay's four hops each lose over 10%, more than a quarter of the probes fail.
+        let relays = |it| {
+            let hops = [(from, it), (it, to), (to, it), (it, from)].into_iter();
+            let lossy = hops.filter(|&(a, b)| network.link(a, b).loss > 100);
+            is_linked(it, to) && (linked.len() > 1 || lossy.count() < 3)
+        };
+        !linked.is_empty() && !linked.iter().any(|&it| it == to || relays(it))
     }
 
     fn accused(&mut self, network: &Network, host: Host, whom: NodeId, by: NodeId) {

@@ -17,6 +17,11 @@ fn nodes_join_a_standalone_node_whose_clock_was_a_day_behind() {
 }
 
 #[test]
+fn a_node_is_replaced_in_a_period_that_its_fast_clock_had_already_filled() {
+    run(17_986_815_063_195, 1, &Fault::ALL, 12, None).unwrap();
+}
+
+#[test]
 fn every_resolution_of_the_history_is_correct_after_more_than_a_year() {
     for seed in world::fewer_seeds(1, 100).take(200) {
         run(

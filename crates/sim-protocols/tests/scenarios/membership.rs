@@ -52,6 +52,13 @@ fn a_node_may_accuse_members_to_which_it_has_no_path() {
     invariants_hold(seed..seed + 1, Scenario::generate);
 }
 
+/// After a one-way cut, the only path to a member is a relay with three hops that each lose over 10%.
+#[test]
+fn a_node_may_accuse_a_member_that_it_reaches_only_through_a_lossy_relay() {
+    let seed = 17_986_815_064_505;
+    invariants_hold(seed..seed + 1, Scenario::generate);
+}
+
 #[test]
 fn no_reachable_member_is_declared_dead_under_packet_loss() {
     invariants_hold(world::fewer_seeds(CI_SEEDS, 2), Scenario::lossy);

@@ -264,9 +264,14 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let about = (Some(node), Some(target));
                 violations.add(Invariant::NoSilence, at, about, message);
             }
-            // The caller cannot know which outages and sinks exist beyond a partition.
+            // The caller cannot know which outages and sinks exist beyond a partition, nor in the moment
+            // when it heals.
             let is_dishonest = |&&(at, caller): &&(Time, usize)| {
-                let joined = |node| truth.when(None, |it, _| it.side(caller).any(|it| it == node));
+                let joined = |node: usize| {
+                    let connected = truth.connected(caller, node);
+                    let apart = (truth.runs[caller].clone() & &truth.runs[node]) - &connected;
+                    connected - &apart.recently(SECOND * 3)
+                };
                 (unsent.iter())
                     .any(|(node, times)| times.contains(at) && joined(*node).contains(at))
             };

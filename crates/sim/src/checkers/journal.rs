@@ -83,6 +83,7 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
                 let numbers = before.into_iter().chain(outage).chain(after.first());
                 let numbers = Vec::from_iter(numbers.map(|it| it.1.number));
                 let is_exact = exact.around(from).is_some_and(|it| until + delay < it.1)
+                    && !is_predated(truth, events, &outage[0].1)
                     && numbers.windows(2).all(|it| it[1] <= it[0] + 1)
                     && outage.iter().chain(after.first()).all(is_kept);
                 let kept = outage.iter().filter(|it| is_kept(it));
@@ -106,6 +107,15 @@ fn exact(truth: &Truth<'_>) -> Spans {
     let clocks = truth.wrong_clocks().first().map(Spans::since);
     let faults = apart | &truth.lossy | &truth.rough | &truth.data_losses();
     (faults.recently(SECOND * 30) | &clocks.unwrap_or_default()).complement()
+}
+
+/// Whether a target was deleted after `outage` and created again, and a wrong clock then dated a new outage
+/// before it. Their times and their numbers both overlap, as for the two sides of a partition.
+fn is_predated(truth: &Truth<'_>, events: &[(usize, Event)], outage: &Event) -> bool {
+    let later = events.iter().map(|it| &it.1).filter(|it| it.at > outage.at);
+    let mut recreated = later.skip_while(|it| it.to.is_some());
+    let has_wrong_clock = |it: &Event| truth.wrong_clocks().meets(it.at - SECOND * 2, it.at);
+    recreated.any(|it| is_outage(it) && it.stamp < outage.stamp && has_wrong_clock(it))
 }
 
 /// What `incidents` get wrong about the events of one outage. `after` has the events that follow the outage,
@@ -158,7 +168,10 @@ fn ends_with(incident: &StoredIncident, last: Option<&Event>) -> bool {
             // An older status from another node ends the outage when it arrives, not at its own timestamp.
             let is_arrival = last.stamp < incident.began
                 && time(stamp).max(last.at).since(time(stamp).min(last.at)) <= SECOND;
-            how == expected && (stamp == last.stamp || is_arrival)
+            // If several owners check at the same due time, the first recovery may never be published.
+            let is_same_check = state == State::Up
+                && (time(last.stamp) - SKEW..=time(last.stamp)).contains(&time(stamp));
+            how == expected && (stamp == last.stamp || is_same_check || is_arrival)
         }
     })
 }
