@@ -52,8 +52,8 @@ const SCRAPE_NOTE: &str = "a scrape job's check passes on status 200, whereas Pr
 const EXPORTER_NOTE: &str = "probes run on the roundsman nodes instead of blackbox_exporter's \
     host, and try every address of a name, whereas the exporter fails if the first one fails";
 const HTTP_NOTE: &str = "unlike blackbox_exporter, an http probe has its own User-Agent, decodes \
-    the body before matching, does not wait for the end of a body that it does not match, and \
-    sends no custom headers to another origin";
+    the body before matching, does not wait for the end of a stream or of a large body that it \
+    does not match, and sends no custom headers to another origin";
 const DIALOGUE_NOTE: &str = "in a tcp dialogue, 'expect' also matches an unfinished line or \
     several lines, whereas blackbox_exporter matches one complete line";
 

@@ -8,7 +8,7 @@ use crate::Source;
 use crate::tests::import_text;
 
 /// For each `domain` target: its domain, its warning period, whether it is paused, and the
-/// sinks that receive its warnings. Also returns the number of other targets.
+/// sinks that receive its warnings at once. Also returns the number of other targets.
 fn domains(source: Source, text: &str) -> (Value, usize) {
     let imported = import_text(source, text).unwrap();
     let config = imported.parsed();
@@ -24,7 +24,7 @@ fn domains(source: Source, text: &str) -> (Value, usize) {
         let json = target_to_json(target);
         let selects = |it: &Matcher| it.selects(target, Kind::Domain, patterns);
         let sinks = plan.sinks.iter().filter(|it| it.subscriptions.warning);
-        let sinks = sinks.filter(|it| it.of.iter().all(selects));
+        let sinks = sinks.filter(|it| it.after.is_zero() && it.of.iter().all(selects));
         let sinks = Vec::from_iter(sinks.map(|it| &*it.name));
         if let Some(domain) = json["domain"]["name"].as_str() {
             let period = &json["warn"]["domain_valid_for"];
@@ -53,6 +53,20 @@ endpoints:
         ["example.org", null, true, []],
     ]);
     assert_eq!(domains(Source::Gatus, text), (expected, 1));
+}
+
+#[test]
+fn a_higher_failure_threshold_does_not_delay_a_domains_warning() {
+    let text = r#"
+alerting:
+  slack: { webhook-url: "http://127.0.0.1:1/a" }
+  discord: { webhook-url: "http://127.0.0.1:1/b" }
+endpoints:
+  - { name: a, url: "https://example.org", conditions: ["[DOMAIN_EXPIRATION] > 720h"],
+      alerts: [{ type: discord }, { type: slack, failure-threshold: 4 }] }
+"#;
+    let expected = json!([["example.org", null, false, ["discord", "slack"]]]);
+    assert_eq!(domains(Source::Gatus, text), (expected, 0));
 }
 
 #[test]

@@ -146,7 +146,8 @@ impl<'a> Providers<'a> {
             let Some(mut sink) = alert.sink else { continue };
             let more = alert.fall.parse::<u64>().ok().zip(fall.parse::<u64>().ok());
             match (more, interval) {
-                _ if alert.fall == fall => {}
+                // For a domain, any delay would hold the warning until 14 days before the expiry.
+                _ if alert.fall == fall || target.keys.has("domain") => {}
                 (Some((own, lowest)), Some(Span::Millis(every))) => {
                     let after = Span::Millis((own - lowest).saturating_mul(*every));
                     sink.keys.put("after", after.node());
