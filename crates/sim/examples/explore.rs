@@ -5,15 +5,14 @@
 //!
 //! run SCENARIO               print the scenario, the log and the violations
 //! trace SCENARIO             the same with every probe
-//! search GENERATOR:FROM..TO  print the violations that no known failure explains
-//! survey GENERATOR:FROM..TO  print the first seed in which each known failure occurs
-//! minimize SCENARIO          reduce it while its first unexplained violation remains
-//! collect GENERATOR:FROM..TO minimize each unexplained violation, as entries for the known failures
+//! search GENERATOR:FROM..TO  print the violations, and the rates of serious and minor ones
+//! collect GENERATOR:FROM..TO print entries to append to the known failures
+//! minimize SCENARIO          reduce it while its most harmful violation remains
 //! logs SCENARIO              write JSON logs to standard output, for `cargo xtask timeline`
 //! ```
 //!
 //! `SCENARIO` is `GENERATOR:SEED`, `FILE` or `FILE:NAME`. With `INVARIANT=NAME` in the environment,
-//! only that invariant counts, whether or not a known failure explains it.
+//! only that invariant counts.
 #![expect(
     clippy::print_stdout,
     clippy::disallowed_methods,
@@ -25,74 +24,90 @@
 mod defect_list;
 
 use std::collections::BTreeSet;
-use std::time::{Instant, UNIX_EPOCH};
+use std::sync::Mutex;
+use std::thread;
+use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result, bail};
 use base::{Duration, Time};
 use serde_json::json;
 use sim::known::{self, KnownFailure};
-use sim::{Cluster, Defect, LogLine, Run, Scenario, Violation, generators, scenario};
+use sim::{Cluster, Defect, Harm, LogLine, Run, Scenario, Violation, generators, scenario};
+
+type Scenarios = Box<dyn Iterator<Item = Scenario> + Send>;
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [command, subject, rest @ ..] = &arguments[..] else {
-        bail!("expected run|trace|search|survey|minimize|logs, a scenario and an optional defect");
+        bail!("expected run|trace|search|collect|minimize|logs, a scenario and an optional defect");
     };
     let defect = rest.first().map(|name| defect(name)).transpose()?;
     let list = concat!(env!("CARGO_MANIFEST_DIR"), "/known_failures.txt");
     let list = std::env::var("KNOWN").unwrap_or_else(|_| list.to_owned());
-    let mut known = known::parse(&std::fs::read_to_string(list)?);
+    let known = known::parse(&std::fs::read_to_string(list)?);
     let scenarios = load(subject)?;
-    let mut surveyed = BTreeSet::new();
-    let started = Instant::now();
-    for scenario in scenarios {
-        let run = sim::run(&scenario, defect);
-        match command.as_str() {
-            "run" | "trace" => print_run(&scenario, defect, &run, command == "trace"),
-            "logs" => print_logs(&scenario, defect, &run),
-            "minimize" => println!("{}", minimized(&scenario, defect, &known, &run)),
-            "collect" => {
-                while let before @ 1.. = known::unexplained(&known, &run).count() {
-                    let entry = minimized(&scenario, defect, &known, &run);
-                    println!("{entry}");
-                    known.extend(known::parse(&entry));
-                    // A minimized scenario can fail for a different reason than the original. Its `entry`
-                    // then explains no violation of this run, so stop to avoid an endless loop.
-                    if known::unexplained(&known, &run).count() >= before {
-                        break;
-                    }
-                }
-            }
-            "search" => {
-                let mut seen = BTreeSet::new();
-                let new = relevant(&known, &run)
-                    .into_iter()
-                    .filter(|it| seen.insert(it.invariant));
-                new.for_each(|violation| println!("{}: {violation}", scenario.name));
-            }
-            "survey" => {
-                let occurs = |it: &&KnownFailure| {
-                    run.violations
-                        .iter()
-                        .any(|found| it.explains(&run.env, found))
-                };
-                for failure in known
-                    .iter()
-                    .filter(occurs)
-                    .filter(|it| surveyed.insert(it.scenario.name.clone()))
-                {
-                    println!(
-                        "{} after {:.1?}: {}",
-                        scenario.name,
-                        started.elapsed(),
-                        failure.scenario.name
-                    );
-                }
-            }
-            _ => bail!("unknown command '{command}'"),
+    let run = |scenario: &Scenario| sim::run(scenario, defect);
+    match command.as_str() {
+        "run" | "trace" => {
+            scenarios.for_each(|it| print_run(&it, defect, &run(&it), command == "trace"));
         }
+        "logs" => scenarios.for_each(|it| print_logs(&it, defect, &run(&it))),
+        "minimize" => scenarios.for_each(|it| print!("{}", minimized(&it, defect))),
+        "search" => print_rates(&in_parallel(scenarios, |it| search(&known, &run(it)))),
+        "collect" => {
+            let entries = in_parallel(scenarios, |scenario| {
+                let run = run(scenario);
+                let new = Vec::from_iter(known::unexplained(&known, &run).filter(is_selected));
+                (!new.is_empty()).then(|| known::entry(scenario, new))
+            });
+            entries.iter().flatten().for_each(|entry| print!("{entry}"));
+        }
+        _ => bail!("unknown command '{command}'"),
     }
     Ok(())
+}
+
+/// Calls `work` for each scenario, on all cores. Returns the results in the order of the scenarios.
+fn in_parallel<T: Send>(scenarios: Scenarios, work: impl Fn(&Scenario) -> T + Sync) -> Vec<T> {
+    let (queue, results) = (Mutex::new(scenarios.enumerate()), Mutex::new(Vec::new()));
+    let next = || queue.lock().expect("no generator panics").next();
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(|| {
+                while let Some((nth, scenario)) = next() {
+                    let result = (nth, work(&scenario));
+                    results.lock().expect("a push does not panic").push(result);
+                }
+            });
+        }
+    });
+    let mut results = results.into_inner().expect("a push does not panic");
+    results.sort_by_key(|it| it.0);
+    results.into_iter().map(|it| it.1).collect()
+}
+
+/// Prints the first violation of each invariant, and returns their classes.
+fn search(known: &[KnownFailure], run: &Run) -> BTreeSet<Harm> {
+    let new = BTreeSet::from_iter(known::unexplained(known, run).map(|it| it.invariant));
+    let mut seen = BTreeSet::new();
+    for violation in run.violations.iter().filter(is_selected) {
+        if seen.insert(violation.invariant) {
+            let is_new = new.contains(&violation.invariant);
+            let note = if is_new { "" } else { " (known)" };
+            println!("{}: {violation}{note}", run.env.scenario.name);
+        }
+    }
+    seen.into_iter().map(sim::Invariant::harm).collect()
+}
+
+fn print_rates(runs: &[BTreeSet<Harm>]) {
+    let [serious, minor] = [Harm::Serious, Harm::Minor].map(|harm| {
+        let count = runs.iter().filter(|it| it.contains(&harm)).count();
+        let percent = count as f64 * 100.0 / runs.len().max(1) as f64;
+        format!("{count} ({percent:.2}%)")
+    });
+    let count = runs.len();
+    println!("{count} scenarios: {serious} with serious and {minor} with minor violations");
 }
 
 fn defect(name: &str) -> Result<Defect> {
@@ -100,7 +115,7 @@ fn defect(name: &str) -> Result<Defect> {
     Ok(found.with_context(|| format!("unknown defect '{name}'"))?.1)
 }
 
-fn load(text: &str) -> Result<Box<dyn Iterator<Item = Scenario>>> {
+fn load(text: &str) -> Result<Scenarios> {
     let (source, which) = text.split_once(':').unwrap_or((text, ""));
     if let Some((_, generator)) = generators::ALL.into_iter().find(|it| it.0 == source) {
         let (from, to) = match which.split_once("..") {
@@ -118,15 +133,9 @@ fn load(text: &str) -> Result<Box<dyn Iterator<Item = Scenario>>> {
     Ok(Box::new(all.into_iter()))
 }
 
-fn relevant<'a>(known: &'a [KnownFailure], run: &'a Run) -> Vec<&'a Violation> {
-    match std::env::var("INVARIANT") {
-        Ok(name) => run
-            .violations
-            .iter()
-            .filter(|it| format!("{:?}", it.invariant) == name)
-            .collect(),
-        Err(_) => known::unexplained(known, run).collect(),
-    }
+fn is_selected(violation: &&Violation) -> bool {
+    let name = std::env::var("INVARIANT").ok();
+    name.is_none_or(|name| format!("{:?}", violation.invariant) == name)
 }
 
 fn log(scenario: &Scenario, defect: Option<Defect>) -> Vec<LogLine> {
@@ -202,21 +211,15 @@ fn print_logs(scenario: &Scenario, defect: Option<Defect>, run: &Run) {
 }
 
 /// Minimizes a failing scenario, and formats it as an entry for the known failures or planted defects.
-fn minimized(
-    scenario: &Scenario,
-    defect: Option<Defect>,
-    known: &[KnownFailure],
-    run: &Run,
-) -> String {
-    let Some(invariant) = relevant(known, run).first().map(|it| it.invariant) else {
-        return format!("# {} has no such violation", scenario.name);
+fn minimized(scenario: &Scenario, defect: Option<Defect>) -> String {
+    let violations = sim::run(scenario, defect).violations;
+    let invariants = violations.iter().filter(is_selected).map(|it| it.invariant);
+    let Some(invariant) = invariants.min_by_key(|it| it.harm()) else {
+        return format!("# {} has no such violation\n", scenario.name);
     };
     let find = |scenario: &Scenario| {
-        let run = sim::run(scenario, defect);
-        relevant(known, &run)
-            .into_iter()
-            .find(|it| it.invariant == invariant)
-            .cloned()
+        let mut violations = sim::run(scenario, defect).violations.into_iter();
+        violations.find(|it| it.invariant == invariant)
     };
     // If a bug was injected (`defect`), the minimized scenario must fail only because of that bug.
     let is_sound = |it: &Scenario| {
@@ -235,14 +238,12 @@ fn minimized(
     let least = sim::minimize(scenario, |it| {
         has_witness(it) == has_witness(scenario) && find(it).is_some() && is_sound(it)
     });
-    let name = format!(
-        "{}/{}",
-        json!(invariant).as_str().unwrap_or_default(),
-        scenario.name
-    );
-    format!(
-        "# {}\n{}",
-        find(&least).expect("it still fails"),
-        Scenario { name, ..least }
+    let name = scenario.name.clone();
+    known::entry(
+        &Scenario {
+            name,
+            ..least.clone()
+        },
+        &find(&least),
     )
 }

@@ -32,15 +32,17 @@ pub(crate) use truth::{Truth, recovery_time, verdict_time};
 
 /// A property that must hold in every run.
 ///
-/// The letters A to G are the groups in `docs/internals/simulator.md`. The alert deadline is the time that a
-/// target's `interval`, `timeout` and `fall` need for a verdict, plus 60 s.
+/// The letters A to G are the groups in `docs/internals/simulator.md`. T and B are the bounds in
+/// `docs/guides/alerts.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {
-    /// Group A: if a target fails or cannot be checked for longer than the alert deadline, every matching
-    /// sink that a running node can reach has an open alert about the target. A node's own fault, such as a
-    /// full disk, needs an alert too.
+    /// Group A: if a target fails or cannot be checked for B, every matching sink that a running node can
+    /// reach has an open alert about the target. A node's own fault, such as a full disk, needs an alert too.
     NoSilence,
+    /// Group A: if checks can run and at most one restart or takeover intervenes, alerts and recoveries
+    /// arrive within T.
+    TimelyAlert,
     /// Group A: the dead man's switch is not called while any sink lacks an alert that [`Self::NoSilence`]
     /// requires.
     HonestSwitch,
@@ -52,7 +54,7 @@ pub enum Invariant {
     RecoveryFollowsProblem,
     /// Group C: a recovery is sent only after a passed check or an operator's action.
     RecoveryHasEvidence,
-    /// Group C: after a target recovers, its alert is resolved within the alert deadline.
+    /// Group C: after a target recovers, its alert is resolved within B.
     RecoveryIsSent,
     /// Group C: a sink receives an alert twice only after a fault of a node, the network or the sink.
     NoDuplicate,
@@ -117,8 +119,41 @@ pub enum Invariant {
     NoBusyLoop,
 }
 
+impl Invariant {
+    /// How much a violation harms a user.
+    #[must_use]
+    pub const fn harm(self) -> Harm {
+        match self {
+            Self::NoSilence
+            | Self::NoFalsePage
+            | Self::NoFalseDowntime
+            | Self::NoFalseDown
+            | Self::AlertsAreRouted
+            | Self::RecoveryHasEvidence
+            | Self::RecoveryIsSent
+            | Self::NoFalseUp
+            | Self::OperatorOwnsConfig
+            | Self::OperatorOwnsItems
+            | Self::ReadYourWrites
+            | Self::CompleteHistory
+            | Self::Convergence
+            | Self::UniqueAddress => Harm::Serious,
+            _ => Harm::Minor,
+        }
+    }
+}
+
+/// The class of a violation, which decides whether it must be fixed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Harm {
+    /// No alert by B, a false page, recovery or "up", or a lost write.
+    Serious,
+    /// Anything else, such as an incident's timestamp or an extra check.
+    Minor,
+}
+
 /// A report that an invariant did not hold at some time.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Violation {
     /// The invariant.
     pub invariant: Invariant,
@@ -134,13 +169,19 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} at {}: {}",
-            self.invariant,
-            seconds(self.at),
-            self.message
-        )
+        let (invariant, at) = (self.invariant, seconds(self.at));
+        let harm = match invariant.harm() {
+            Harm::Serious => "serious",
+            Harm::Minor => "minor",
+        };
+        write!(f, "{harm} {invariant:?} at {at}: {}", self.message)
+    }
+}
+
+/// Failed assertions print this form, which must show the harm too.
+impl fmt::Debug for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

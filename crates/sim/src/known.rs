@@ -1,23 +1,23 @@
-//! The list of known failures, and the recognition of their violations in other scenarios.
+//! The list of known failures: scenarios in which the product violates an invariant.
 //!
-//! A known failure is a minimized scenario that triggers a known bug. It explains a violation in another
-//! scenario if the invariant is the same, and all its features and steps also occur in that scenario. The
-//! invariants therefore need no exemptions for known bugs. Removing an entry from the list makes the
-//! generated tests fail for that bug again.
+//! An entry explains only the invariants that it names, and only in exactly its own scenario, so it cannot
+//! hide another bug. It holds the scenario's full text, and therefore outlives a change of the generators.
 
-use base::Duration;
+use std::collections::BTreeSet;
 
-use crate::environment::{Effect, Environment};
-use crate::scenario::{Action, Node, Scenario, Step, Subject, Target, parse_all};
-use crate::{Invariant, Run, Violation};
+use serde_json::json;
 
-/// The time after the end of a scenario step during which the step can be the cause of a violation.
-const AFTERMATH: Duration = Duration::from_secs(150);
+use crate::scenario::{Scenario, Step, Subject, parse_all};
+use crate::{Harm, Invariant, Run, Violation};
 
-/// A minimized scenario in which the product violates invariants.
+/// A serious failure that needs fewer independent faults must be fixed, or documented as a limit.
+const FAULTS_MIN: usize = 3;
+
+/// A scenario in which the product violates invariants. Its name is `INVARIANT,INVARIANT/SUMMARY`, or
+/// `INVARIANT,INVARIANT/limit/SUMMARY` if the manual documents the failure as a limit.
 #[derive(Clone, Debug)]
 pub struct KnownFailure {
-    /// The invariants that the scenario violates. The scenario's name lists them before its first slash.
+    /// The invariants that the scenario violates.
     pub invariants: Vec<Invariant>,
     /// The scenario.
     pub scenario: Scenario,
@@ -45,84 +45,86 @@ pub fn parse(text: &str) -> Vec<KnownFailure> {
     scenarios.into_iter().map(entry).collect()
 }
 
+/// Formats a scenario as an entry of the list, with the first violation of each invariant as a comment.
+pub fn entry<'a>(
+    scenario: &Scenario,
+    violations: impl IntoIterator<Item = &'a Violation>,
+) -> String {
+    let (mut names, mut lines) = (Vec::new(), Vec::new());
+    for violation in violations {
+        let name = json!(violation.invariant);
+        let name = name.as_str().unwrap_or_default().to_owned();
+        if !names.contains(&name) {
+            names.push(name);
+            lines.push(format!("# {violation}"));
+        }
+    }
+    let summary = scenario.name.rsplit('/').next().unwrap_or_default();
+    let named = Scenario {
+        name: format!("{}/{summary}", names.join(",")),
+        ..scenario.clone()
+    };
+    format!("\n{}\n{named}", lines.join("\n"))
+}
+
 /// The violations of a run that no known failure explains.
 pub fn unexplained<'a>(
     known: &'a [KnownFailure],
     run: &'a Run,
 ) -> impl Iterator<Item = &'a Violation> {
-    let is_new = |violation: &&Violation| !known.iter().any(|it| it.explains(&run.env, violation));
-    run.violations.iter().filter(is_new)
-}
-
-/// Whether the action `have` can stand in for `want`, because it has at least the same effect. For example,
-/// `Wipe` also kills the node.
-fn includes(have: Action, want: Action) -> bool {
-    use Action::{Ahead, Behind, Blackout, Congest, Cut, Drop, Error, Hang, Kill, Offline};
-    use Action::{Partition, Refuse, Restore, SinkDown, SinkHang, Stall, Stop, Throttle, Wipe};
-    let others: &[Action] = match want {
-        Kill => &[Stop, Wipe, Restore, Blackout],
-        Wipe => &[Restore],
-        Partition => &[Offline, Congest, Cut, Stall],
-        Offline => &[Congest],
-        Drop => &[Blackout, Offline, Congest],
-        Refuse => &[Drop, Hang, Error, Blackout, Offline, Congest],
-        SinkDown => &[SinkHang, Throttle, Blackout, Offline, Congest],
-        Ahead => &[Behind],
-        Behind => &[Ahead],
-        _ => &[],
-    };
-    have == want || others.contains(&have)
+    let listed = known.iter().filter(|it| it.is_about(&run.env.scenario));
+    let listed: BTreeSet<Invariant> = listed.flat_map(|it| it.invariants.clone()).collect();
+    let violations = run.violations.iter();
+    violations.filter(move |it| !listed.contains(&it.invariant))
 }
 
 impl KnownFailure {
-    /// Whether this failure can be the cause of a violation in another scenario.
-    #[must_use]
-    pub fn explains(&self, env: &Environment, violation: &Violation) -> bool {
-        let features: [fn(&Target) -> bool; 6] = [
-            |it| it.each.is_some(),
-            Target::is_restricted,
-            Target::is_job,
-            |it| it.by_name,
-            |it| !it.depends_on.is_empty(),
-            |it| it.count >= 100,
-        ];
-        let has = |scenario: &Scenario, feature| scenario.targets.iter().any(feature);
-        let (own, other) = (&self.scenario, &env.scenario);
-        let conditions: [fn(&Scenario) -> bool; 5] = [
-            |it| it.targets.iter().map(|it| it.count.max(1)).sum::<u32>() >= 10,
-            |it| it.nodes.iter().any(|it| !it.alias_of.is_empty()),
-            |it| it.sites.iter().any(|it| it.loss > 0),
-            |it| it.sites.iter().any(|it| it.kbits > 0),
-            |it| {
-                it.nodes
-                    .iter()
-                    .any(|it| it.slowness > 1 || it.disk > Node::default().disk)
-            },
-        ];
-        let is_same_kind = |it| {
-            own.targets
-                .iter()
-                .any(|own| own.is_job() == env.original(it).is_job())
+    /// Whether the scenarios are equal, apart from their names.
+    fn is_about(&self, scenario: &Scenario) -> bool {
+        let renamed = Scenario {
+            name: scenario.name.clone(),
+            ..self.scenario.clone()
         };
-        self.invariants.contains(&violation.invariant)
-            && conditions.iter().all(|has| !has(own) || has(other))
-            && features.iter().all(|feature| !has(own, feature) || has(other, feature))
-            // A known bug with jobs cannot explain a violation about a probed target, or the reverse.
-            && (own.targets.is_empty() || violation.target.is_none_or(is_same_kind))
-            // A known failure without steps happens at startup, so it explains only early violations.
-            && (!own.steps.is_empty() || violation.at.since(base::Time::ZERO) <= own.end + AFTERMATH)
-            && (own.nodes.iter().map(|it| it.count.max(1)).sum::<u32>() == 1 || env.nodes.len() > 1)
-            && own.steps.iter().all(|step| env.effects.iter().any(|it| is_counterpart(it, step, env, violation)))
+        renamed == *scenario
+    }
+
+    /// Runs the scenario, and returns the reason why it must not be listed, if there is one.
+    #[must_use]
+    pub fn objection(&self) -> Option<String> {
+        let is_limit = self.scenario.name.contains("/limit/");
+        self.invariants.iter().find_map(|&invariant| {
+            let mut fails = |steps: &[Step]| {
+                let scenario = Scenario {
+                    steps: steps.to_vec(),
+                    ..self.scenario.clone()
+                };
+                let violations = crate::run(&scenario, None).violations;
+                violations.iter().any(|it| it.invariant == invariant)
+            };
+            if !fails(&self.scenario.steps) {
+                return Some(format!(
+                    "{invariant:?} holds now; move it to regressions.txt"
+                ));
+            }
+            if is_limit || invariant.harm() == Harm::Minor {
+                return None;
+            }
+            // A generated scenario has faults that play no part in its failure.
+            let faults = independent_faults(&world::cut_down(&self.scenario.steps, &mut fails));
+            (faults < FAULTS_MIN).then(|| {
+                format!(
+                    "{invariant:?} is serious and needs {faults} independent faults, fewer than \
+                     {FAULTS_MIN}; fix it, or document it as a limit"
+                )
+            })
+        })
     }
 }
 
-fn is_counterpart(effect: &Effect, step: &Step, env: &Environment, violation: &Violation) -> bool {
-    let is_about_target = effect.step.action.subject() == Subject::Target;
-    // A step explains a violation only within `AFTERMATH`, unless the violation is at the end of the run.
-    // Uptime and history are read only at the end, long after the step that made them wrong.
-    let is_recent = violation.at <= effect.until + AFTERMATH || violation.at == env.end();
-    includes(effect.step.action, step.action)
-        && effect.from <= violation.at
-        && is_recent
-        && (!is_about_target || violation.target.is_none_or(|it| effect.on.contains(&it)))
+/// Counts the faults of machines, networks and sinks. Those that begin together have one cause, as when a
+/// laptop sleeps and loses its uplink.
+fn independent_faults(steps: &[Step]) -> usize {
+    let is_fault =
+        |it: &&Step| it.action.is_infrastructure_fault() || it.action.subject() == Subject::Sink;
+    BTreeSet::from_iter(steps.iter().filter(is_fault).map(|it| it.at)).len()
 }

@@ -22,7 +22,7 @@ mod record;
 pub mod scenario;
 mod spans;
 
-pub use checkers::{Invariant, Violation};
+pub use checkers::{Harm, Invariant, Violation};
 pub use cluster::{Cluster, Defect, EdgeDefect, definition};
 pub use environment::{Effect, Environment, Path, Server};
 pub use minimize::minimize;

@@ -6,7 +6,7 @@ use base::{Duration, Time};
 
 use super::faults::is_fault;
 use super::pairing::{Incident, incidents};
-use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
+use super::truth::{Bounds, SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
 use crate::record::{Alert, Notification, Probe, Response, State};
@@ -29,6 +29,8 @@ pub(super) const WARNINGS: [(&str, Action); 3] = [
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
 /// The longest downtime that counts as a short restart. A short restart does not reset an alert's deadline.
 const RESTART_MAX: Duration = Duration::from_secs(10);
+/// While a `TargetFlapping` alert is open, the alert about an outage is due this much later.
+const FLAPPING_HOLD: Duration = Duration::from_mins(2);
 
 impl Truth<'_> {
     /// Fills the holes that short restarts of the node leave in `spans`. A hole is filled only if `spans`
@@ -151,8 +153,8 @@ pub(super) fn open(
         .collect()
 }
 
-/// Returns the times when the sink has an alert about the target or about one of its dependencies.
-fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
+/// Returns the times when the sink has an alert about one of the target's dependencies.
+fn explained(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
     let mut causes = vec![target];
     for at in 0..truth.env.targets.len() {
         let Some(&cause) = causes.get(at) else { break };
@@ -161,16 +163,7 @@ fn covered(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: u
         causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
     }
     let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    // A node may resolve an alert although the target is already down again. Count the target as covered for
-    // 2 s after each recovery, so that the next alert has time to arrive.
-    let replaced = truth.alerts().filter(|(request, it)| {
-        request.sink == sink && *it.name == *truth.name(target) && it.state == State::Down
-    });
-    let replaced = replaced.filter(|it| it.1.end.is_some()).map(|it| it.0.at);
-    open(incidents, sink, TARGET_DOWN, |name| name == truth.name(target))
-        | &Spans::after(replaced, SECOND * 2)
-        // After a dependency recovers, the target needs no alert of its own for five more minutes.
-        | &open(incidents, sink, TARGET_DOWN, is_cause).recently(SECOND * 300)
+    open(incidents, sink, TARGET_DOWN, is_cause)
 }
 
 /// Returns the times when the sink has a `ZoneUnreachable` alert for one of the target's zones. A missing
@@ -179,8 +172,15 @@ fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -
     let is_needed = |zone: &str| {
         edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
     };
-    // Include some time after the alert ends, because a reconnected zone needs time for its first verdict.
-    open(incidents, sink, ZONE_UNREACHABLE, is_needed).recently(verdict_time(edition) + SECOND * 20)
+    open(incidents, sink, ZONE_UNREACHABLE, is_needed)
+}
+
+/// Returns the times when no alert about the target is due. The bounds count from the end of these times.
+fn suppressed(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
+    // Only a later failure releases the alert, so a job has until its next run is late.
+    let next_run = |it: &Target| (it.every + Target::GRACE) * u32::from(it.is_job());
+    (truth.muted(sink, target) | &explained(truth, incidents, sink, target))
+        .recently(truth.longest(target, next_run))
 }
 
 pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
@@ -202,93 +202,108 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             .filter(|&sink| truth.matches(sink, target, edition))
         {
             let settings = &truth.env.scenario.sinks[sink];
-            let limit = truth.limit(target) + settings.after;
-            let silenced = truth.muted(sink, target);
+            let t = truth.longest(target, verdict_time) + SECOND * 60;
+            let bounds = truth.bounds(t + settings.after, truth.bound(target) + settings.after);
+            let suppressed = suppressed(truth, &incidents, sink, target);
             let rejected = truth.rejects(Action::RejectProblems, sink, name);
-            let covered = covered(truth, &incidents, sink, target);
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
-            // While a `TargetFlapping` alert is open, the alert about an outage is due two minutes later.
-            let flapping = of(FLAPPING);
-            let overdue = |due: &Spans| {
-                ((due.held(limit) - &flapping) | &due.held(limit + SECOND * 120))
-                    - &covered
-                    - &edits
-            };
-            let (mut unsent, mut reported) = (Vec::new(), None);
+            let (covered, flapping) = (of(TARGET_DOWN) | &edits, of(FLAPPING));
+            // A recovery may arrive when the target is already down again, so the bounds start anew.
+            let recoveries = truth.alerts().filter(|(request, it)| {
+                let is_recovery = it.state == State::Down && it.end.is_some();
+                request.sink == sink && *it.name == *name && is_recovery
+            });
+            let recoveries = Spans::after(recoveries.map(|it| it.0.at), SECOND / 1_000);
+            let unsent =
+                |due: Spans| ((due.clone() - &flapping) | &due.held(FLAPPING_HOLD)) - &covered;
+            let (mut missing, mut reported) = (Vec::new(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
                 // If a new config file is rolled out by restarts, the exact time of a target's removal is
                 // undefined. So require no alert in the last 250 ms in which the node lists the target.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
-                let listed = (listed & &truth.runs[node]) - &silenced - &removed;
+                let listed = (listed & &truth.runs[node]) - &suppressed - &removed - &recoveries;
                 let listed = listed & &truth.has_sink(node, sink);
-                let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
-                let down = sees(Verdict::Down) | &can_pass.complement();
-                let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
-                let missing = |during: &Spans| {
-                    (overdue(&(down.clone() & during)) - &zone) | &overdue(&(seen.clone() & during))
-                };
                 let sends = (truth.reaches(node, sink) & &listed) - &rejected;
-                let mut due = vec![("an outage", missing(&sends))];
+                let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
+                let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
+                let down = ((sees(Verdict::Down) | &can_pass.complement()) - &zone) | &seen;
+                missing.push((node, unsent(bounds.past_b(&(down.clone() & &listed)))));
                 let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
-                let lasting = overdue(&lasting.held(RESTART_MAX)) & &sends.held(SECOND * 30);
-                due.push(("an outage, and the node a short restart,", lasting - &zone));
+                let (lasting, resumed) =
+                    (lasting.held(RESTART_MAX) - &zone, sends.held(SECOND * 30));
                 // When a target fails from only some zones, the other zones may be about to fail too. The
                 // manual therefore allows one more interval for the `TargetDownFromSomeZones` warning.
-                let partial =
-                    (sees(Verdict::Partial) & &sends).held(limit + edition.interval) - &covered;
-                due.push(("a failing zone", partial - &of(PARTIAL)));
-                let applies = |(alertname, _): &(&str, Action)| match *alertname == DOMAIN_ENDS {
-                    true => edition.domain,
-                    false => edition.warn && !edition.domain,
-                };
-                for (alertname, action) in WARNINGS.into_iter().filter(applies) {
-                    let warned = truth.spans(action, target) & &sees(Verdict::Up) & &sends;
-                    // A warning needs results, and a node without file descriptors gets too few.
-                    let warned = warned - &truth.spans(Action::NoDescriptors, node);
-                    due.push(("a warning", warned.held(limit) - &of(alertname)));
+                let partial = (sees(Verdict::Partial) & &sends).held(edition.interval);
+                let warnings = warnings(truth, node, (target, edition));
+                let warnings = warnings.map(|it| (it.1 & &sees(Verdict::Up) & &sends, of(it.0)));
+                let warnings = Vec::from_iter(warnings.chain([(partial, of(PARTIAL) | &covered)]));
+                let rules: [(_, _, fn(&Bounds, &Spans) -> Spans); 2] = [
+                    ((Invariant::NoSilence, bounds.b), down, Bounds::past_b),
+                    ((Invariant::TimelyAlert, bounds.t), seen, Bounds::past_t),
+                ];
+                for ((invariant, bound), problem, past) in rules {
+                    let outage = unsent(past(&bounds, &(problem & &sends)))
+                        | &(unsent(past(&bounds, &lasting)) & &resumed);
+                    let warning = warnings.iter().map(|it| past(&bounds, &it.0) - &it.1);
+                    for (times, what) in [(outage, "an outage"), (warning.collect(), "a warning")] {
+                        let first = times.first().map(|at| (invariant, at, node, what, bound));
+                        reported = reported.into_iter().chain(first).min();
+                    }
                 }
-                let first = due
-                    .iter()
-                    .filter_map(|(what, times)| Some((times.first()?, node, *what)))
-                    .min();
-                reported = reported.into_iter().chain(first).min();
-                unsent.push((node, missing(&listed)));
             }
-            if let Some((at, node, what)) = reported {
+            if let Some((invariant, at, node, what, bound)) = reported {
                 let (sink, sender) = (&settings.name, truth.node_name(node));
                 let message = format!(
-                    "{name} has had {what} for {limit:?}, but {sink} has no alert, although {sender} reaches it"
+                    "{name} has had {what} for {bound:?}, but {sink} has no alert, although {sender} reaches it"
                 );
-                let about = (Some(node), Some(target));
-                violations.add(Invariant::NoSilence, at, about, message);
+                violations.add(invariant, at, (Some(node), Some(target)), message);
             }
-            // The caller cannot know which outages and sinks exist beyond a partition, nor in the moment
-            // when it heals.
-            let is_dishonest = |&&(at, caller): &&(Time, usize)| {
-                let joined = |node: usize| {
-                    let connected = truth.connected(caller, node);
-                    let apart = (truth.runs[caller].clone() & &truth.runs[node]) - &connected;
-                    connected - &apart.recently(SECOND * 3)
-                };
-                (unsent.iter())
-                    .any(|(node, times)| times.contains(at) && joined(*node).contains(at))
-            };
-            if let Some(&(at, _)) = truth.record.alive_calls.iter().find(is_dishonest) {
-                let message = format!(
-                    "the dead man's switch was called while {} had no alert about {name}",
-                    settings.name
-                );
-                violations.add(Invariant::HonestSwitch, at, (None, Some(target)), message);
-            }
-            failed_runs_are_notified(
-                truth,
-                (target, sink),
-                &(covered | &flapping | &silenced | &rejected),
-                violations,
-            );
+            honest_switch(truth, (target, sink), &missing, violations);
+            let excused = of(TARGET_DOWN) | &flapping | &suppressed | &rejected;
+            failed_runs_are_notified(truth, (target, sink), &excused, violations);
         }
+    }
+}
+
+/// Returns the `alertname` of each warning that the target can have, and the times when `node` can see its cause.
+fn warnings(
+    truth: &Truth<'_>,
+    node: usize,
+    (target, edition): (usize, &Target),
+) -> impl Iterator<Item = (&'static str, Spans)> {
+    let applies = move |(alertname, _): &(&str, Action)| match *alertname == DOMAIN_ENDS {
+        true => edition.domain,
+        false => edition.warn && !edition.domain,
+    };
+    // A warning needs results, and a node without file descriptors gets too few.
+    let unable = truth.spans(Action::NoDescriptors, node);
+    let all = WARNINGS.into_iter().filter(applies);
+    all.map(move |(alertname, action)| (alertname, truth.spans(action, target) - &unable))
+}
+
+/// Checks the calls of the dead man's switch against the times when each node owes the sink an alert.
+fn honest_switch(
+    truth: &Truth<'_>,
+    (target, sink): (usize, usize),
+    missing: &[(usize, Spans)],
+    violations: &mut Violations,
+) {
+    // The caller cannot know which outages and sinks exist beyond a partition, nor in the moment when it heals.
+    let is_dishonest = |&&(at, caller): &&(Time, usize)| {
+        let joined = |node: usize| {
+            let connected = truth.connected(caller, node);
+            let apart = (truth.runs[caller].clone() & &truth.runs[node]) - &connected;
+            connected - &apart.recently(SECOND * 3)
+        };
+        (missing.iter()).any(|(node, times)| times.contains(at) && joined(*node).contains(at))
+    };
+    if let Some(&(at, _)) = truth.record.alive_calls.iter().find(is_dishonest) {
+        let (sink, name) = (truth.sink_name(sink), truth.name(target));
+        let message =
+            format!("the dead man's switch was called while {sink} had no alert about {name}");
+        violations.add(Invariant::HonestSwitch, at, (None, Some(target)), message);
     }
 }
 

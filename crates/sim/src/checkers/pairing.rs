@@ -79,30 +79,39 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
             let about = (Some(request.node), target);
             violations.add(Invariant::RecoveryHasEvidence, request.at, about, message);
         }
-        // A node beyond a partition may open the incident again, which the other side cannot know.
-        let open = incident.open();
-        let overdue = open.iter().map(|span| {
-            let is_apart = !truth.united.contains(span.0);
-            let mut problems = incident
-                .alerts
-                .iter()
-                .filter(|it| is_apart && it.1.end.is_none());
-            let opening = problems
-                .find(|it| it.0.at == span.0)
-                .map_or(first, |it| it.0);
-            must_be_closed(truth, incident, opening) & &Spans::from_iter([span])
-        });
-        let overdue: Spans = overdue.collect();
-        let message = |_| {
-            format!(
-                "{sink} has had no recovery of the {what} from {}",
-                seconds(first.at)
-            )
-        };
-        violations.forbid(Invariant::RecoveryIsSent, &overdue, about, message);
+        recovery_is_sent(truth, incident, violations);
     }
     no_duplicate(truth, violations);
     groups_are_closed(truth, &incidents, violations);
+}
+
+fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut Violations) {
+    let (target, first) = (
+        truth.target_of(incident.alertname, incident.name),
+        incident.alerts[0].0,
+    );
+    let (t, b) = target.map_or((LIMIT, LIMIT), |it| (truth.limit(it), truth.bound(it)));
+    let (bounds, mut missing, mut late) = (truth.bounds(t, b), Spans::default(), Spans::default());
+    for span in incident.open().iter() {
+        // A node beyond a partition may open the incident again, which the other side cannot know.
+        let is_apart = !truth.united.contains(span.0);
+        let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
+        let opening = problems.find(|it| is_apart && it.0.at == span.0);
+        for over in can_be_closed(truth, incident, opening.map_or(first, |it| it.0)) {
+            let open = Spans::from_iter([span]);
+            missing = missing | &(bounds.past_b(&over) & &open);
+            late = late | &(bounds.past_t(&over) & &open);
+        }
+    }
+    let (invariant, times) = match missing.first() {
+        Some(_) => (Invariant::RecoveryIsSent, missing),
+        None => (Invariant::TimelyAlert, late),
+    };
+    violations.forbid(invariant, &times, (Some(first.node), target), |_| {
+        let (sink, at) = (truth.sink_name(incident.sink), seconds(first.at));
+        let (alertname, name) = (incident.alertname, incident.name);
+        format!("{sink} has had no recovery of the {alertname} about {name} from {at}")
+    });
 }
 
 /// Returns the incident's start according to the alert's timestamp, or `None` if a clock may have been wrong.
@@ -256,13 +265,13 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
     witnesses.len() > 1 && witnesses.iter().all(still_fails)
 }
 
-/// Returns the times when an incident must be resolved. At those times, its target, node or zone has been
-/// healthy or removed for as long as the alert deadline, and the sink has been reachable.
-fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notification) -> Spans {
+/// Returns, for each node, the times when it can resolve an incident: the target, node or zone is healthy or
+/// removed, and the sink is reachable.
+fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notification) -> Vec<Spans> {
     let (opened, sender) = (opening.at, opening.node);
     let target = truth.target_of(incident.alertname, incident.name);
     if incident.alertname == NODE_DOWN && incident.name.ends_with('+') {
-        return Spans::default();
+        return Vec::new();
     }
     let is_over = |node| match target {
         Some(target) => {
@@ -286,7 +295,6 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notifica
     };
     let can_send = truth.broken_links().complement()
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
-    let limit = target.map_or(LIMIT, |it| truth.limit(it));
     let due = |(node, _)| {
         // A node knows of the alert only if it was connected with the sender at some time after the alert.
         let met = truth.connected(node, sender) - &truth.broken_links();
@@ -295,7 +303,7 @@ fn must_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notifica
         let can_send = (met.clone() | &truth.united) & &can_send;
         let synced = (met & &Spans::since(opened)).held(SECOND * 10);
         let informed = Spans::since(synced.first().unwrap_or(NEVER) - SECOND * 10);
-        (truth.reaches(node, incident.sink) & &is_over(node) & &can_send & &informed).held(limit)
+        truth.reaches(node, incident.sink) & &is_over(node) & &can_send & &informed
     };
     let nodes = truth.nodes().filter(|_| truth.survives(opened - SECOND));
     nodes.map(due).collect()

@@ -18,14 +18,14 @@ use crate::environment::{Effect, Environment};
 use crate::record::{NodeRecord, Record, Status};
 use crate::scenario::{Action, Subject, Target};
 use crate::spans::{Series, Spans};
-pub(super) use deadlines::{AMPLIFICATION, stale_age};
+pub(super) use deadlines::{AMPLIFICATION, Bounds, stale_age};
 pub(crate) use deadlines::{recovery_time, verdict_time};
 pub(super) use observations::Verdict;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 /// Faults that only make some packets between nodes late or lost.
 const LOSSY: [Action; 3] = [Action::Lose, Action::Delay, Action::Duplicate];
-/// Severe faults. During these faults, the alert deadline applies, but the manual's shorter limits do not.
+/// Severe faults. During these faults, the bound B applies, but the manual's shorter limits do not.
 const ROUGH: [Action; 7] = [
     Action::Congest,
     Action::NoDns,

@@ -1,8 +1,8 @@
 //! Tests a standalone node under clock jumps, stalls, crashes and overload, with the manual's target counts.
 
-use sim::{Invariant, Run, State};
+use sim::{Run, State};
 
-use crate::script::{KNOWN, holds, simulate};
+use crate::script::{holds, simulate};
 
 fn scenario(targets: &str, end: u64, steps: &str) -> String {
     let timing = if targets.contains("timeout") {
@@ -100,13 +100,7 @@ fn a_hundred_crashes_lose_no_published_transition_and_no_acknowledged_write() {
             at + 5.0
         );
     }
-    let run = simulate(&scenario("count=10 fall=1", 240, &steps));
+    let run = holds(&scenario("count=10 fall=1", 240, &steps));
     assert_eq!(run.record.nodes[0].boots.len(), 101);
     assert!(downs(&run) > 20);
-    assert_eq!(sim::known::unexplained(&KNOWN, &run).next(), None);
-    assert!(
-        run.violations
-            .iter()
-            .all(|it| it.invariant != Invariant::CompleteHistory)
-    );
 }

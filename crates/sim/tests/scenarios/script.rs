@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use base::{Duration, Time};
 use sim::known::{self, KnownFailure};
-use sim::{Alert, Cluster, Invariant, Record, Run, Scenario};
+use sim::{Alert, Cluster, Harm, Invariant, Record, Run, Scenario};
 
 pub(crate) static KNOWN: LazyLock<Vec<KnownFailure>> =
     LazyLock::new(|| known::parse(include_str!("../../known_failures.txt")));
@@ -41,25 +41,25 @@ pub(crate) fn violated(run: &Run, change: impl FnOnce(&mut Record)) -> Vec<Invar
     Vec::from_iter(BTreeSet::from_iter(violations.map(|it| it.invariant)))
 }
 
-/// Runs a scenario in which only known failures may occur. Panics with a minimized scenario for any other
-/// violation.
+/// Runs a scenario that may fail only as the known failures list it. Panics with an entry for that list if the
+/// violations are minor, and with a minimized scenario if one is serious.
 #[track_caller]
 pub(crate) fn has_no_new_failure(scenario: &Scenario) {
-    let first = |scenario: &Scenario| {
-        known::unexplained(&KNOWN, &sim::run(scenario, None))
-            .next()
-            .cloned()
-    };
-    if let Some(violation) = first(scenario) {
+    let run = sim::run(scenario, None);
+    let new = Vec::from_iter(known::unexplained(&KNOWN, &run));
+    if let Some(serious) = new.iter().find(|it| it.invariant.harm() == Harm::Serious) {
+        let violations = |scenario: &Scenario| sim::run(scenario, None).violations;
         let least = sim::minimize(scenario, |it| {
-            first(it).is_some_and(|it| it.invariant == violation.invariant)
+            (violations(it).iter()).any(|it| it.invariant == serious.invariant)
         });
-        panic!(
-            "{}: {violation}\n\nminimized: {:?}\n{least}",
-            scenario.name,
-            first(&least)
-        );
+        let least = known::entry(&least, &violations(&least));
+        panic!("{}: {serious}\n\nminimized:{least}", scenario.name);
     }
+    let entry = known::entry(scenario, new.iter().copied());
+    assert!(
+        new.is_empty(),
+        "append this to known_failures.txt:\n{entry}"
+    );
 }
 
 #[derive(Clone)]

@@ -1,6 +1,6 @@
 //! The time limits of the manual, scaled to a scenario's settings, distances and size.
 
-use base::Duration;
+use base::{Duration, Time};
 
 use super::{Moment, SECOND, Truth};
 use crate::scenario::{Action, Target};
@@ -26,6 +26,26 @@ pub(crate) fn stale_age(target: &Target) -> Duration {
     target.interval * 2 + target.timeout + SECOND * 5
 }
 
+/// The bounds T and B within which a sink must be notified.
+#[derive(Clone, Debug)]
+pub(crate) struct Bounds {
+    pub(crate) t: Duration,
+    pub(crate) b: Duration,
+    /// The times at which only B applies.
+    eventful: Spans,
+}
+
+impl Bounds {
+    /// Returns the times when a problem has lasted for T, if that applies.
+    pub(crate) fn past_t(&self, problem: &Spans) -> Spans {
+        problem.held(self.t) - &self.eventful
+    }
+
+    pub(crate) fn past_b(&self, problem: &Spans) -> Spans {
+        problem.held(self.b)
+    }
+}
+
 impl Truth<'_> {
     /// The largest value of `limit` among all versions of a target's definition.
     pub(crate) fn longest(&self, target: usize, limit: impl Fn(&Target) -> Duration) -> Duration {
@@ -33,10 +53,38 @@ impl Truth<'_> {
         limits.max().unwrap_or_default()
     }
 
-    /// The alert deadline of a target: the time to a verdict plus 60 s. If the target has several versions of
-    /// its definition, the one with the longest time counts.
+    /// The longer of a target's bounds T for an alert and for a recovery.
     pub(crate) fn limit(&self, target: usize) -> Duration {
         self.longest(target, |it| verdict_time(it).max(recovery_time(it))) + SECOND * 60
+    }
+
+    /// A target's bound B.
+    pub(crate) fn bound(&self, target: usize) -> Duration {
+        let of = |it: &Target| it.interval * (u32::from(it.fall) + 3) + it.timeout;
+        self.longest(target, |it| of(it).max(verdict_time(it))) + SECOND * 60
+    }
+
+    /// Combines the bounds `t` and `b`. Only `b` applies if a link or a machine was degraded within `t`, or
+    /// if there was more than one interruption, such as a restart, a stall or a partition.
+    pub(crate) fn bounds(&self, t: Duration, b: Duration) -> Bounds {
+        let absences = self.runs.iter().map(Spans::complement);
+        let absences = absences.flat_map(|it| Vec::from_iter(it.iter()));
+        let faults = self.env.effects.iter().filter(|it| {
+            let action = it.step.action;
+            action.is_infrastructure_fault() && !action.stops_process() && action != Action::Stall
+        });
+        let interruptions = absences.chain(faults.map(|it| (it.from, it.until)));
+        let (mut once, mut twice) = (Spans::default(), Spans::default());
+        // A takeover is still under way for some time after its cause.
+        let span = t + self.detection_times()[2];
+        for edges in interruptions.filter(|it| it.1 > Time::ZERO + SECOND) {
+            let recent = Spans::after(<[Time; 2]>::from(edges), span);
+            twice = twice | &(recent.clone() & &once);
+            once = once | &recent;
+        }
+        let eventful = twice | &(self.rough.clone() | &self.lossy).recently(t);
+        let b = b.max(t);
+        Bounds { t, b, eventful }
     }
 
     /// Returns three limits on the time that the nodes take to notice that a node is gone. They apply with
