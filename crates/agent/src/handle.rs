@@ -360,6 +360,7 @@ impl NodeHandle {
             tracing::warn!(event = "config_warning", "{warning}");
             warnings.push(warning);
         }
+        let warnings = warnings.into_iter().map(Into::into).collect();
         self.applied.config_warnings.store(Arc::new(warnings));
     }
 

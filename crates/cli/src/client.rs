@@ -143,15 +143,6 @@ impl Client {
         self.document(self.read(request))
     }
 
-    /// Like [`Self::get`], for a response that contains more if the request has a token.
-    pub(crate) fn get_with_token<T: DeserializeOwned>(
-        &self,
-        path: &str,
-    ) -> Result<T, RequestError> {
-        let request = self.http.get(format!("{}{path}", self.base));
-        self.document(self.with_token(request).call())
-    }
-
     /// Returns the body of a response that the node may take long to compute.
     pub(crate) fn get_text(&self, path: &str) -> Result<String, RequestError> {
         let request = || {
@@ -177,16 +168,18 @@ impl Client {
         T::deserialize(document).map_err(|error| self.not_a_node(error))
     }
 
-    /// Sends a read request without the token, and repeats it with the token after a 401.
+    /// Sends a read request with the token, because a visitor gets no private text. A node that is starting
+    /// cannot verify some tokens yet, so the request is then repeated without it.
     fn read(&self, request: impl Fn() -> RequestBuilder<WithoutBody>) -> HttpResult {
-        let result = request().call();
-        let is_refused = |result: &Response<Body>| result.status() == StatusCode::UNAUTHORIZED;
-        match &result {
-            Ok(refused) if is_refused(refused) && self.token().is_some() => {
-                self.with_token(request()).call()
-            }
-            _ => result,
+        let response = self.with_token(request()).call()?;
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE
+            && self.token().is_some()
+            && let Ok(open) = request().call()
+            && open.status().is_success()
+        {
+            return Ok(open);
         }
+        Ok(response)
     }
 
     pub(crate) fn post(&self, path: &str) -> Result<IgnoredAny, RequestError> {

@@ -57,8 +57,7 @@ pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Fail
     ];
     let given = parameters.map(|(key, value)| Some((key, value.as_deref()?)));
     let given = Vec::from_iter(given.into_iter().flatten());
-    // Only a request with a token gets the excerpts of responses.
-    let document: Value = match node.get_with_token(&format!("/v1/incidents{}", query(&given))) {
+    let document: Value = match node.get(&format!("/v1/incidents{}", query(&given))) {
         Err(RequestError::Problem { status: 404, .. }) => {
             let text =
                 "the node is too old to store incidents; upgrade it, or use `roundsman events`";

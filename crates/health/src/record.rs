@@ -56,7 +56,7 @@ pub(crate) fn encode_event(event: &Event) -> Vec<u8> {
     w.field_bytes(1, event.target.as_bytes());
     w.field(2, |w| put_transition(w, &event.transition));
     if let Some(detail) = &event.detail {
-        w.field_bytes(3, detail.as_bytes());
+        w.field_bytes(3, detail.for_node().as_bytes());
     }
     if let Some(node) = &event.seen_only_by {
         w.field_bytes(4, node.as_bytes());
@@ -92,7 +92,7 @@ pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     w.field_number(3, u64::from(status.transition));
     w.field_number(4, u64::from(status.reason.to_stored()));
     if let Some(detail) = &status.detail {
-        w.field_bytes(5, detail.as_bytes());
+        w.field_bytes(5, detail.for_node().as_bytes());
     }
     for transition in &status.recent {
         w.field(6, |w| put_transition(w, transition));

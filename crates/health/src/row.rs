@@ -335,7 +335,8 @@ impl Row {
     pub fn awaits_first_heartbeat(&self) -> bool {
         matches!(self.state, State::Up | State::Unknown)
             && self.probe_tag() == crate::Push::TAG
-            && (self.transition() == 0 || self.status().detail.as_deref() == Some(FIRST_HEARTBEAT))
+            && (self.transition() == 0
+                || (self.status().detail).is_some_and(|it| it.for_node() == FIRST_HEARTBEAT))
     }
 
     /// Whether the target is shown as an outage: it is down, or its failure is unconfirmed.

@@ -10,6 +10,7 @@ pub mod definition;
 mod expiry;
 pub mod file;
 pub mod outcome;
+mod private;
 pub mod redact;
 mod scope;
 pub mod section;
@@ -27,6 +28,7 @@ pub use file::{Cause, File, Targets};
 pub use outcome::{
     Check, CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback,
 };
+pub use private::{Audience, Private};
 pub use scope::{Connection, Scope};
 pub use status::{Event, State, Status, Transition};
 

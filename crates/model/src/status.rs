@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base::Wall;
 
+use crate::Private;
 use crate::outcome::Reason;
 
 /// The four states of a target.
@@ -74,7 +75,7 @@ pub struct Status {
     /// Why the target is in this state; [`Reason::None`] when up.
     pub reason: Reason,
     /// The detail of the outcome that made the last transition.
-    pub detail: Option<Arc<str>>,
+    pub detail: Option<Private>,
     /// The last transitions, oldest first, at most [`Status::RECENT_MAX`].
     pub recent: Box<[Transition]>,
 }
@@ -139,7 +140,7 @@ impl Status {
             },
             transition: transition.number,
             reason,
-            detail,
+            detail: detail.map(Private::from),
             recent,
         }
     }
@@ -153,7 +154,7 @@ pub struct Event {
     /// The change.
     pub transition: Transition,
     /// The detail of the check outcome that caused the change.
-    pub detail: Option<Arc<str>>,
+    pub detail: Option<Private>,
     /// The only node that saw the outage. It is `None` if another node's vote confirmed the outage.
     pub seen_only_by: Option<Arc<str>>,
 }

@@ -75,6 +75,8 @@ impl Driver {
             return self.dispatcher.test(sink, self.handle.clock.wall(), reply);
         };
         let (error, nodes) = (item.error.unwrap_or_default(), item.nodes.join(", "));
+        // Only a caller with a token can test a sink.
+        let error = error.show_error(health::Audience::Authenticated);
         let error =
             format!("this node cannot use the sink: {error} (nodes that can use it: [{nodes}])");
         let _ = reply.send(Some(Answer::Refused(error.into())));

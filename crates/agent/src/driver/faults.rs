@@ -93,10 +93,13 @@ impl Driver {
         let outcomes = applied.list_errors();
         let unserved = items.iter().filter_map(|((section, name), item)| {
             let is_unserved = **section == *DISCOVER && item.nodes.is_empty();
-            Some((name, item.error.as_ref().filter(|_| is_unserved)?))
+            Some((
+                name,
+                item.error.as_ref().filter(|_| is_unserved)?.for_node(),
+            ))
         });
         let failing = outcomes.iter();
-        let failing = failing.filter_map(|(name, error)| Some((name, error.as_ref()?)));
+        let failing = failing.filter_map(|(name, error)| Some((name, error.as_deref()?)));
         let all: BTreeMap<_, _> = unserved.chain(failing).collect();
         let is_known = lists
             .usable

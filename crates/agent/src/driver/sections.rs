@@ -267,7 +267,7 @@ impl Sections {
                 (Arc::clone(kind), name),
                 Availability {
                     nodes,
-                    error,
+                    error: error.map(Into::into),
                     is_for_other_zones,
                 },
             );

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
 use discovery::config::{Discovery, FOUND_BY};
-use health::Definition;
+use health::{Definition, Private};
 use notify::MaintenanceWindow;
 
 use super::deliveries::Deliveries;
@@ -24,7 +24,7 @@ pub(crate) struct Applied {
     pub(crate) windows: ArcSwap<Vec<MaintenanceWindow>>,
     pub(crate) running: ArcSwap<Running>,
     /// The warnings about the config file that was loaded last.
-    pub(crate) config_warnings: ArcSwap<Vec<String>>,
+    pub(crate) config_warnings: ArcSwap<Vec<Private>>,
     pub(crate) deliveries: Deliveries,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
     list_errors: Mutex<BTreeMap<Arc<str>, Option<String>>>,
@@ -35,7 +35,7 @@ pub(crate) struct Availability {
     /// The live nodes that have not reported it as unusable.
     pub(crate) nodes: Vec<Arc<str>>,
     /// Why this node cannot use it.
-    pub(crate) error: Option<String>,
+    pub(crate) error: Option<Private>,
     /// The item is meant for other zones, so the error is expected.
     pub(crate) is_for_other_zones: bool,
 }

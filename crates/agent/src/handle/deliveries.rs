@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use base::Wall;
+use health::Private;
 use net::{Guard, lock};
 use notify::Origin;
 
@@ -18,7 +19,7 @@ pub(crate) struct Deliveries(Mutex<BTreeMap<Arc<str>, Attempts>>);
 pub(crate) struct Attempts {
     pub(crate) delivered: Option<Wall>,
     /// The time of the first failure after that, and the latest error.
-    pub(crate) failure: Option<(Wall, Arc<str>)>,
+    pub(crate) failure: Option<(Wall, Private)>,
 }
 
 impl Deliveries {
@@ -27,7 +28,7 @@ impl Deliveries {
         let attempts = all.entry(Arc::clone(sink)).or_default();
         let since = attempts.failure.take().map_or(now, |it| it.0);
         match error {
-            Some(error) => attempts.failure = Some((since, Arc::clone(error))),
+            Some(error) => attempts.failure = Some((since, Arc::clone(error).into())),
             None => attempts.delivered = Some(now),
         }
     }

@@ -19,7 +19,7 @@ pub(crate) fn transition(event: &Event) {
             from = transition.from.name(),
             to = transition.to.name(),
             reason = transition.reason.description(),
-            detail = event.detail.as_deref().unwrap_or(""),
+            detail = event.detail.as_ref().map_or("", health::Private::for_log),
             "target changed state in one zone"
         );
     }
@@ -30,7 +30,7 @@ pub(crate) fn transition(event: &Event) {
             from = transition.from.name(),
             to = transition.to.name(),
             reason = transition.reason.description(),
-            detail = event.detail.as_deref().unwrap_or(""),
+            detail = event.detail.as_ref().map_or("", health::Private::for_log),
             seen_only_by = event.seen_only_by.as_deref(),
             "target changed state"
         );

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU16, AtomicU32, AtomicU64};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use base::{Duration, Slot, Time, Wall};
 use health::{
-    Asset, CheckRecord, CheckResult, Expiry, InconclusiveReason, Outcome, Phases, Reason,
+    Asset, CheckRecord, CheckResult, Expiry, InconclusiveReason, Outcome, Phases, Private, Reason,
     RecentResults, TlsFallback,
 };
 
@@ -45,7 +45,7 @@ pub struct Reading {
     /// Its phases.
     pub phases: Phases,
     /// The error detail, or the notes of a check that passed.
-    pub detail: Option<Arc<str>>,
+    pub detail: Option<Private>,
     /// The address that was probed.
     pub address: Option<IpAddr>,
     /// The HTTP response status.
@@ -155,7 +155,7 @@ impl Statistics {
         RecentResults {
             recent,
             phases: reading.phases,
-            detail: reading.detail,
+            detail: reading.detail.map(|it| it.for_node().into()),
             address: reading.address,
             http_status: reading.http_status,
             cert_expiry: reading.cert_expiry,
@@ -216,7 +216,7 @@ impl From<&RecentResults> for Reading {
             checked_at: None,
             last: results.recent.last().copied(),
             phases: results.phases,
-            detail: results.detail.clone(),
+            detail: results.detail.clone().map(Private::from),
             address: results.address,
             http_status: results.http_status,
             cert_expiry: results.cert_expiry,
@@ -277,7 +277,7 @@ impl Entry {
             checked_at: (checked_at > 0).then_some(Time(checked_at)),
             last: self.last(),
             phases: self.phases(),
-            detail: detail.map(|detail| Arc::<str>::clone(&detail)),
+            detail: detail.map(|detail| Arc::<str>::clone(&detail).into()),
             address: (bits != 0).then(|| Ipv6Addr::from_bits(bits).to_canonical()),
             http_status: (http_status > 0).then_some(http_status),
             cert_expiry: self.expiry().and_then(|it| it.time_of(Asset::Certificate)),

@@ -56,7 +56,7 @@ use detail::Change;
 pub(crate) use detail::{TargetDetails, missing};
 pub(crate) use extract::{App, Name, read_limited};
 use extract::{Authorized, NoQuery};
-pub(crate) use failure::{error_of, failure};
+pub(crate) use failure::{error_of, failure, last_detail};
 pub(crate) use filter::Filter;
 pub(crate) use overview::Freshness;
 pub(crate) use problem::{ErrorText, Problem};

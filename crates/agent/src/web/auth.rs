@@ -92,6 +92,7 @@ pub(super) async fn admit(
             Err(page) => return *page,
         };
     }
+    request.extensions_mut().insert(viewer.caller.audience());
     request.extensions_mut().insert(viewer.caller.clone());
     loading::gate(&viewer, request, next).await
 }

@@ -213,7 +213,7 @@ fn outcome(result: CheckResult, n: u32, k: u32, row: &OpenRow) -> Outcome {
         outcome.cert_expiry = Some(Wall(now().0 + i64::from(n % 90) * 86_400_000));
     }
     if matches!(result, CheckResult::Failed(_)) {
-        outcome.detail = row.status.detail.clone();
+        outcome.detail = row.status.detail.as_ref().map(|it| it.for_node().into());
     }
     outcome
 }
@@ -228,7 +228,7 @@ pub(crate) fn change(handle: &NodeHandle, name: &str, to: State, reason: Reason)
     let event = Event {
         target: name.into(),
         transition: status.recent[status.recent.len() - 1],
-        detail,
+        detail: detail.map(Into::into),
         seen_only_by: None,
     };
     let origin = (old.source, old.shadowed());

@@ -46,5 +46,11 @@ fn modules_import_only_from_lower_layers() {
         }
         let api_imports_ui = relative.starts_with("web/api") && text.contains("ui::");
         assert!(!api_imports_ui, "{} imports the UI", file.display());
+        let other_readers = ["for_node", "for_sink", "for_log"];
+        assert!(
+            !relative.starts_with("web") || !other_readers.iter().any(|it| text.contains(it)),
+            "{} reads private text without the caller's audience",
+            file.display()
+        );
     }
 }

@@ -32,6 +32,7 @@ mod outages;
 mod overload;
 mod overview;
 mod pauses;
+mod private;
 mod proxy;
 mod push;
 mod quickstart;

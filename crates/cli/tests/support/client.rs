@@ -67,11 +67,16 @@ impl Client {
     }
 
     pub(crate) fn try_get(&self, path: &str) -> Option<Response> {
+        Response::read(authorized(self.agent.get(self.url(path))).call())
+    }
+
+    /// Like [`Self::try_get`], without the token.
+    pub(crate) fn visit(&self, path: &str) -> Option<Response> {
         Response::read(self.agent.get(self.url(path)).call())
     }
 
     pub(crate) fn status(&self, path: &str) -> Option<u16> {
-        Some(self.try_get(path)?.status)
+        Some(self.visit(path)?.status)
     }
 
     /// The body with any status, or null without a JSON response.

@@ -115,7 +115,7 @@ impl Alerts {
                 .failures
                 .since(delivery.delivered_at)
                 .unwrap_or(wall),
-            why: Arc::clone(why),
+            why: Arc::clone(why).into(),
             times: delivery.retries.streak,
             is_partial: !delivery.retries.blame_sink(),
         };

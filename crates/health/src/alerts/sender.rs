@@ -11,6 +11,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 use ownership::Member;
 
+use crate::Private;
+
 /// After a node has failed to reach a sink, other nodes are preferred as senders for this long.
 const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
 
@@ -31,7 +33,7 @@ pub struct Failure {
     /// The time of the first failed attempt since the last delivery, by any node.
     pub since: Wall,
     /// The error message.
-    pub why: Arc<str>,
+    pub why: Private,
     /// The number of consecutive failures.
     pub times: u32,
     /// The failure concerns only some messages or one node, so the sink does not count as failing.
@@ -42,7 +44,7 @@ impl Failure {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         w.field(1, |w| w.signed(self.at.0));
-        w.field_bytes(2, self.why.as_bytes());
+        w.field_bytes(2, self.why.for_node().as_bytes());
         w.field_number(3, u64::from(self.times));
         w.field_number(4, u64::from(self.is_partial));
         w.field(5, |w| w.signed(self.since.0));
@@ -51,7 +53,7 @@ impl Failure {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
-        let (mut at, mut why, mut times) = (Wall(0), Arc::from(""), 1);
+        let (mut at, mut why, mut times) = (Wall(0), Private::default(), 1);
         let (mut is_partial, mut since) = (false, None);
         while let Some((tag, mut field)) = r.field()? {
             match tag {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
 
+use crate::Private;
 use crate::cluster_view::Vote;
 use crate::definition::split_zone;
 use crate::outcome::Reason;
@@ -87,9 +88,9 @@ pub struct Observation {
     /// The kind of failure.
     pub reason: Reason,
     /// The values that explain the failure.
-    pub detail: Option<Arc<str>>,
+    pub detail: Option<Private>,
     /// The start of the failing response, with its secrets redacted.
-    pub excerpt: Option<Arc<str>>,
+    pub excerpt: Option<Private>,
     /// The node that checked the target; empty if it is not known.
     pub node: Arc<str>,
     /// What each voter saw.
@@ -175,8 +176,8 @@ impl Entry {
             match &self.fact {
                 Fact::Failing(seen) => {
                     w.number(seen.reason.to_stored().into());
-                    text(w, seen.detail.as_deref().unwrap_or_default());
-                    text(w, seen.excerpt.as_deref().unwrap_or_default());
+                    text(w, seen.detail.as_ref().map_or("", Private::for_node));
+                    text(w, seen.excerpt.as_ref().map_or("", Private::for_node));
                     text(w, &seen.node);
                     let votes = seen.votes.iter().take(VOTES_MAX);
                     w.number(votes.len() as u64);

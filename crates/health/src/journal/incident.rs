@@ -7,6 +7,7 @@ use base::Wall;
 
 use super::entry::is_outage;
 use super::{Acknowledgement, Entry, Fact, Notification, Observation};
+use crate::Private;
 use crate::definition::split_zone;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
@@ -68,6 +69,9 @@ impl Ending {
 }
 
 impl Incident {
+    /// The detail of an outage of which only the end is known.
+    pub const NO_CAUSE: &'static str = "the cause was not recorded";
+
     /// The first observation that names a cause. One that only lacks confirmation does not.
     #[must_use]
     pub fn cause(&self) -> &Observation {
@@ -78,9 +82,9 @@ impl Incident {
 
     /// The first excerpt of a failing response, from any zone.
     #[must_use]
-    pub fn excerpt(&self) -> Option<&str> {
+    pub fn excerpt(&self) -> Option<&Private> {
         let mut own = self.observations.iter();
-        let own = own.find_map(|(_, seen)| seen.excerpt.as_deref());
+        let own = own.find_map(|(_, seen)| seen.excerpt.as_ref());
         own.or_else(|| self.zones.iter().find_map(Self::excerpt))
     }
 
@@ -214,7 +218,7 @@ impl Run {
             }
             Fact::Ended(state, reason) if is_last && !is_repeated => {
                 if incident.observations.is_empty() {
-                    let detail = Some("the cause was not recorded".into());
+                    let detail = Some(Incident::NO_CAUSE.into());
                     incident.observe(
                         incident.began,
                         Observation {

@@ -302,8 +302,8 @@ fn a_damaged_record_or_a_fact_of_a_newer_release_hides_no_other_entry() {
 fn the_largest_entry_leaves_room_for_a_record_of_collected_entries() {
     let long: Arc<str> = "é".repeat(40_000).into();
     let seen = Observation {
-        detail: Some(Arc::clone(&long)),
-        excerpt: Some(long),
+        detail: Some(Arc::clone(&long).into()),
+        excerpt: Some(long.into()),
         votes: vec![crate::Vote::of("n".repeat(crate::NODE_NAME_MAX).into(), None); 256],
         ..Observation::default()
     };

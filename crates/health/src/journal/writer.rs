@@ -70,7 +70,7 @@ impl JournalWriter {
             return;
         };
         if let Fact::Failing(seen) = &mut entry.fact {
-            seen.excerpt = self.excerpts.remove(&slot);
+            seen.excerpt = self.excerpts.remove(&slot).map(Into::into);
             seen.node = new.by;
             seen.votes = new.votes.map(|it| it.votes.clone()).unwrap_or_default();
         }

@@ -236,8 +236,12 @@ impl PushTargets {
     /// Updates the status of a target that is up. The detail text says whether the job has yet to send its
     /// first heartbeat, and the state becomes `unknown` while the deadline is extended.
     fn show_wait(&mut self, cx: &Context<'_>, slot: Slot, status: Status, outcome: &Outcome) {
-        let is_first = |detail: &Option<Arc<str>>| detail.as_deref() == Some(FIRST_HEARTBEAT);
-        let detail = outcome.detail.clone();
+        let is_first = |detail: &Option<crate::Private>| {
+            detail
+                .as_ref()
+                .is_some_and(|it| it.for_node() == FIRST_HEARTBEAT)
+        };
+        let detail = outcome.detail.clone().map(Into::into);
         // After a stall or a disconnection, a heartbeat may be unread in a socket or not yet replicated. Do
         // not set the target to `unknown` during that time, even if its status becomes stale.
         let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
@@ -245,7 +249,8 @@ impl PushTargets {
             _ if status.state != State::Up => {}
             CheckResult::Inconclusive(InconclusiveReason::Waiting) if is_settled => {
                 // Give `unknown` no `Reason`, because all releases would then treat the status as an outage.
-                self.effects.push_back(Effect::Unknown(slot, detail));
+                self.effects
+                    .push_back(Effect::Unknown(slot, outcome.detail.clone()));
             }
             CheckResult::Passed if is_first(&detail) != is_first(&status.detail) => {
                 let status = Status { detail, ..status };

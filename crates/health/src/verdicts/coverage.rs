@@ -128,7 +128,9 @@ impl Verdicts {
             if self.uplink.is_disconnected() {
                 return Some(Cause::of(InconclusiveReason::NothingAnswers, None));
             }
-            return Some(Cause::no_live_node(row.status().detail));
+            return Some(Cause::no_live_node(
+                row.status().detail.map(|it| it.for_sink()),
+            ));
         }
         let checks = self.overalls.zone_checks(slot).iter();
         if checks.len() > 0 {

@@ -272,7 +272,9 @@ impl Verdicts {
         let (state, is_masked) = (real.state(), masked.is_some());
         let status = (state != State::Up).then(|| real.status());
         let reason = status.as_ref().map_or(Reason::None, |it| it.reason);
-        let detail = status.as_ref().and_then(|it| it.detail.as_deref());
+        let detail = status
+            .as_ref()
+            .and_then(|it| Some(it.detail.as_ref()?.for_node()));
         let trace_id = detail.and_then(crate::overall::trace_id);
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
@@ -329,7 +331,7 @@ impl Verdicts {
         }
         if state != status.state || state == State::Unknown && reason != status.reason {
             self.declare(cx, slot, state, reason, detail);
-        } else if (reason, &detail) != (status.reason, &status.detail) {
+        } else if reason != status.reason || detail.clone().map(Into::into) != status.detail {
             // Only the reason or detail has changed. Do not count that as a transition, so that it causes no
             // event and loses against a concurrent change of state.
             self.write_entry(
@@ -337,7 +339,7 @@ impl Verdicts {
                 slot,
                 Status {
                     reason,
-                    detail,
+                    detail: detail.map(Into::into),
                     ..status
                 },
                 None,

@@ -132,7 +132,7 @@ impl Subject {
                 Reason::None => "".into(),
                 reason => reason.description().into(),
             },
-            detail: status.detail.clone(),
+            detail: status.detail.as_ref().map(crate::Private::for_sink),
             slow: warnings.iter().find_map(|warning| match *warning {
                 Warning::Slow(_, took, most) => Some((took, most)),
                 _ => None,

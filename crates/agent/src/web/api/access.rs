@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use config::{ReadCredentials, Role, Token};
+use health::Audience;
 
 use super::Problem;
 use super::session::Session;
@@ -26,6 +27,7 @@ pub(crate) struct Caller {
     pub(crate) session: Option<Session>,
     /// Whether reads are open, or the request has the credentials of `api.read`.
     is_reader: bool,
+    are_reads_open: bool,
 }
 
 impl Caller {
@@ -36,6 +38,7 @@ impl Caller {
             token: bearer_token(headers).and_then(|given| tokens.find(given)),
             session: None,
             is_reader: readers.is_none_or(|readers| is_reader(readers, headers)),
+            are_reads_open: readers.is_none(),
         }
     }
 
@@ -51,6 +54,14 @@ impl Caller {
         match &self.token {
             Some(token) => token.role >= role,
             None => role == Role::Read && self.is_reader,
+        }
+    }
+
+    /// Decides which private text the response may contain.
+    pub(crate) const fn audience(&self) -> Audience {
+        match self.token.is_some() || self.is_reader && !self.are_reads_open {
+            true => Audience::Authenticated,
+            false => Audience::Visitor,
         }
     }
 

@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Accepted, Acknowledgement, Alerts, SilenceId, Silences, Suppression};
-use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use base::{Duration, Wall};
 use config_reader::text::{latency, rfc3339};
-use health::OpenRow;
 use health::alerting::{Answer, Kind, Matcher, Quieting, Silence, Standing, Subject, Warning};
+use health::{Audience, OpenRow};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use notify::format_duration;
 
 use super::extract::read_body;
+use super::failure::zones_detail;
 use super::silences::{describe, fresh_id, store};
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, time};
 use crate::handle::NodeHandle;
@@ -30,7 +31,11 @@ const OPENINGS: usize = 3;
 const ANCESTORS_MAX: usize = 100;
 
 /// `GET /v1/alerts`.
-pub(super) async fn board(State(app): App, _: NoQuery) -> JsonResult<Alerts> {
+pub(super) async fn board(
+    State(app): App,
+    Extension(audience): Extension<Audience>,
+    _: NoQuery,
+) -> JsonResult<Alerts> {
     let (board, now) = (app.handle.board.load(), app.handle.clock.wall());
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
     let windows = board.quiet.windows.iter().filter(|window| {
@@ -40,20 +45,23 @@ pub(super) async fn board(State(app): App, _: NoQuery) -> JsonResult<Alerts> {
     });
     let silences = board.quiet.silences.values();
     Ok(Json(Alerts {
-        sinks: board.sinks.iter().map(sink).collect(),
+        sinks: board.sinks.iter().map(|it| sink(it, audience)).collect(),
         windows: windows.map(|window| suppression(window)).collect(),
         silences: Silences(silences.map(|it| describe(&app.handle, it)).collect()),
     }))
 }
 
-fn sink(sink: &Standing) -> api::Sink {
+fn sink(sink: &Standing, audience: Audience) -> api::Sink {
     let failure = sink.failure.as_ref();
     api::Sink {
         name: sink.name.to_string(),
         sender: sink.sender.as_deref().map(String::from),
         failing_since: failure.map(|failure| time(failure.since)),
-        failure: failure.map(|failure| failure.why.to_string()),
-        rejected: sink.rejected.as_ref().map(|it| it.why.to_string()),
+        failure: failure.map(|failure| failure.why.show_error(audience).to_owned()),
+        rejected: sink
+            .rejected
+            .as_ref()
+            .map(|it| it.why.show_error(audience).to_owned()),
     }
 }
 
@@ -94,7 +102,11 @@ fn moment(at: Wall, zone: Option<&str>) -> String {
 }
 
 /// A target's warnings, which are independent of its state.
-pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<api::Warning> {
+pub(crate) fn warnings(
+    handle: &NodeHandle,
+    row: &OpenRow,
+    audience: Audience,
+) -> Vec<api::Warning> {
     let now = handle.clock.wall();
     let mut all = Vec::new();
     let mut add = |kind: Kind, text: String| {
@@ -114,7 +126,8 @@ pub(crate) fn warnings(handle: &NodeHandle, row: &OpenRow) -> Vec<api::Warning> 
     for warning in &*handle.warnings(&row.definition.name) {
         let incident = warning.incident();
         let since = rfc3339(incident.began);
-        let text = match (warning, incident.kind, &row.status.detail) {
+        let zones = zones_detail(row.status.detail.as_ref(), audience);
+        let text = match (warning, incident.kind, zones) {
             (Warning::Expiry(ends, _), ..) if ends.at <= now => {
                 format!("{} has expired", ends.of.noun())
             }

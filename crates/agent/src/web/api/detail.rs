@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use api::{Checks, Counters, History, Last, Phases, Provider, TlsFallback, ZoneExplanation};
-use axum::Json;
 use axum::extract::State;
+use axum::{Extension, Json};
 use base::{Time, Wall};
 use config_reader::text::{millis, parse_rfc3339, result_code, result_name, rfc3339, whole_millis};
 use health::{
-    CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Row, State as Condition,
-    Transition,
+    Audience, CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Private, Row,
+    State as Condition, Transition,
 };
 
-use super::failure::{code, failure};
+use super::failure::{code, last_detail, shown_failure, zones_detail};
 use super::target::{self, order};
 use super::zones::{locations_text, selected};
 use super::{App, JsonResult, Name, NoQuery, Problem, Query, strings, time};
@@ -23,15 +23,11 @@ use crate::telemetry::statistics::Reading;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Change {
     pub(crate) transition: Transition,
-    pub(crate) detail: Option<Arc<str>>,
+    pub(crate) detail: Option<Private>,
 }
 
 impl Change {
-    pub(crate) fn error(&self) -> Option<String> {
-        failure(self.transition.reason, self.detail.as_deref())
-    }
-
-    pub(super) fn describe(&self) -> api::Transition {
+    pub(super) fn describe(&self, audience: Audience) -> api::Transition {
         let transition = &self.transition;
         api::Transition {
             number: transition.number,
@@ -39,7 +35,7 @@ impl Change {
             from: transition.from.name().into(),
             to: transition.to.name().into(),
             reason: code(transition.reason),
-            error: self.error(),
+            error: shown_failure(transition.reason, self.detail.as_ref(), audience),
         }
     }
 }
@@ -92,7 +88,7 @@ pub(super) async fn history(
     let transitions = transitions(handle, row)
         .iter()
         .filter(|change| since.is_none_or(|since| change.transition.at >= since))
-        .map(Change::describe)
+        .map(|change| change.describe(query.audience()))
         .collect();
     let (by, recent) = match outcomes(handle, row).await {
         Err(Missing::NoTarget) => return Err(Problem::no_target(&name)),
@@ -160,6 +156,7 @@ fn outcome(record: &CheckRecord) -> api::Outcome {
 /// `GET /v1/targets/{name}/explain`.
 pub(super) async fn explain(
     State(app): App,
+    Extension(audience): Extension<Audience>,
     Name(name): Name,
     _: NoQuery,
 ) -> JsonResult<api::Explanation> {
@@ -174,7 +171,7 @@ pub(super) async fn explain(
                 .owner_stats(&name)
                 .await
                 .unwrap_or(Err(Missing::TooMany));
-            TargetDetails::new(&handle, &name, result)
+            TargetDetails::new(&handle, &name, result, audience)
         });
         (zone, task)
     };
@@ -182,8 +179,8 @@ pub(super) async fn explain(
     let probed: Vec<&Row> = view.zone_rows(row).map(|(_, row)| row).collect();
     let latencies = latency::refresh(handle, &view, &probed, latency::TIMEOUT);
     let (result, ()) = tokio::join!(handle.owner_stats(&name), latencies);
-    let details =
-        TargetDetails::new(handle, &name, result?).ok_or_else(|| Problem::no_target(&name))?;
+    let details = TargetDetails::new(handle, &name, result?, audience)
+        .ok_or_else(|| Problem::no_target(&name))?;
     let mut zones = Vec::new();
     for (zone, task) in tasks {
         if let Ok(Some(details)) = task.await {
@@ -193,10 +190,10 @@ pub(super) async fn explain(
     }
     let row = &details.row;
     Ok(Json(api::Explanation {
-        target: target::with_reading(handle, row, &details.reading, details.now),
+        target: target::with_reading(handle, row, &details.reading, details.now, audience),
         checks: details.checks(handle),
         quiet: super::alerts::quiet(handle, row),
-        warnings: super::alerts::warnings(handle, row),
+        warnings: super::alerts::warnings(handle, row, audience),
         definition: probes::target::target_to_json(&row.definition),
         shadowed: row.shadowed(),
         locations: row.definition.from.as_ref().map(locations_text),
@@ -227,11 +224,17 @@ pub(crate) struct TargetDetails {
     pub(crate) changes: Vec<Change>,
     pub(crate) now: Time,
     pub(crate) wall: Wall,
+    pub(crate) audience: Audience,
 }
 
 impl TargetDetails {
     /// Combines local state with the owner's details. Returns `None` if the target does not exist.
-    pub(crate) fn new(handle: &NodeHandle, name: &str, result: OwnerStatsResult) -> Option<Self> {
+    pub(crate) fn new(
+        handle: &NodeHandle,
+        name: &str,
+        result: OwnerStatsResult,
+        audience: Audience,
+    ) -> Option<Self> {
         let view = handle.view.load_full();
         let row = &view.find(name)?.open();
         // An overall row is not probed, so it has neither results nor counters.
@@ -257,6 +260,7 @@ impl TargetDetails {
             changes: transitions(handle, row),
             now: handle.clock.now(),
             wall: handle.clock.wall(),
+            audience,
         })
     }
 
@@ -285,7 +289,11 @@ impl TargetDetails {
             next_due_in_ms: next_due.map(|at| whole_millis(at.since(self.now))),
             last: self.last(),
             recent: self.recent.iter().map(outcome).collect(),
-            transitions: self.changes.iter().map(Change::describe).collect(),
+            transitions: self
+                .changes
+                .iter()
+                .map(|it| it.describe(self.audience))
+                .collect(),
             votes: target::votes(&self.row),
             accused: accused.collect(),
             provider: provider(self.by.as_deref()),
@@ -298,7 +306,7 @@ impl TargetDetails {
             Phase::ALL.map(|phase| millis(reading.phases.get(phase)));
         Some(Last {
             outcome: outcome(&reading.last?),
-            detail: reading.detail.as_deref().map(String::from),
+            detail: last_detail(reading, self.audience).map(String::from),
             phases_ms: Phases {
                 resolve,
                 connect,
@@ -342,7 +350,7 @@ impl TargetDetails {
                 "unknown: not enough checks yet".to_owned()
             }
             state if self.row.is_overall() => {
-                let zones = status.detail.as_deref();
+                let zones = zones_detail(status.detail.as_ref(), self.audience);
                 let zones = zones.unwrap_or("no zone with fresh data reports a failure");
                 return format!("{} since {since}: {zones}", state.name());
             }
@@ -383,7 +391,7 @@ impl TargetDetails {
 
     fn cause(&self) -> String {
         let status = &self.row.status;
-        failure(status.reason, status.detail.as_deref())
+        shown_failure(status.reason, status.detail.as_ref(), self.audience)
             .map(|error| format!(": {error}"))
             .unwrap_or_default()
     }
@@ -426,7 +434,9 @@ impl TargetDetails {
     /// Why the last check failed, if it did.
     fn last_failure(&self) -> Option<String> {
         match self.reading.last?.result {
-            CheckResult::Failed(reason) => failure(reason, self.reading.detail.as_deref()),
+            CheckResult::Failed(reason) => {
+                shown_failure(reason, self.reading.detail.as_ref(), self.audience)
+            }
             CheckResult::Passed | CheckResult::Inconclusive(_) => None,
         }
     }

@@ -13,7 +13,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use base::{Duration, Version};
-use health::Event;
+use health::{Audience, Event};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
@@ -101,7 +101,7 @@ async fn send(
             return Ok(());
         }
         changed.mark_unchanged();
-        position = catch_up(handle, position, reader).await?;
+        position = catch_up(handle, caller.audience(), position, reader).await?;
         if !follows || *stopping.borrow_and_update() {
             return Ok(());
         }
@@ -118,6 +118,7 @@ async fn send(
 
 async fn catch_up(
     handle: &NodeHandle,
+    audience: Audience,
     position: Option<Version>,
     reader: &mpsc::Sender<Bytes>,
 ) -> Result<Option<Version>, mpsc::error::SendError<Bytes>> {
@@ -140,12 +141,12 @@ async fn catch_up(
             origin: batch.origin,
             seq: event.transition.seq,
         };
-        reader.send(transition(handle, id, event)).await?;
+        reader.send(transition(handle, id, event, audience)).await?;
     }
     Ok(Some(batch.newest))
 }
 
-fn transition(handle: &NodeHandle, id: Version, event: &Event) -> Bytes {
+fn transition(handle: &NodeHandle, id: Version, event: &Event, audience: Audience) -> Bytes {
     let view = handle.view.load();
     let definition = view.get(&event.target).map(|row| row.definition());
     let definition = definition.as_deref();
@@ -153,7 +154,7 @@ fn transition(handle: &NodeHandle, id: Version, event: &Event) -> Bytes {
         transition: event.transition,
         detail: event.detail.clone(),
     };
-    let mut transition = change.describe();
+    let mut transition = change.describe(audience);
     transition.error = with_sole_voter(transition.error, event.seen_only_by.as_deref());
     let body = json!(EventTransition {
         target: event.target.to_string(),

@@ -37,7 +37,7 @@ impl Filter {
             warning: flag("warning")?,
             group: query.get("group").map(str::to_owned),
             labels: query.all("label").map(label).collect::<Result<_, _>>()?,
-            search: query.get("q").map(Search::parse),
+            search: query.get("q").map(|it| Search::parse(it, query.audience())),
         })
     }
 

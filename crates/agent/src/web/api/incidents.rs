@@ -13,10 +13,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config_reader::text::parse_rfc3339;
 use health::journal::{Cursor, Incident, Journal, Observation, Selection};
-use health::{Reason, View, Vote};
+use health::{Audience, Reason, View, Vote};
 
 use super::access::Caller;
-use super::failure::failure;
+use super::failure::{failure, shown_detail};
 use super::{App, AppState, Freshness, JsonResult, Problem, Query, time};
 
 const LIMIT: usize = 100;
@@ -55,14 +55,14 @@ pub(crate) enum Part {
     Past,
 }
 
-/// One page of incidents. A response body may be private, so only a caller with a token gets excerpts.
+/// One page of incidents. Only a caller with a token gets excerpts.
 pub(crate) async fn find(
     app: &AppState,
     caller: &Caller,
     selection: Selection,
     part: Part,
 ) -> Result<Incidents, Problem> {
-    let (handle, has_token) = (Arc::clone(&app.handle), caller.token.is_some());
+    let (handle, caller) = (Arc::clone(&app.handle), caller.clone());
     // Each search holds a copy of the journal's index, and a full journal takes too long for a request thread.
     let permit = Arc::clone(&app.searches).acquire_owned().await;
     let overview = app.overview(Freshness::ThisView);
@@ -72,7 +72,7 @@ pub(crate) async fn find(
         let (view, now) = (&overview.view, handle.clock.wall());
         Incidents {
             next,
-            items: Vec::from_iter(found.iter().map(|it| describe(it, view, now, has_token))),
+            items: Vec::from_iter(found.iter().map(|it| describe(it, view, now, &caller))),
         }
     };
     let found = tokio::task::spawn_blocking(run).await;
@@ -111,7 +111,9 @@ pub(crate) fn parse_cursor(text: &str) -> Option<Cursor> {
     Some((Wall(began), target.into(), zone.map(Arc::from)))
 }
 
-fn describe(incident: &Incident, view: &View, now: Wall, has_token: bool) -> api::Incident {
+fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api::Incident {
+    let audience = caller.audience();
+    let excerpt = incident.excerpt().filter(|_| caller.token.is_some());
     let end = incident.ended.map_or(now, |(at, _)| at);
     let observations = incident
         .observations
@@ -119,7 +121,7 @@ fn describe(incident: &Incident, view: &View, now: Wall, has_token: bool) -> api
         .map(|(at, seen)| IncidentObservation {
             at: time(*at),
             reason: seen.reason.code(),
-            error: error(seen),
+            error: error(seen, audience),
             node: Some(seen.node.to_string()).filter(|node| !node.is_empty()),
             votes: seen.votes.iter().map(|it| vote(it, view)).collect(),
         });
@@ -149,19 +151,20 @@ fn describe(incident: &Incident, view: &View, now: Wall, has_token: bool) -> api
         ending: incident.ended.map(|(_, how)| how.name().into()),
         duration_ms: u64::try_from(end.0.saturating_sub(incident.began.0)).unwrap_or(0),
         reason: incident.cause().reason.code(),
-        error: error(incident.cause()),
-        excerpt: incident.excerpt().filter(|_| has_token).map(String::from),
+        error: error(incident.cause(), audience),
+        excerpt: excerpt.and_then(|it| it.show(audience)).map(String::from),
         observations: observations.collect(),
-        zones: zones.map(|it| describe(it, view, now, has_token)).collect(),
+        zones: zones.map(|it| describe(it, view, now, caller)).collect(),
         notifications: notifications.collect(),
         acknowledgements: acknowledgements.collect(),
     }
 }
 
 /// Unlike [`failure`], this keeps all lines of the detail, such as the output of a job.
-fn error(seen: &Observation) -> String {
-    match (seen.reason, &seen.detail) {
-        (Reason::None, Some(detail)) => detail.to_string(),
+fn error(seen: &Observation, audience: Audience) -> String {
+    let detail = shown_detail(seen.reason, seen.detail.as_ref(), audience);
+    match (seen.reason, detail) {
+        (Reason::None, Some(detail)) => detail.to_owned(),
         (reason, Some(detail)) => format!("{}: {detail}", reason.description()),
         (reason, None) => reason.description(),
     }

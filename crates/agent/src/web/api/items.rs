@@ -14,7 +14,7 @@ use config::items::{node_of, parse, settings_of, without_secrets};
 use config::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES};
 use health::redact::HIDDEN;
 use health::section::MAINTENANCE;
-use health::{Answer, ApiItem, ItemId};
+use health::{Answer, ApiItem, Audience, ItemId, Private};
 use serde_json::Value;
 
 use super::access::Caller;
@@ -57,8 +57,14 @@ pub(crate) const NAMED_PAGES: Section = Section {
 pub(crate) const PAGE: &str = "page";
 
 impl Section {
-    /// The items in effect, by name, without their secrets.
+    /// The items in effect, by name, without their secrets and the text of their errors.
     pub(crate) fn list(self, handle: &NodeHandle) -> Vec<api::Item> {
+        self.list_for(handle, Audience::Visitor)
+    }
+
+    /// Like [`Self::list`], with the errors that `audience` may read.
+    pub(crate) fn list_for(self, handle: &NodeHandle, audience: Audience) -> Vec<api::Item> {
+        let show = |error: Private| error.show_error(audience).to_owned();
         let object = |value| match value {
             Value::Object(fields) => fields,
             _ => serde_json::Map::new(),
@@ -76,7 +82,7 @@ impl Section {
             error: handle
                 .applied
                 .get(self.key, &item.name)
-                .and_then(|it| it.error),
+                .and_then(|it| it.error.map(show)),
             ..api::Item::default()
         });
         let in_api = stored.section(self.key).map(|(name, item)| api::Item {
@@ -88,20 +94,31 @@ impl Section {
             error: item
                 .resolved
                 .as_ref()
-                .and_then(|it| it.as_ref().err().cloned()),
+                .and_then(|it| Some(show(it.as_ref().err()?.as_str().into()))),
         });
         let mut all = Vec::from_iter(in_files.chain(in_api));
         // The sort is stable, so the file's item stays.
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all.dedup_by(|a, b| a.name == b.name);
         for item in all.iter_mut().filter(|_| self.key == STATUS_PAGES) {
-            item.error = (item.error.take()).or_else(|| pages::collision(handle, &item.name));
+            item.error = (item.error.take())
+                .or_else(|| Some(show(pages::collision(handle, &item.name)?.into())));
         }
         all
     }
 
     pub(crate) fn get(self, handle: &NodeHandle, name: &str) -> Result<api::Item, Problem> {
-        let found = self.list(handle).into_iter().find(|item| item.name == name);
+        self.get_for(handle, name, Audience::Visitor)
+    }
+
+    pub(crate) fn get_for(
+        self,
+        handle: &NodeHandle,
+        name: &str,
+        audience: Audience,
+    ) -> Result<api::Item, Problem> {
+        let mut items = self.list_for(handle, audience).into_iter();
+        let found = items.find(|item| item.name == name);
         found.ok_or_else(|| self.not_found(name))
     }
 
@@ -263,7 +280,7 @@ pub(super) async fn list(
     Extension(caller): Extension<Caller>,
     _: NoQuery,
 ) -> Json<Items> {
-    let items = section.list(&app.handle).into_iter();
+    let items = section.list_for(&app.handle, caller.audience()).into_iter();
     let items = items.map(|item| shown(section, &caller, item)).collect();
     Json(Items { items })
 }
@@ -279,7 +296,7 @@ pub(super) async fn one(
     Ok(Json(shown(
         section,
         &caller,
-        section.get(&app.handle, &name)?,
+        section.get_for(&app.handle, &name, caller.audience())?,
     )))
 }
 
@@ -353,5 +370,6 @@ async fn write(
         true => StatusCode::CREATED,
         false => StatusCode::OK,
     };
-    Ok((status, Json(section.get(handle, name)?)).into_response())
+    let item = section.get_for(handle, name, Audience::Authenticated)?;
+    Ok((status, Json(item)).into_response())
 }

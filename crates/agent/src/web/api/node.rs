@@ -1,11 +1,11 @@
 //! Routes that describe the node: summary, members, config items and the OpenAPI document.
 
 use api::{ConfigItem, ConfigItems, Counts, Group, JoinFailure, Link, Member, Members, Summary};
-use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use health::{Flags, MemberView};
+use axum::{Extension, Json};
+use health::{Audience, Flags, MemberView};
 
 use super::zones::owned;
 use super::{App, Freshness, JsonResult, NoQuery, OPENAPI, strings};
@@ -122,13 +122,17 @@ fn member(view: &MemberView, link: Option<MemberLink>, (owned, zone_checks): (u3
 }
 
 /// `GET /v1/config`.
-pub(super) async fn config(State(app): App, _: NoQuery) -> JsonResult<ConfigItems> {
+pub(super) async fn config(
+    State(app): App,
+    Extension(audience): Extension<Audience>,
+    _: NoQuery,
+) -> JsonResult<ConfigItems> {
     let items = app.handle.applied.items.load();
     let items = items.iter().map(|((section, name), item)| ConfigItem {
         section: section.to_string(),
         name: name.to_string(),
         nodes: strings(&item.nodes),
-        error: item.error.clone(),
+        error: (item.error.as_ref()).map(|it| it.show_error(audience).to_owned()),
     });
     Ok(Json(ConfigItems {
         items: items.collect(),

@@ -2,6 +2,7 @@
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use health::Audience;
 use url::form_urlencoded;
 
 use super::Problem;
@@ -11,13 +12,14 @@ const RESERVED: [&str; 1] = ["consistency"];
 
 /// The parameters of a request, decoded, in the order in which they were given.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Query(Vec<(String, String)>);
+pub(crate) struct Query(Vec<(String, String)>, Audience);
 
 impl<S: Sync> FromRequestParts<S> for Query {
     type Rejection = std::convert::Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
-        Ok(Self::read(parts.uri.query().unwrap_or_default()))
+        let audience = parts.extensions.get().copied().unwrap_or_default();
+        Ok(Self::read(parts.uri.query().unwrap_or_default()).by(audience))
     }
 }
 
@@ -27,7 +29,17 @@ impl Query {
             form_urlencoded::parse(text.as_bytes())
                 .into_owned()
                 .collect(),
+            Audience::Visitor,
         )
+    }
+
+    pub(crate) fn by(self, audience: Audience) -> Self {
+        Self(self.0, audience)
+    }
+
+    /// Who sent the query. A search must not match text that its sender cannot read.
+    pub(crate) const fn audience(&self) -> Audience {
+        self.1
     }
 
     /// Rejects unknown parameters, and repeated ones that are not in `repeatable`.

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::LazyCell;
 
 use base::Time;
-use health::{CheckResult, Push, Row, State};
+use health::{Audience, CheckResult, Push, Row, State};
 
 use super::alerts::has_warning;
 use super::failure::error_of;
@@ -18,6 +18,7 @@ pub(super) struct Search {
     terms: Vec<Term>,
     /// The whole text, if it contains operators or quotes. Earlier releases found it literally.
     phrase: Option<String>,
+    audience: Audience,
 }
 
 /// All text is in lower case.
@@ -52,7 +53,7 @@ impl Term {
 }
 
 impl Search {
-    pub(super) fn parse(text: &str) -> Self {
+    pub(super) fn parse(text: &str, audience: Audience) -> Self {
         let (text, mut is_quoted) = (text.to_lowercase(), false);
         let words = text.split(|letter: char| {
             is_quoted ^= letter == '"';
@@ -65,7 +66,11 @@ impl Search {
         }
         let is_plain = !text.contains('"') && terms.iter().all(|it| matches!(it, Term::Text(_)));
         let phrase = (!is_plain).then_some(text);
-        Self { terms, phrase }
+        Self {
+            terms,
+            phrase,
+            audience,
+        }
     }
 
     /// `addresses` are by slot. A row is decoded only if its address is needed and missing there.
@@ -80,7 +85,7 @@ impl Search {
             Some(address) => Cow::Borrowed(&**address),
             None => Cow::Owned(probes::safe_address(&row.definition().probe)),
         });
-        let error = LazyCell::new(|| error(handle, row).unwrap_or_default());
+        let error = LazyCell::new(|| error(handle, row, self.audience).unwrap_or_default());
         let mentions = |text: &str| {
             contains(row.name(), text)
                 || row.group().is_some_and(|group| contains(group, text))
@@ -101,13 +106,13 @@ impl Search {
 }
 
 /// Like [`error_of`], but cheap for the many targets that pass their checks.
-fn error(handle: &NodeHandle, row: &Row) -> Option<String> {
+fn error(handle: &NodeHandle, row: &Row, audience: Audience) -> Option<String> {
     let last = handle.statistics.last(row.slot);
     let is_well = matches!(row.state(), State::Up | State::Paused)
         && !last.is_some_and(|last| matches!(last.result, CheckResult::Failed(_)))
         && !row.is_overall()
         && row.probe_tag() != Push::TAG;
-    (!is_well).then(|| error_of(row, &handle.statistics.read(row.slot)))?
+    (!is_well).then(|| error_of(row, &handle.statistics.read(row.slot), audience))?
 }
 
 /// Whether `lower` occurs in a label as it is shown: "team=web".

@@ -3,7 +3,7 @@
 use api::{Status, Target, Vote};
 use base::Time;
 use config_reader::text::{millis, whole_millis};
-use health::{CheckResult, OpenRow, Row};
+use health::{Audience, CheckResult, OpenRow, Row};
 
 use super::failure::{code, error_of};
 use super::{labels, time, zones};
@@ -29,8 +29,8 @@ pub(super) fn votes(row: &OpenRow) -> Vec<Vote> {
 }
 
 /// Describes `row` with this node's statistics.
-pub(super) fn of(handle: &NodeHandle, row: &OpenRow, now: Time) -> Target {
-    with_reading(handle, row, &handle.reading(row), now)
+pub(super) fn of(handle: &NodeHandle, row: &OpenRow, now: Time, audience: Audience) -> Target {
+    with_reading(handle, row, &handle.reading(row), now, audience)
 }
 
 /// Describes `row` with the given statistics.
@@ -39,6 +39,7 @@ pub(super) fn with_reading(
     row: &OpenRow,
     reading: &Reading,
     now: Time,
+    audience: Audience,
 ) -> Target {
     let (definition, status) = (&*row.definition, handle.status(row, now));
     let latency = reading.last.map(|last| last.latency);
@@ -54,7 +55,7 @@ pub(super) fn with_reading(
             state: status.state.name().into(),
             since: time(status.since),
             reason: code(status.reason),
-            error: error_of(row, reading),
+            error: error_of(row, reading, audience),
             owner: order.next(),
             age_ms: checked_at.map(|at| whole_millis(now.since(at))),
             stale: handle.is_stale(row, now),
@@ -82,6 +83,6 @@ pub(super) fn with_reading(
         quiet: super::alerts::quiet(handle, row),
         pause: super::pauses::of_target(&handle.view.load(), row),
         from: definition.from.as_ref().map(zones::locations),
-        zones: zones::all(handle, row, now),
+        zones: zones::all(handle, row, now, audience),
     }
 }

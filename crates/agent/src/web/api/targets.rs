@@ -53,7 +53,7 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
         },
         items: rows
             .iter()
-            .map(|row| target::of(handle, row, now))
+            .map(|row| target::of(handle, row, now, query.audience()))
             .collect(),
         next,
     };
@@ -174,5 +174,11 @@ pub(super) async fn one(
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
-    Ok(Json(target::of(handle, &row.open(), handle.clock.now())).into_response())
+    Ok(Json(target::of(
+        handle,
+        &row.open(),
+        handle.clock.now(),
+        query.audience(),
+    ))
+    .into_response())
 }

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use base::Version;
 use config_reader::text::encode_target;
 use discovery::config::FOUND_BY;
-use health::{Answer, Definition, Row};
+use health::{Answer, Audience, Definition, Row};
 
 use super::extract::read_body;
 use super::{App, Authorized, Name, NoQuery, Problem, Query, published, strings, target, token};
@@ -88,12 +88,14 @@ pub(crate) fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), P
     }
 }
 
+/// The response to a write, which requires a token.
 fn written(handle: &NodeHandle, name: &str, version: Version) -> Written {
     let view = handle.view.load_full();
     let row = view.get(name).map(Row::open);
     Written {
         version: token::token(handle, version).into(),
-        target: row.map(|row| target::of(handle, &row, handle.clock.now())),
+        target: row
+            .map(|row| target::of(handle, &row, handle.clock.now(), Audience::Authenticated)),
     }
 }
 
@@ -204,13 +206,15 @@ pub(super) async fn reload(
             removed: strings(&changes.removed),
             differing: strings(&changes.differing),
         });
+    let warnings = app.handle.applied.config_warnings.load();
+    let warnings = warnings.iter().filter_map(|it| it.show(query.audience()));
     let body = Reloaded {
         sections: sections.collect(),
         added: strings(&diff.added),
         changed: strings(&diff.changed),
         removed: strings(&diff.removed),
         unchanged: diff.unchanged,
-        warnings: app.handle.applied.config_warnings.load().to_vec(),
+        warnings: warnings.map(String::from).collect(),
     };
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }

@@ -6,16 +6,21 @@ use api::{Each, Status, Zone};
 use base::Time;
 use config_reader::text::{millis, whole_millis};
 use health::history::{Slice, TargetHistory};
-use health::{DownIf, Locations, MemberView, Overview, Row, View};
+use health::{Audience, DownIf, Locations, MemberView, Overview, Row, View};
 
-use super::failure::{code, error_of};
+use super::failure::{code, error_of, shown_detail};
 use super::target::order;
 use super::{Problem, Query, strings, time};
 use crate::handle::{NodeHandle, latency};
 use crate::telemetry::statistics::Reading;
 
 /// Describes each zone of `row`; `None` without `each`.
-pub(super) fn all(handle: &NodeHandle, row: &Row, now: Time) -> Option<Vec<Zone>> {
+pub(super) fn all(
+    handle: &NodeHandle,
+    row: &Row,
+    now: Time,
+    audience: Audience,
+) -> Option<Vec<Zone>> {
     let view = row.is_overall().then(|| handle.view.load())?;
     let zones = view.zone_rows(row).map(|(zone, row)| {
         let status = handle.status(row, now);
@@ -25,23 +30,24 @@ pub(super) fn all(handle: &NodeHandle, row: &Row, now: Time) -> Option<Vec<Zone>
                 state: status.state.name().into(),
                 since: time(status.since),
                 reason: code(status.reason),
-                error: zone_error(handle, row),
+                error: zone_error(handle, row, audience),
                 owner: order(handle, row).into_iter().next(),
                 age_ms: handle.age(row, now).map(whole_millis),
                 stale: handle.is_stale(row, now),
                 latency_ms: latency::last_known(handle, row).map(millis),
             },
-            detail: status.detail.as_deref().map(str::to_owned),
+            detail: shown_detail(status.reason, status.detail.as_ref(), audience)
+                .map(str::to_owned),
         }
     });
     Some(zones.collect())
 }
 
 /// The error of a per-zone check. Only its owner's statistics describe it.
-pub(crate) fn zone_error(handle: &NodeHandle, row: &Row) -> Option<String> {
+pub(crate) fn zone_error(handle: &NodeHandle, row: &Row, audience: Audience) -> Option<String> {
     match handle.is_checked_here(row) {
-        true => error_of(row, &handle.reading(row)),
-        false => error_of(row, &Reading::default()),
+        true => error_of(row, &handle.reading(row), audience),
+        false => error_of(row, &Reading::default(), audience),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The problems of the checker itself, which every page of the bar shows above its content.
 
-use health::ClusterView;
 use health::alerting::AlertStatus;
+use health::{Audience, ClusterView, Private};
 use maud::{Markup, html};
 
 use super::parts;
@@ -11,13 +11,13 @@ use crate::handle::NodeHandle;
 const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
 
-pub(super) fn show(handle: &NodeHandle) -> Markup {
+pub(super) fn show(handle: &NodeHandle, audience: Audience) -> Markup {
     let view = handle.view.load();
     html! {
         section.banners data-live="banners" aria-label="Problems" {
             @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) }
-            (sinks(&handle.board.load()))
-            (config(&handle.applied.config_warnings.load()))
+            (sinks(&handle.board.load(), audience))
+            (config(&handle.applied.config_warnings.load(), audience))
         }
     }
 }
@@ -68,7 +68,7 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
     }
 }
 
-fn sinks(board: &AlertStatus) -> Markup {
+fn sinks(board: &AlertStatus, audience: Audience) -> Markup {
     let sinks = board.sinks.iter();
     let failing = sinks.filter_map(|it| Some((it, it.failure.as_ref().or(it.rejected.as_ref())?)));
     let failing = Vec::from_iter(failing);
@@ -76,7 +76,7 @@ fn sinks(board: &AlertStatus) -> Markup {
     html! {
         @for (sink, failure) in failing.iter().take(NAMED) {
             (banner("down", &html! {
-                b { "Notifications to " (sink.name) " are failing" } " since " (parts::moment(failure.since)) ": " (failure.why.trim_end_matches('.')) "."
+                b { "Notifications to " (sink.name) " are failing" } " since " (parts::moment(failure.since)) ": " (failure.why.show_error(audience).trim_end_matches('.')) "."
             }, link))
         }
         @if failing.len() > NAMED {
@@ -88,9 +88,11 @@ fn sinks(board: &AlertStatus) -> Markup {
     }
 }
 
-fn config(warnings: &[String]) -> Markup {
-    let text = match warnings {
-        [] => return html! {},
+fn config(all: &[Private], audience: Audience) -> Markup {
+    let warnings = Vec::from_iter(all.iter().filter_map(|it| it.show(audience)));
+    let text = match &warnings[..] {
+        [] if all.is_empty() => return html! {},
+        [] => html! { b { "The config has warnings." } " Sign in to see them." },
         [warning] => html! { b { "Config warning:" } " " (warning) },
         _ => html! {
             details #config-warnings {

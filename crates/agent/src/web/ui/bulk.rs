@@ -104,7 +104,7 @@ pub(super) async fn submit(
 }
 
 async fn apply(viewer: &Viewer, action: Action, form: &Form) -> Result<Response, Problem> {
-    let options = ListOptions::read(Query::read(form.get("filter")))?;
+    let options = ListOptions::read(Query::read(form.get("filter")).by(viewer.audience()))?;
     let duration = (action == Action::Silence).then(|| pauses::duration(form.get("duration")));
     let duration = duration.transpose()?.unwrap_or_default();
     let mut report = Report::default();

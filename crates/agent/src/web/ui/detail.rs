@@ -18,7 +18,7 @@ use axum::response::Response;
 use base::{Duration, Wall};
 use config_reader::text::{encode_segment, encode_target};
 use health::journal::Selection;
-use health::{Missing, OpenRow, Row};
+use health::{Audience, Missing, OpenRow, Row};
 use maud::{Markup, html};
 use probes::target::target_to_json;
 use serde_json::json;
@@ -70,8 +70,8 @@ pub(super) async fn show(
         ..Selection::default()
     };
     let (details, of_zones, (histories, _), (), found) = tokio::join!(
-        read_details(handle, &rows),
-        read_details(handle, &probed),
+        read_details(handle, &rows, viewer.audience()),
+        read_details(handle, &probed, viewer.audience()),
         recall(handle, &view, &rows, slices.to_vec()),
         latency::refresh(handle, &view, &probed, latency::TIMEOUT),
         find(&viewer.app, &viewer.caller, selection, Part::All),
@@ -119,7 +119,7 @@ pub(super) async fn show(
         }
         div data-live="target" {
             @if row.is_overall() {
-                (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall))
+                (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall, details.audience))
             }
             (uptime::card(&shown, &window, &plot))
             div.columns {
@@ -135,13 +135,22 @@ pub(super) async fn show(
 }
 
 /// Asks the owners at the same time. After a timeout, a row is shown without its owner's details.
-async fn read_details(handle: &Arc<NodeHandle>, rows: &[&Row]) -> Vec<TargetDetails> {
+async fn read_details(
+    handle: &Arc<NodeHandle>,
+    rows: &[&Row],
+    audience: Audience,
+) -> Vec<TargetDetails> {
     let ask = |row: &&Row| {
         let (handle, name) = (Arc::clone(handle), row.title());
         tokio::spawn(async move {
             let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.owner_stats(&name)).await;
             let result = response.ok().and_then(Result::ok);
-            TargetDetails::new(&handle, &name, result.unwrap_or(Err(Missing::TooMany)))
+            TargetDetails::new(
+                &handle,
+                &name,
+                result.unwrap_or(Err(Missing::TooMany)),
+                audience,
+            )
         })
     };
     let mut all = Vec::new();

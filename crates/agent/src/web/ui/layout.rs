@@ -45,7 +45,8 @@ impl Frame<'_> {
             false => 0,
         };
         let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
-        let banners = html! { @if has_banners { (banners::show(&viewer.app.handle)) } };
+        let banners =
+            html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience())) } };
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
         }

@@ -7,7 +7,7 @@ use config::Role;
 use config_reader::text::{self, encode_target};
 use health::alerting::Warning;
 use health::history::TargetHistory;
-use health::{CheckResult, OpenRow, Row, State};
+use health::{Audience, CheckResult, OpenRow, Row, State};
 use maud::{Markup, html};
 
 use super::found::{self, Found};
@@ -77,7 +77,7 @@ pub(super) fn show(
                     th.error scope="col" { "Problem" }
                 } }
                 tbody { @for (row, periods) in shown.rows.iter().zip(histories) {
-                    (line(handle, &row.open(), periods, times, may_select))
+                    (line(handle, &row.open(), periods, times, may_select, viewer.audience()))
                 } }
             }
             (paging(options, shown))
@@ -116,6 +116,7 @@ fn line(
     periods: &TargetHistory,
     (now, wall): (Time, Wall),
     may_select: bool,
+    audience: Audience,
 ) -> Markup {
     let reading = handle.reading(row);
     let name = row.name();
@@ -148,7 +149,7 @@ fn line(
             }
             td.latency { @if let Some(latency) = found::latency(handle, row).filter(|_| has_checks) { (text::latency(latency)) } }
             td.error {
-                @if let Some(error) = error_of(row, &reading) { (error) " " }
+                @if let Some(error) = error_of(row, &reading, audience) { (error) " " }
                 @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } " " }
                 @for text in warnings(handle, row, wall) { span.badge.warning { (parts::shape("warning")) (text) } " " }
             }

@@ -11,8 +11,8 @@ use config::Role;
 use config::items::sink::{filter_of, kind_of};
 use config::shared::ALERTS;
 use config_reader::text::encode_target;
-use health::OpenRow;
 use health::alerting::{Kind, Patterns, Sink};
+use health::{Audience, OpenRow};
 use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
@@ -38,7 +38,7 @@ struct Listed {
     error: Option<String>,
 }
 
-fn listed(handle: &NodeHandle) -> Vec<Listed> {
+fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
     let describe = |item: api::Item| {
         let (settings, is_from_file) = (Value::from(item.settings), item.source == "file");
         let applied = handle.applied.get(ALERTS, &item.name);
@@ -51,7 +51,11 @@ fn listed(handle: &NodeHandle) -> Vec<Listed> {
             is_from_file,
         }
     };
-    SINKS.list(handle).into_iter().map(describe).collect()
+    SINKS
+        .list_for(handle, audience)
+        .into_iter()
+        .map(describe)
+        .collect()
 }
 
 /// The path of an action on a sink. The action comes last, so that no name collides with a page.
@@ -62,7 +66,7 @@ fn path(name: &str, action: &str) -> String {
 /// A sentence that says which sinks an outage of this target notifies.
 pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
     let patterns = Patterns(notify::pattern_matches);
-    let mut sinks = listed(handle);
+    let mut sinks = listed(handle, Audience::Visitor);
     sinks.retain(|sink| {
         let mut matchers = sink.filter.of.iter();
         sink.kind != SWITCH
@@ -97,7 +101,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     if let Err(problem) = query.allow(&["fragment", "tested"], &[]) {
         return viewer.error(&problem);
     }
-    let (app, sinks) = (&viewer.app, listed(&viewer.app.handle));
+    let (app, sinks) = (&viewer.app, listed(&viewer.app.handle, viewer.audience()));
     let filters = sinks.iter().map(|it| it.filter.of.clone()).collect();
     let survey = app.survey.get(&app.handle, filters).await;
     let is_tested = |it: &&Listed| query.get("tested") == Some(&*it.filter.name);
@@ -151,7 +155,7 @@ fn offer() -> Markup {
 fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
     let (handle, name) = (&*viewer.app.handle, &*sink.filter.name);
     let has_token = viewer.caller.token.is_some();
-    let (state, error) = state(handle, sink, survey);
+    let (state, error) = state(handle, sink, survey, viewer.audience());
     let label = |action: &str| format!("{action} {name}");
     html! {
         li id={ "sink-" (encode_target(name)) } {
@@ -211,7 +215,12 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
 }
 
 /// Whether the sink works and when it last did, and its error.
-fn state(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> (Markup, Option<String>) {
+fn state(
+    handle: &NodeHandle,
+    sink: &Listed,
+    survey: &Survey,
+    audience: Audience,
+) -> (Markup, Option<String>) {
     let (name, board) = (&sink.filter.name, handle.board.load());
     let own = handle.applied.deliveries.of(name);
     let delivered = own.delivered.max(survey.notified.get(name).copied());
@@ -220,8 +229,14 @@ fn state(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> (Markup, Option
     // The cluster forgets a failure once nothing is pending, although the sink may still be broken.
     let last = own.failure.filter(|it| Some(it.0) > delivered);
     let failing = match pending {
-        Some(it) => Some((it.since, format!("delivery failed: {}", it.why))),
-        None => last.map(|(since, why)| (since, format!("this node's last attempt failed: {why}"))),
+        Some(it) => Some((
+            it.since,
+            format!("delivery failed: {}", it.why.show_error(audience)),
+        )),
+        None => last.map(|(since, why)| {
+            let why = why.show_error(audience);
+            (since, format!("this node's last attempt failed: {why}"))
+        }),
     };
     let now = handle.clock.wall();
     let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };

@@ -158,7 +158,7 @@ fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Resp
 
 fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form: &Form) -> Markup {
     let (handle, (section, name)) = (&*viewer.app.handle, subject.item());
-    let item = page.and_then(|_| section.get(handle, name).ok());
+    let item = page.and_then(|_| section.get_for(handle, name, viewer.audience()).ok());
     let is_in_file = item.as_ref().is_some_and(|it| it.source == "file");
     let may_edit = viewer.may(Role::Admin) && !is_in_file;
     let has_key = |key: &str| {

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use config::Role;
+use health::Audience;
 use maud::{Markup, html};
 
 use super::layout::Frame;
@@ -40,6 +41,10 @@ impl FromRequestParts<Arc<AppState>> for Viewer {
 impl Viewer {
     pub(crate) fn may(&self, role: Role) -> bool {
         self.caller.may(role)
+    }
+
+    pub(super) const fn audience(&self) -> Audience {
+        self.caller.audience()
     }
 
     /// The name of the user's token, as the author of a write.

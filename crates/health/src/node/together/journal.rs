@@ -176,7 +176,7 @@ fn an_incident_keeps_the_excerpt_of_the_first_failure_since_the_last_pass() {
     }
     let incidents = recorded(&cluster, 0);
     assert_eq!(
-        Vec::from_iter(incidents.iter().map(Incident::excerpt)),
+        Vec::from_iter(incidents.iter().map(|it| Some(it.excerpt()?.for_node()))),
         [Some("first")]
     );
 }

@@ -17,7 +17,8 @@ use super::tally::SLACK;
 use super::{Caveat, Evidence, Figures, Plan, Problem, Request, Span, Tally, tally};
 use crate::handle::NodeHandle;
 use crate::storage::history::HistoryResponse;
-use crate::web::api::{failure, strings};
+use crate::web::api::failure::{failure, shown_detail};
+use crate::web::api::strings;
 
 const LISTED_MAX: usize = 1_000;
 /// The longest cause, in characters.
@@ -172,7 +173,7 @@ impl Draft {
 impl Listed {
     fn describe(&self, request: &Request) -> ReportIncident {
         let (incident, cause) = (&self.incident, self.incident.cause());
-        let detail = cause.detail.as_deref();
+        let detail = shown_detail(cause.reason, cause.detail.as_ref(), request.audience);
         let error = failure(cause.reason, detail);
         let error = error.as_deref().or(detail).unwrap_or_default();
         ReportIncident {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base::Wall;
 use config_reader::text::thousands;
-use health::{Row, View};
+use health::{Audience, Row, View};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
@@ -29,6 +29,7 @@ pub(crate) struct Request {
     pub(super) objective: Option<u32>,
     targets: BTreeSet<String>,
     filter: Filter,
+    pub(super) audience: Audience,
 }
 
 impl Request {
@@ -70,6 +71,7 @@ impl Request {
             objective: query.parse("objective", expected, objective)?,
             targets: query.all("target").map(str::to_owned).collect(),
             filter: Filter::read(query)?,
+            audience: query.audience(),
         })
     }
 

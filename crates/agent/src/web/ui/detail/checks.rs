@@ -5,7 +5,7 @@ use health::{CheckResult, Explanation, State};
 use maud::{Markup, html};
 
 use super::{chart, rules};
-use crate::web::api::{TargetDetails, failure, missing};
+use crate::web::api::{TargetDetails, failure, last_detail, missing};
 use crate::web::ui::{format, parts};
 
 pub(super) fn card(details: &TargetDetails) -> Markup {
@@ -15,10 +15,10 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
             h2 { "Last check" }
             @if let Some(last) = reading.last {
                 p.result {
-                    (verdict(last.result, reading.detail.as_deref()))
+                    (verdict(last.result, last_detail(reading, details.audience)))
                     " · " (parts::ago(last.at, details.wall)) " ago"
                 }
-                (rules::list(&details.row.definition, reading))
+                (rules::list(&details.row.definition, reading, details.audience))
                 (chart::phases(&reading.phases))
             } @else {
                 p.result.quiet { (details.by.as_ref().err().map_or_else(|| "Not checked yet.".to_owned(), missing)) }

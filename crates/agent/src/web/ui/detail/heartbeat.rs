@@ -8,7 +8,7 @@ use config_reader::text::{self, encode_segment, encode_target};
 use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
 use maud::{Markup, html};
 
-use crate::web::api::{TargetDetails, missing};
+use crate::web::api::{TargetDetails, last_detail, missing};
 use crate::web::ui::{Viewer, editor, format, parts};
 
 pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &HeaderMap) -> Markup {
@@ -78,7 +78,7 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
     let due = from.max(resumed.map(|it| it.at)).and_then(deadline);
     let due = due.filter(|due| *due > now && row.state() != State::Paused);
     let (result, took) = (reading.last.map(|it| it.result), reading.phases.total());
-    let message = reading.detail.as_deref().filter(|_| !is_waiting);
+    let message = last_detail(reading, details.audience).filter(|_| !is_waiting);
     html! {
         section.card #run aria-label="Last run" {
             h2 { "Last run" }

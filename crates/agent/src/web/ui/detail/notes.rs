@@ -25,7 +25,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let dependency = suppression(handle, row).filter(|it| it.kind == "dependency");
     html! {
         ul.notes aria-label="Alerts" {
-            @for warning in warnings(handle, row) {
+            @for warning in warnings(handle, row, details.audience) {
                 li.warning { span { b { "Warning: " } (parts::with_moments(&warning.text)) } }
             }
             @for silence in silences.take(SHOWN) { (one(viewer, row.name(), silence)) }

@@ -3,12 +3,13 @@
 //! A check evaluates the status, the headers and the body in that order, and reports only its first
 //! failure. So the rules before the failing one have passed, and those after it have no result.
 
-use health::{CheckResult, Definition, Reason};
+use health::{Audience, CheckResult, Definition, Reason};
 use maud::{Markup, html};
 use probes::Probe;
 use probes::http::{BodyRule, Compare, Expect, HeaderCondition, JsonRule};
 
 use crate::telemetry::statistics::Reading;
+use crate::web::api::last_detail;
 use crate::web::ui::format;
 
 struct Rule {
@@ -18,7 +19,7 @@ struct Rule {
 }
 
 /// Empty unless the target has rules beyond the default one for the status.
-pub(super) fn list(definition: &Definition, reading: &Reading) -> Markup {
+pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audience) -> Markup {
     let (Probe::Http(http), Some(last)) = (Probe::of(definition), reading.last) else {
         return html! {};
     };
@@ -28,7 +29,7 @@ pub(super) fn list(definition: &Definition, reading: &Reading) -> Markup {
         CheckResult::Passed | CheckResult::Inconclusive(_) => Reason::None,
     };
     let is_passed = last.result == CheckResult::Passed;
-    let ordered = ordered(expect, reason, reading);
+    let ordered = ordered(expect, reason, reading, audience);
     let first = ordered.iter().position(|rule| rule.is_suspect);
     let is_certain = ordered.iter().filter(|rule| rule.is_suspect).count() == 1;
     let result = |at: usize| match first {
@@ -69,11 +70,11 @@ pub(super) fn list(definition: &Definition, reading: &Reading) -> Markup {
 }
 
 /// The rules in the order of their evaluation.
-fn ordered(expect: &Expect, reason: Reason, reading: &Reading) -> Vec<Rule> {
-    let detail = reading.detail.as_deref().unwrap_or_default();
+fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audience) -> Vec<Rule> {
+    let detail = last_detail(reading, audience);
     let rule = |text: String, kind: Reason, start: &str| Rule {
         text,
-        is_suspect: reason == kind && detail.starts_with(start),
+        is_suspect: reason == kind && detail.is_none_or(|it| it.starts_with(start)),
     };
     let range = |&(from, to): &(u16, u16)| match from == to {
         true => from.to_string(),

@@ -2,8 +2,8 @@
 
 use base::{Duration, Wall};
 use config_reader::text::{self, encode_segment};
-use health::Row;
 use health::history::TargetHistory;
+use health::{Audience, Row};
 use maud::{Markup, html};
 
 use crate::handle::{NodeHandle, latency};
@@ -19,6 +19,7 @@ pub(super) fn card(
     chosen: Option<&str>,
     (key, window): (&str, Duration),
     wall: Wall,
+    audience: Audience,
 ) -> Markup {
     let now = handle.clock.now();
     html! {
@@ -54,7 +55,7 @@ pub(super) fn card(
                         td.since { (parts::ago(row.since(), wall)) }
                         td.beats { (timeline::bar(periods, &uptime)) span { (uptime.label()) } }
                         td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
-                        td.error { (zone_error(handle, row).unwrap_or_default()) }
+                        td.error { (zone_error(handle, row, audience).unwrap_or_default()) }
                     }
                 } }
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use api::Incident;
 use base::{Duration, Time};
+use health::Audience;
 use health::journal::Selection;
 use maud::{Markup, html};
 use tokio::sync::Mutex;
@@ -19,24 +20,24 @@ const SHOWN: usize = 5;
 /// A result is reused for at least this many times as long as its search took.
 const REUSE: u32 = 50;
 
-/// The result of the last search, with the journal's version and the earliest time for another search.
+/// For visitors and for other callers: the result of the last search, with the journal's version and the earliest time for another search.
 #[derive(Clone, Debug, Default)]
-pub(in crate::web::ui) struct Cache(Arc<Mutex<Found>>);
+pub(in crate::web::ui) struct Cache(Arc<[Mutex<Found>; 2]>);
 
 type Found = (Arc<[Incident]>, u64, Time);
 
-async fn load(app: Arc<AppState>, cache: Cache) -> Arc<[Incident]> {
+async fn load(app: Arc<AppState>, cache: Cache, caller: Caller) -> Arc<[Incident]> {
     let handle = &app.handle;
-    let mut cached = cache.0.lock().await;
+    let is_visitor = caller.audience() == Audience::Visitor;
+    let mut cached = cache.0[usize::from(is_visitor)].lock().await;
     let (version, start) = (handle.journal_version(), handle.clock.now());
     let selection = Selection {
         limit: SHOWN,
         ..Selection::default()
     };
-    // All viewers share the result, so it is that of a visitor, without excerpts.
     if version != cached.1
         && start >= cached.2
-        && let Ok(found) = find(&app, &Caller::default(), selection, Part::Past).await
+        && let Ok(found) = find(&app, &caller, selection, Part::Past).await
     {
         let next = start + handle.clock.now().since(start) * REUSE;
         *cached = (found.items.into(), version, next);
@@ -46,7 +47,12 @@ async fn load(app: Arc<AppState>, cache: Cache) -> Arc<[Incident]> {
 
 pub(in crate::web::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
     // The task fills the cache even if the browser abandons this request.
-    let incidents = tokio::spawn(load(Arc::clone(&viewer.app), cache.clone())).await;
+    let incidents = tokio::spawn(load(
+        Arc::clone(&viewer.app),
+        cache.clone(),
+        viewer.caller.clone(),
+    ))
+    .await;
     let (incidents, now) = (
         incidents.unwrap_or_default(),
         viewer.app.handle.clock.wall(),

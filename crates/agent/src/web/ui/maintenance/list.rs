@@ -61,16 +61,19 @@ pub(super) fn windows(viewer: &Viewer) -> Markup {
         handle.items.load(),
         handle.applied.windows.load(),
     );
-    let entries = WINDOWS.list(handle).into_iter().map(|item| {
-        // The stored item shows a write at once, whereas the driver applies it a moment later.
-        let window = match &*item.source {
-            "api" => stored
-                .get(MAINTENANCE, &item.name)
-                .and_then(|it| window_of(it)),
-            _ => applied.iter().find(|it| *it.name == *item.name),
-        };
-        Entry::new(item, window, now)
-    });
+    let entries = WINDOWS
+        .list_for(handle, viewer.audience())
+        .into_iter()
+        .map(|item| {
+            // The stored item shows a write at once, whereas the driver applies it a moment later.
+            let window = match &*item.source {
+                "api" => stored
+                    .get(MAINTENANCE, &item.name)
+                    .and_then(|it| window_of(it)),
+                _ => applied.iter().find(|it| *it.name == *item.name),
+            };
+            Entry::new(item, window, now)
+        });
     let mut entries = Vec::from_iter(entries);
     entries.sort_by_key(|entry| {
         let (from, until) = entry.period.unwrap_or_default();

@@ -1,0 +1,132 @@
+//! Private text reaches callers with a token, and no visitor, on any route of any node.
+
+use std::collections::BTreeSet;
+
+use testkit::free_address;
+
+use crate::cluster::member;
+use crate::support::client::TOKEN;
+use crate::support::http::{Server, json, response};
+use crate::support::node::Node;
+
+/// Each source of private text has its own marker. No definition contains one.
+const MARKERS: [&str; 9] = [
+    "zq-job-failed",
+    "zq-job-output",
+    "zq-job-passed",
+    "zq-plugin-failed",
+    "zq-plugin-passed",
+    "zq-excerpt",
+    "zq-json",
+    "zq-sink",
+    "zq-list",
+];
+/// A part of the warning about the sink `quiet`.
+const WARNING: &str = "receives no notifications";
+const NAMES: [&str; 9] = [
+    "job",
+    "good-job",
+    "plugin",
+    "good-plugin",
+    "shop",
+    "api",
+    "zoned",
+    "hook",
+    "quiet",
+];
+
+fn config(node: &Node, server: &Server) -> String {
+    let (address, url) = (node.address, &server.url);
+    format!(
+        r#"api: {{ listen: "{address}", token: {TOKEN} }}
+node: {{ exec: true }}
+defaults: {{ interval: 1s, timeout: 1s, fall: 1, labels: {{ status_page: All }} }}
+alerts:
+  - {{ name: hook, webhook: "{url}/hook" }}
+  - {{ name: quiet, webhook: "{url}/hook", states: up }}
+discover: [{{ name: list, file_sd: /zq-list/targets.json, probe: tcp }}]
+targets:
+  - {{ name: job, push: {{ every: 1h }} }}
+  - {{ name: good-job, push: {{ every: 1h }} }}
+  - {{ name: plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
+  - {{ name: good-plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin passed"] }}
+  - {{ name: shop, http: "{url}/shop" }}
+  - {{ name: api, http: {{ url: "{url}/api", expect: {{ json: [{{ path: $.state, equals: ok }}] }} }} }}
+  - {{ name: zoned, from: {{ each: all }}, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
+"#
+    )
+}
+
+/// Every path of the route tables, with each name, and the other forms of their responses.
+fn paths() -> BTreeSet<String> {
+    let today = &config_reader::text::rfc3339(net::clock::Clock::start().wall())[..10];
+    let mut all = BTreeSet::new();
+    for path in agent::web::paths() {
+        if !path.starts_with("/v1/push/") && !["/v1/events", "/v1/backup"].contains(&path) {
+            all.extend(NAMES.map(|name| path.replace("{name}", name).replace("{file}", name)));
+        }
+    }
+    for format in ["json", "csv", "incidents-csv"] {
+        all.insert(format!("/v1/report?format={format}&from={today}"));
+    }
+    all.insert(format!("/reports?from={today}"));
+    all.extend(["/v1/events?follow=false", "/?fragment=1"].map(String::from));
+    all
+}
+
+fn assert_private(node: &Node, expected: &[&str]) {
+    let paths = paths();
+    let mut missing = Vec::from(expected);
+    node.wait("a token reads all private text", || {
+        let all = paths.iter().filter_map(|path| node.try_get(path));
+        let all = String::from_iter(all.map(|it| it.text));
+        missing.retain(|marker| !all.contains(marker));
+        missing.is_empty()
+    });
+    for path in &paths {
+        let text = node.visit(path).expect("the node responds").text;
+        for marker in MARKERS.iter().chain([&WARNING]) {
+            assert!(!text.contains(marker), "{path} shows {marker}: {text}");
+        }
+    }
+    let visit = |path| node.visit(path).expect("the node responds").json();
+    assert_eq!(visit("/v1/targets/job")["error"], "failure reported");
+    let search = "/v1/targets?q=zq-job-failed";
+    assert_eq!(node.get(search)["items"][0]["name"], "job");
+    assert!(visit(search)["items"][0].is_null());
+}
+
+#[test]
+fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored() {
+    let server = Server::start(|request| match &*request.path {
+        "/api" => json(r#"{"state": "zq-json"}"#),
+        "/shop" => response(500, "text/plain", "zq-excerpt"),
+        _ => response(500, "text/plain", "zq-sink"),
+    });
+    let addresses = [free_address(), free_address()];
+    let mut nodes = [("a", 0), ("b", 1)].map(|(name, at)| {
+        let mut node = member(&[], &[], name, addresses[at], &addresses, "");
+        node.replace_config(&config(&node, &server));
+        node.spawn();
+        node
+    });
+    nodes.iter().for_each(Node::wait_ready);
+    let report = |path, body| assert_eq!(nodes[0].send("POST", path, body).status, 200);
+    nodes[0].wait_shows("/v1/targets", "good-job");
+    report("/v1/push/job?exit=1&msg=zq-job-failed", "zq-job-output");
+    report("/v1/push/good-job?msg=zq-job-passed", "");
+    for node in &nodes {
+        assert_private(node, &MARKERS[..8]);
+    }
+    assert_private(&nodes[0], &[WARNING]);
+    assert!(
+        nodes[0]
+            .cli(&["explain", "job"])
+            .success()
+            .contains("zq-job-failed")
+    );
+
+    nodes.iter_mut().for_each(Node::kill);
+    nodes[0].boot();
+    assert_private(&nodes[0], &["zq-job-output", "zq-excerpt", "zq-list"]);
+}
