@@ -307,7 +307,7 @@ impl Alerts {
         let is_due = |sink: &Sink| {
             let patterns = self.silences.patterns;
             sink.subscriptions.down
-                && sink.subscriptions.unknown
+                && sink.subscriptions.unchecked
                 && after(began, sink.after) <= wall
                 && (sink.of.iter()).all(|it| it.holds(subject, Kind::Outage, patterns))
         };

@@ -20,6 +20,7 @@ const SINKS_MAX: usize = 100;
 
 pub(crate) const NO_STATES: Subscriptions = Subscriptions {
     down: false,
+    unchecked: false,
     unknown: false,
     up: false,
     warning: false,
@@ -72,7 +73,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         decoder.error(at, "a sink needs a 'name'");
     }
     let is_switch_filtered = fields.has("alive")
-        && ["states", "match", "after", "remind"]
+        && ["states", "unchecked", "match", "after", "remind"]
             .iter()
             .any(|key| fields.has(key));
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
@@ -115,7 +116,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     }
     if is_switch_filtered {
         parser.warn(
-            "'states', 'match', 'after' and 'remind' have no effect on 'alive'; remove them from",
+            "'states', 'unchecked', 'match', 'after' and 'remind' have no effect on 'alive'; remove them from",
         );
     } else if parser.sink.remind.is_some() && parser.sink.repeat.is_some() {
         parser.warn("Alertmanager decides about reminders; remove 'remind' from");
@@ -136,8 +137,13 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
 /// Reads the keys that decide which alerts a sink receives, and when.
 pub fn filter(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, name: &str) -> Sink {
     let mut sink = Sink::new(name);
-    if let Some(node) = fields.take("states") {
-        sink.subscriptions = states(decoder, node);
+    let listed = fields.take("states").map(|node| states(decoder, node));
+    sink.subscriptions = listed.unwrap_or_default();
+    let read = |decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
+        unchecked(decoder, key, node, listed)
+    };
+    if let Some(unchecked) = fields.read(decoder, "unchecked", read) {
+        sink.subscriptions.unchecked = unchecked;
     }
     if let Some(after) = fields.read(decoder, "after", duration_or_zero) {
         sink.after = after;
@@ -177,7 +183,28 @@ fn states(decoder: &mut Decoder<'_>, node: Node<'_>) -> Subscriptions {
             None => {}
         }
     }
+    states.unchecked = states.down || states.unknown;
     states
+}
+
+/// Reads `unchecked`, which must not contradict the `states` that are `listed`.
+fn unchecked(
+    decoder: &mut Decoder<'_>,
+    key: &str,
+    node: &Node<'_>,
+    listed: Option<Subscriptions>,
+) -> Option<bool> {
+    let checked = match (decoder.boolean(key, node)?, listed) {
+        (false, Some(states)) if states.unknown => Err(
+            "'unchecked: false' contradicts 'unknown' in 'states', which includes targets that cannot be \
+             checked; remove one of them",
+        ),
+        (true, Some(states)) if !states.unchecked => Err(
+            "'unchecked: true' needs 'down' or 'unknown' in 'states'; add one of them, or remove 'unchecked'",
+        ),
+        (value, _) => Ok(value),
+    };
+    decoder.value(node.at, checked.map_err(str::to_owned))
 }
 
 /// The values that a matcher lists.

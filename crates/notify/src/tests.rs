@@ -181,6 +181,14 @@ fn invalid_sinks_and_templates_are_config_errors() {
         ("slack: 'ftp://x/'", "starts with http://"),
         ("gotify: { url: 'http://x/' }", "'token'"),
         ("webhook: 'http://x/', states: [sideways]", "sideways"),
+        (
+            "webhook: 'http://x/', states: [down, unknown], unchecked: false",
+            "contradicts 'unknown'",
+        ),
+        (
+            "webhook: 'http://x/', states: [warning], unchecked: true",
+            "needs 'down' or 'unknown'",
+        ),
         ("alertmanager: []", "empty list"),
         ("ntfy: { topic: 'a b' }", "'topic'"),
         ("ntfy: { topic: a, headers: { 'a b': c } }", "header name"),

@@ -280,3 +280,35 @@ fn amtool_creates_lists_and_expires_a_silence() {
     node.wait("it is over", || !held());
     assert!(!amtool("silence query").contains(id));
 }
+
+#[test]
+fn down_includes_a_target_that_cannot_be_checked_unless_the_sink_opts_out() {
+    let filters = [
+        "states: [down, up]",
+        "states: [unknown, up]",
+        "states: [down, up], unchecked: false",
+        "unchecked: false",
+    ];
+    let hooks = filters.map(|_| Webhook::start());
+    let sinks = (0..)
+        .zip(filters)
+        .zip(&hooks)
+        .map(|((n, filter), (_, address))| {
+            format!("  - {{ name: s{n}, webhook: 'http://{address}/', {filter} }}\n")
+        });
+    let mut node = Node::prepare(&[], &[], "");
+    // A plugin's exit status 3 makes a check inconclusive.
+    let status = node.write("status", "3");
+    node.replace_config(&format!(
+        "api: {{ listen: '{}' }}\nnode: {{ exec: true }}\nalerts:\n{}\
+         targets: [{{ name: db, interval: 1s, timeout: 1s, fall: 1, exec: [sh, -c, 'exit $(cat {status})'] }}]",
+        node.address,
+        String::from_iter(sinks)
+    ));
+    node.boot();
+    let have = |counts| hooks[..2].iter().all(|it| it.0.outages("db") == counts);
+    node.wait("the gap is notified", || have((1, 0)));
+    node.write("status", "0");
+    node.wait("its end is notified", || have((1, 1)));
+    assert!(hooks[2..].iter().all(|it| it.0.messages().is_empty()));
+}

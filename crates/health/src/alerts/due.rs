@@ -380,6 +380,7 @@ const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> b
     match incident.kind {
         Kind::Outage if subject.is_node => wants.unknown,
         Kind::Outage if incident.level >= CERTAIN => wants.down,
+        Kind::Outage if subject.is_unchecked => wants.unchecked,
         Kind::Outage => wants.unknown,
         Kind::Flapping
         | Kind::Certificate

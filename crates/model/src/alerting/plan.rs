@@ -73,7 +73,9 @@ impl Sink {
 pub struct Subscriptions {
     /// Targets that are down.
     pub down: bool,
-    /// Targets that cannot be checked or whose outage is unconfirmed, and missing nodes.
+    /// Targets that cannot be checked.
+    pub unchecked: bool,
+    /// Targets whose outage is unconfirmed, and missing nodes.
     pub unknown: bool,
     /// Recoveries.
     pub up: bool,
@@ -85,6 +87,7 @@ impl Default for Subscriptions {
     fn default() -> Self {
         Self {
             down: true,
+            unchecked: true,
             unknown: true,
             up: true,
             warning: true,

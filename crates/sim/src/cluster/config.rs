@@ -90,6 +90,7 @@ pub(super) fn sink<'a>(sink: &'a Sink, excluded: impl Iterator<Item = &'a str>) 
     alerting::Sink {
         subscriptions: Subscriptions {
             down: wants,
+            unchecked: wants,
             unknown: wants,
             up: wants,
             warning: wants,

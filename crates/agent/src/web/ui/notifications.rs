@@ -209,6 +209,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
             code { (matcher.name) "=" (listed_values(matcher).join("|")) }
         }
         @if wanted.len() < states.len() { " · only " (wanted.join(", ")) }
+        @if wants.down && !wants.unchecked { " · skips targets that cannot be checked" }
         @if !filter.after.is_zero() { " · after " (format::exact(filter.after)) }
         @if let Some(remind) = filter.remind { " · reminds every " (format::exact(remind)) }
     }

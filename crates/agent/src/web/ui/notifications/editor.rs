@@ -27,11 +27,22 @@ const STATES: Field = Field::new(
     "states",
     "Only these states",
     "",
-    "With none selected, all are sent. 'unknown' is an unconfirmed outage or a lost node, and 'up' is a recovery.",
+    "With none selected, all are sent. 'unknown' is an unconfirmed outage or a lost node, and 'up' is a recovery. \
+     Both 'down' and 'unknown' include targets that cannot be checked.",
 );
 /// The prefix of each state's checkbox.
 const STATE: &str = "state:";
 const ALL_STATES: [&str; 4] = ["down", "unknown", "warning", "up"];
+const UNCHECKED: Setting = Setting {
+    field: Field::new(
+        "unchecked",
+        "Skip targets that cannot be checked",
+        "",
+        "An outage may then go unnoticed.",
+    ),
+    keys: &["unchecked"],
+    control: Control::Flag(false),
+};
 const TIMING: [Setting; 2] = [
     Setting {
         field: Field::new(
@@ -131,6 +142,7 @@ fn fill(form: &mut Form, service: &Service, mut rest: Value) {
     for setting in settings(service) {
         setting.fill(form, &mut rest);
     }
+    UNCHECKED.fill(form, &mut rest);
     form.set(
         MATCH.name,
         take(&mut rest, &["match"], labels).unwrap_or_default(),
@@ -155,6 +167,7 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
     for setting in settings(service) {
         document.add(form, setting);
     }
+    document.add(form, &UNCHECKED);
     let labels = form.get(MATCH.name).to_owned();
     for label in labels.lines().filter(|it| !it.trim().is_empty()) {
         let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
@@ -280,9 +293,15 @@ fn page(
         ),
     };
     let is_set = |field: &Field| !form.get(field.name).is_empty();
-    let is_open = [MATCH, TIMING[0].field, TIMING[1].field, REST]
-        .iter()
-        .any(is_set)
+    let is_open = [
+        MATCH,
+        UNCHECKED.field,
+        TIMING[0].field,
+        TIMING[1].field,
+        REST,
+    ]
+    .iter()
+    .any(is_set)
         || form.checked(STATE).next().is_some();
     let has_hidden = service
         .settings()
@@ -309,6 +328,7 @@ fn page(
                 div {
                     (form.textarea(MATCH, 3))
                     (form.checkboxes(STATES, STATE, &ALL_STATES))
+                    (UNCHECKED.show(form))
                     div.fields { @for setting in &TIMING { (setting.show(form)) } }
                     (form.textarea(REST, form.raw(REST.name).lines().count().clamp(2, 16) + 1))
                 }
