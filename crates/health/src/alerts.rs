@@ -16,6 +16,7 @@ pub(crate) mod absences;
 mod batching;
 mod delivery;
 mod dispatch;
+mod doubt;
 mod due;
 mod faults;
 mod key;

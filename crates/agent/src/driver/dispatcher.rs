@@ -229,7 +229,8 @@ impl Worker {
             Answer::Delivered => ("heard", None),
             Answer::Refused(why) => ("refused", Some(why)),
             Answer::Rejected(why) => ("rejected", Some(why)),
-            Answer::Partial(_, why) => ("partial", Some(why)),
+            Answer::Doubtful(reached, why) if reached.is_empty() => ("lost", Some(why)),
+            Answer::Partial(_, why) | Answer::Doubtful(_, why) => ("partial", Some(why)),
             Answer::Lost(why) => ("lost", Some(why)),
             Answer::Later(_, why) => ("postponed", Some(why)),
         };

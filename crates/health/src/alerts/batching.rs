@@ -175,6 +175,7 @@ impl Alerts {
         let emptied = left_open.filter(|(group, _)| !delivery.groups.contains_key(group));
         due.alerts.extend(emptied.map(|(_, alert)| alert.clone()));
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
+        self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
         if !due.is_incomplete && delivery.outdated.is_empty() {
             delivery.retries.retain(&due.alerts);
             if due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending {
@@ -275,6 +276,7 @@ impl Alerts {
             let is_needless = *act == Act::Ends
                 && (!sink.subscriptions.up
                     || delivery.retries.is_exhausted(sink, alert)
+                    || self.abandons_recovery(alert)
                     || !record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect));
             if is_needless {
                 delivery.take(id, record);
@@ -354,6 +356,11 @@ impl Alerts {
                 self.wake(retry.not_before);
                 continue;
             }
+            let doubt = alert.doubt();
+            if let Some(at) = doubt.and_then(|it| it.wait_until(wall)) {
+                self.wake_at(now, wall, at);
+                continue;
+            }
             let is_new = retry.is_none() && !was_attempted(&alert);
             let is_blocked = is_new && blocked.contains(&incident(&alert));
             let waits = if record.kind.is_fault() {
@@ -383,7 +390,9 @@ impl Alerts {
             );
             let key = (
                 priority,
-                retry.map(|retry| retry.failures),
+                retry
+                    .map(|it| it.failures)
+                    .or(doubt.map(|it| it.attempts.into())),
                 attempt,
                 content,
             );
@@ -432,8 +441,10 @@ impl Alerts {
 }
 
 /// Whether an alert's delivery record shows an earlier attempt to send it, possibly by another node.
-fn was_attempted(Alert { act, record, .. }: &Alert) -> bool {
-    !record.reached.is_empty() || *act == Act::Begins && record.group != 0 && !record.is_delivered
+fn was_attempted(alert @ Alert { act, record, .. }: &Alert) -> bool {
+    alert.doubt().is_some()
+        || !record.reached.is_empty()
+        || *act == Act::Begins && record.group != 0 && !record.is_delivered
 }
 
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached

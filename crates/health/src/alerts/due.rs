@@ -15,7 +15,6 @@ use super::Graph;
 use super::Sink;
 use super::delivery::{Alert, Delivery};
 use super::record::DeliveryRecord;
-use super::retry::Retry;
 use super::silences::{Coverage, Silences};
 use super::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
 use super::{FLAPS, STEPS};
@@ -251,7 +250,7 @@ impl Evaluation<'_> {
             .alerts
             .iter()
             .filter(|a| a.record.kind == Kind::Outage);
-        let is_stuck = |alert: &Alert| delivery.retries.get(alert).is_some_and(Retry::is_stuck);
+        let is_stuck = |alert: &Alert| delivery.retries.is_stuck(alert);
         let sending: BTreeSet<&Arc<str>> =
             outages.filter(|a| !is_stuck(a)).map(|a| &a.id).collect();
         let down = subjects

@@ -85,6 +85,9 @@ impl Alerts {
                 }
                 return self.set_failure(sink, delivery, now, me, None);
             }
+            Answer::Doubtful(_, why) => {
+                return self.conclude_doubtful(sink, delivery, (now, wall), batch, why);
+            }
             Answer::Partial(reached, why) => {
                 if reached
                     .iter()
@@ -158,12 +161,16 @@ impl Alerts {
         for alert in &batch.alerts {
             delivery.invalidate(&alert.id);
             let known = delivery.record(alert);
-            let updated = match answer {
+            let mut updated = match answer {
                 Answer::Delivered => delivered(alert, known, &[], wall),
-                Answer::Partial(reached, _) if !reached.is_empty() => {
+                Answer::Partial(reached, _) | Answer::Doubtful(reached, _)
+                    if !reached.is_empty() =>
+                {
                     delivered(alert, known, reached, wall)
                 }
-                Answer::Lost(_) | Answer::Partial(..) => possibly_delivered(alert, known),
+                Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
+                    possibly_delivered(alert, known)
+                }
                 // The message did not arrive. If the record was created for this attempt, delete it, so that
                 // the sink gets no recovery for an alert that it never saw.
                 Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
@@ -174,6 +181,9 @@ impl Alerts {
                     None
                 }
             };
+            if let (Some(record), Answer::Doubtful(..)) = (&mut updated, answer) {
+                record.doubt = Some(alert.next_doubt(wall));
+            }
             let mut has_changed = updated.as_ref() != known;
             if alert.act == Act::Begins && *answer == Answer::Delivered {
                 // The alert has arrived, so mark its group (the incidents first sent together) as open. The
@@ -296,6 +306,7 @@ fn delivered(
     wall: Wall,
 ) -> Option<DeliveryRecord> {
     let mut record = alert.record.clone();
+    record.doubt = None;
     record.reached.extend(only);
     record.reached.sort_unstable();
     record.reached.dedup();

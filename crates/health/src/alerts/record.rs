@@ -6,6 +6,7 @@
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
+use super::doubt::Doubt;
 use super::{Incident, Kind};
 
 /// The delivery record of one incident.
@@ -29,6 +30,8 @@ pub(crate) struct DeliveryRecord {
     pub(crate) reached: Vec<u64>,
     /// The partly delivered message that `reached` describes was a recovery, not an alert.
     pub(crate) is_ending: bool,
+    /// Set if the last message may have reached only some recipients.
+    pub(crate) doubt: Option<Doubt>,
 }
 
 impl DeliveryRecord {
@@ -45,6 +48,7 @@ impl DeliveryRecord {
             group: 0,
             reached: Vec::new(),
             is_ending: false,
+            doubt: None,
         }
     }
 
@@ -72,11 +76,16 @@ impl DeliveryRecord {
                 w.signed(record.at.0);
                 w.number(u64::from(record.times));
                 w.number(record.group);
-                // Write `is_ending` and `reached` last, because older releases ignore trailing values.
-                if !record.reached.is_empty() {
+                // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing values.
+                if !record.reached.is_empty() || record.doubt.is_some() {
                     w.number(u64::from(record.is_ending));
                     w.number(record.reached.len() as u64);
                     record.reached.iter().for_each(|one| w.number(*one));
+                }
+                if let Some(doubt) = record.doubt {
+                    w.signed(doubt.at.0);
+                    w.number(doubt.attempts.into());
+                    w.number(doubt.level.into());
                 }
             });
         }
@@ -104,6 +113,14 @@ impl DeliveryRecord {
                 false => (0..r.number()?)
                     .map(|_| r.number())
                     .collect::<Result<_, _>>()?,
+            },
+            doubt: match r.is_empty() {
+                true => None,
+                false => Some(Doubt {
+                    at: Wall(r.signed()?),
+                    attempts: r.small("attempts")?,
+                    level: r.small("level")?,
+                }),
             },
         }))
     }
@@ -135,6 +152,7 @@ impl DeliveryRecord {
                             (record.reached, record.is_ending, record.is_delivered) =
                                 (Vec::new(), false, false);
                         }
+                        record.doubt = record.doubt.max(one.doubt);
                         record.at = record.at.max(one.at);
                         record.times = record.times.max(one.times);
                     }
@@ -161,6 +179,7 @@ mod tests {
         group: 7,
         reached: Vec::new(),
         is_ending: false,
+        doubt: None,
     };
 
     #[test]

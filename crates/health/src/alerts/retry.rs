@@ -47,7 +47,7 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    pub(super) const fn is_stuck(&self) -> bool {
+    const fn is_stuck(&self) -> bool {
         self.failures >= STUCK || self.rejections > 0
     }
 }
@@ -80,6 +80,11 @@ pub(super) struct Retries {
 impl Retries {
     pub(super) fn get(&self, alert: &Alert) -> Option<&Retry> {
         self.alerts.get(&alert.key())
+    }
+
+    /// Whether an alert is unlikely to be delivered soon.
+    pub(super) fn is_stuck(&self, alert: &Alert) -> bool {
+        alert.doubt().is_some() || self.get(alert).is_some_and(Retry::is_stuck)
     }
 
     /// Whether a recovery has been rejected too often to try again.

@@ -2,6 +2,7 @@
 //! have reported with other tools.
 
 mod delivery;
+mod doubt;
 mod suppression;
 
 use super::*;

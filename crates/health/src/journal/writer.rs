@@ -125,7 +125,7 @@ impl JournalWriter {
     /// Records a notification if it has reached any recipient.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>, id: u64, answer: &Answer) {
         let entries = self.sending.remove(&id).unwrap_or_default();
-        let is_partial = matches!(answer, Answer::Partial(reached, _) if !reached.is_empty());
+        let is_partial = matches!(answer, Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty());
         if *answer == Answer::Delivered || is_partial {
             let (at, is_batch) = (cx.wall(), entries.len() > 1);
             for entry in entries {

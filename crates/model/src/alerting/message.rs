@@ -98,6 +98,9 @@ pub enum Answer {
     Delivered,
     /// The message reached only these recipients. Delivery to the others is retried.
     Partial(Vec<u64>, Arc<str>),
+    /// The message reached these recipients, and perhaps some of the others, which cannot be addressed singly.
+    /// It is retried slowly, because each retry may be a duplicate.
+    Doubtful(Vec<u64>, Arc<str>),
     /// The message was not delivered because of a permanent error: the same request would fail again.
     Rejected(Arc<str>),
     /// The message was definitely not delivered: the sink was unreachable or refused the credentials.

@@ -8,14 +8,14 @@ use base::Duration;
 use config_reader::decode::Decoder;
 use config_reader::secret::Secret;
 use config_reader::yaml::Node;
-use model::alerting::{Act, Answer};
+use model::alerting::Answer;
 use net::http_client::{HttpClient, HttpRequest};
 use regex::Regex;
 use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::content::{Content, Format, Layout, Urgency};
-use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
+use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response};
 use crate::kind::{Delivery, Parser, SinkKind};
 use crate::layout::shortened;
 use crate::markup::Markup;
@@ -25,14 +25,8 @@ use crate::service::{classify, utf16_len};
 /// Apprise does not shorten a message unless a URL asks for it, and SMS gateways accept little more.
 const TEXT_MAX: usize = 1_500;
 const URLS_MAX: usize = 20;
-/// When a request that has missed some of its services is sent, in seconds after its first attempt. Apprise
-/// cannot send to the missed services alone, so each retry is a duplicate for the others. The times fall just
-/// before a node's own retries, and also bound the retries of a cluster whose nodes take turns.
-const SENT_AFTER: [u64; 3] = [0, 10, 200];
-/// `Message::reached` holds the number of each finished request, and `second * MARK + number` for each
-/// attempt that may have missed some of its services.
-const MARK: u64 = URLS_MAX as u64 + 1;
-const NOT_REPEATED: &str = "a service has failed, and Apprise cannot retry it alone; see its log";
+const SOME_FAILED: &str =
+    "status 424: a service has failed, or none has the tag; see the log of the Apprise server";
 const NOTHING_SENT: &str =
     "status 204: Apprise sent nothing, because the key has no configuration or the URL is invalid";
 
@@ -71,45 +65,17 @@ impl SinkKind for Apprise {
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let content = Content::of(&delivery, FORMAT);
         let (mut reached, mut requests) = (delivery.message.reached.clone(), JoinSet::new());
-        let second = u64::try_from(delivery.origin.now.0 / 1_000).map_or(1, |it| it.max(1));
         for number in (1..=self.urls.len().max(1) as u64).filter(|it| !reached.contains(it)) {
-            let marks = reached.iter().filter(|it| *it % MARK == number);
-            let first = marks.clone().min().map_or(second, |it| it / MARK);
-            let wait = SENT_AFTER.get(marks.count());
-            if wait.is_none_or(|wait| second.abs_diff(first) < *wait) {
-                // Fail without a request, so that the sink does not look healthy.
-                let answer = Answer::Partial(Vec::new(), NOT_REPEATED.into());
-                requests.spawn(async move { (number, answer, None) });
-                continue;
-            }
             let request = self.request(&content, self.urls.get(number as usize - 1));
             let client = Arc::clone(delivery.client);
             let answer = post(client, request, self.endpoint.secrets());
-            let mark = Some(second * MARK + number);
-            requests.spawn(async move { (number, answer.await, mark) });
+            requests.spawn(async move { (number, answer.await) });
         }
         let mut failures = Vec::new();
-        for (number, answer, mark) in requests.join_all().await {
+        for (number, answer) in requests.join_all().await {
             match answer {
                 Answer::Delivered => reached.push(number),
-                // A repeated recovery could reach the other services during the target's next outage.
-                Answer::Partial(_, why) if delivery.message.act == Act::Ends => {
-                    let (sink, why) = (&*delivery.message.sink, &*why);
-                    tracing::warn!(
-                        event = "apprise_service_failed",
-                        sink,
-                        why,
-                        "a service has missed a recovery"
-                    );
-                    reached.push(number);
-                }
-                _ => {
-                    let is_retry = reached.iter().any(|it| it % MARK == number);
-                    let is_duplicate = is_retry && matches!(answer, Answer::Lost(_));
-                    let is_partial = matches!(answer, Answer::Partial(..));
-                    reached.extend(mark.filter(|_| is_partial || is_duplicate));
-                    failures.push((number, answer));
-                }
+                _ => failures.push((number, answer)),
             }
         }
         failures.sort_by_key(|(number, _)| *number);
@@ -132,50 +98,33 @@ impl Apprise {
         if let Some(url) = url {
             payload["urls"] = url.expose().into();
         }
-        let mut request = self.endpoint.json(&payload);
-        // Only the log in the response shows whether any service has received the message.
-        let level = ("x-apprise-log-level".to_owned(), "info".to_owned());
-        request.headers.push(level);
-        request
+        self.endpoint.json(&payload)
     }
 }
 
+/// The log in a response is ignored: it omits some services, and may contain the lines of other requests.
 async fn post(client: Arc<HttpClient>, request: HttpRequest, secrets: Redactor) -> Answer {
     let mut specific_answer = None;
     let status = |response: &Response| {
         specific_answer = match response.status {
             204 => Some(Answer::Refused(NOTHING_SENT.into())),
-            424 => partial(response, &secrets),
+            424 => Some(Answer::Doubtful(Vec::new(), SOME_FAILED.into())),
             _ => None,
         };
-        let specific = match response.status {
-            // Every message meets the server's requirements, so the cause is in the settings.
-            400 | 406 => Some(BAD_SINK),
-            // Some of the services may have received the message.
-            424 => Some(UNKNOWN),
-            _ => None,
-        };
+        // Every message meets the server's requirements, so the cause is in the settings.
+        let specific = matches!(response.status, 400 | 406).then_some(BAD_SINK);
         classify(specific, response)
     };
     let answer = endpoint::send(&client, &request, &secrets, status).await;
     specific_answer.unwrap_or(answer)
 }
 
-/// The result of a failed request whose log shows that some service has received the message.
-fn partial(response: &Response, secrets: &Redactor) -> Option<Answer> {
-    let log = response.json["details"].as_array()?.iter();
-    let log = log.filter_map(|entry| Some((entry[0].as_str()?, entry[2].as_str()?)));
-    let (info, errors): (Vec<_>, Vec<_>) = log.partition(|(level, _)| *level == "INFO");
-    let is_sent = |text: &str| text.starts_with("Sent ") || text.ends_with(" sent successfully.");
-    let errors = Vec::from_iter(errors.into_iter().map(|(_, text)| text)).join(" ");
-    let why = format!("status 424: {}", secrets.excerpt(&errors));
-    let has_sent = info.iter().any(|(_, text)| is_sent(text));
-    has_sent.then(|| Answer::Partial(Vec::new(), why.into()))
-}
-
 /// The result for all URLs, which are numbered from 1.
 fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) -> Answer {
-    if reached.is_empty() || failures.is_empty() {
+    let is_doubtful = failures
+        .iter()
+        .any(|it| matches!(it.1, Answer::Doubtful(..)));
+    if failures.is_empty() || reached.is_empty() && !is_doubtful {
         let answers = failures.into_iter().map(|(_, answer)| answer);
         // A possible delivery takes precedence, because it needs a recovery.
         let answer = answers.min_by_key(|answer| !matches!(answer, Answer::Lost(_)));
@@ -184,6 +133,7 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) 
     let reasons = failures.iter().map(|(number, answer)| match answer {
         Answer::Delivered => String::new(),
         Answer::Partial(_, why)
+        | Answer::Doubtful(_, why)
         | Answer::Later(_, why)
         | Answer::Refused(why)
         | Answer::Rejected(why)
@@ -192,9 +142,13 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) 
             false => why.to_string(),
         },
     });
-    let why = shortened(&Vec::from_iter(reasons).join("; "), 500);
-    let why = format!("{why}; the other services received the notification");
-    Answer::Partial(reached, why.into())
+    let why = shortened(&Vec::from_iter(reasons).join("; "), 500)
+        .to_string()
+        .into();
+    match is_doubtful {
+        true => Answer::Doubtful(reached, why),
+        false => Answer::Partial(reached, why),
+    }
 }
 
 fn read(keys: &mut Keys<'_, '_, '_>) -> Result<(Option<String>, Vec<Secret>), &'static str> {

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// It stores the configuration `ops`, whose services have the tags `chat` and `broken`, and logs
-/// only warnings by default. Of the URLs in a request, it ignores those with an unknown scheme, and
+/// It stores the configuration `ops`, whose services have the tags `chat` and `broken`.
+/// Of the URLs in a request, it ignores those with an unknown scheme, and
 /// cannot deliver to `down://`.
 fn server() -> Recorder {
     Recorder::start(|request, _| {
@@ -24,13 +24,12 @@ fn server() -> Recorder {
             "/notify" if has("json://") => 200,
             _ => 204,
         };
+        // A server with one worker also returns the lines of concurrent requests.
         let failure = format!("Failed to send {}", field("urls"));
-        let mut details = vec![["WARNING", "now", &failure]];
-        if request.contains("x-apprise-log-level: info") {
-            details.push(["INFO", "now", "Notifying 2 service(s) with threads."]);
-            let has_sent = ["chat", "all"].contains(&field("tag")) || has("json://");
-            details.extend(has_sent.then_some(["INFO", "now", "Sent JSON POST notification."]));
-        }
+        let details = [
+            ["WARNING", "now", &failure],
+            ["INFO", "now", "Sent JSON POST notification."],
+        ];
         let error = (status != 200).then_some("One or more notifications could not be sent");
         let body = json!({ "error": error, "details": details }).to_string();
         response(status, "", if status == 204 { "" } else { &body })
@@ -66,7 +65,10 @@ fn only_status_200_is_a_delivery() {
         ("{ url: URL/notify/, urls: 'json://a' }", "Delivered"),
         ("URL/notify/other", "Refused(\"status 204: Apprise sent"),
         ("{ url: URL, urls: 'typo://a' }", "Refused(\"status 204"),
-        ("{ url: URL/notify/ops, tag: broken }", "Lost(\"status 424"),
+        (
+            "{ url: URL/notify/ops, tag: broken }",
+            "Doubtful([], \"status 424",
+        ),
         ("URL/cfg/ops", "Refused(\"status 404"),
     ] {
         let answer = format!("{:?}", send(&keys(&server, settings)));
@@ -92,7 +94,7 @@ fn a_failing_url_is_reported_without_its_secret_and_retried_alone() {
     let keys = keys(&server, &format!("{{ url: URL, urls: {urls} }}"));
     let mut message = outage();
     for _ in 0..2 {
-        let Answer::Partial(reached, why) = deliver(&keys, &message) else {
+        let Answer::Doubtful(reached, why) = deliver(&keys, &message) else {
             panic!("two URLs fail")
         };
         assert!(why.starts_with("URL 2: status 424") && why.contains("URL 3: status 204"));
@@ -102,43 +104,6 @@ fn a_failing_url_is_reported_without_its_secret_and_retried_alone() {
     let requests = server.requests().concat();
     let counts = ["\"json://a?to=b,c\"", "\"down://", "\"typo://a\""];
     assert_eq!(counts.map(|it| requests.matches(it).count()), [1, 2, 2]);
-}
-
-/// Retries a message for a key with one failing service at the given seconds. Returns the seconds at which
-/// the server received it, and the last result.
-fn retried(act: Act, seconds: &[i64]) -> (Vec<i64>, Answer) {
-    let server = server();
-    let keys = keys(&server, "{ url: URL/notify/ops, tag: all }");
-    let (channel, client) = (parse(&keys).unwrap().channel, Arc::new(HttpClient::new()));
-    let (mut message, mut origin) = (Message { act, ..outage() }, origin());
-    let (start, mut sent, mut answer) = (origin.now.0, Vec::new(), Answer::Delivered);
-    for second in seconds {
-        origin.now = Wall(start + second * 1_000);
-        answer = block_on(channel.deliver(&message, &origin, &client));
-        if let Answer::Partial(reached, _) = &answer {
-            message.reached.clone_from(reached);
-        }
-        sent.resize(server.requests().len(), *second);
-    }
-    (sent, answer)
-}
-
-#[test]
-fn a_failing_service_of_a_stored_configuration_is_retried_twice_and_stays_reported() {
-    let one_node = [0, 15, 45, 105, 225, 465, 765];
-    let five_nodes = [0, 0, 1, 1, 2, 15, 15, 16, 45, 105, 225, 225, 465];
-    for seconds in [&one_node[..], &five_nodes] {
-        let (sent, answer) = retried(Act::Begins, seconds);
-        assert_eq!(sent, [0, 15, 225]);
-        assert!(
-            matches!(answer, Answer::Partial(_, why) if why.starts_with("a service has failed"))
-        );
-    }
-}
-
-#[test]
-fn a_recovery_that_one_service_misses_is_not_repeated_and_does_not_keep_the_sink_failing() {
-    assert_eq!(retried(Act::Ends, &[0]), (vec![0], Answer::Delivered));
 }
 
 #[test]

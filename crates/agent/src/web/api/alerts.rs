@@ -246,6 +246,7 @@ pub(super) fn delivered(name: &str, answer: Answer) -> JsonResult<Accepted> {
         Answer::Refused(why)
         | Answer::Lost(why)
         | Answer::Rejected(why)
+        | Answer::Doubtful(_, why)
         | Answer::Partial(_, why) => why.to_string(),
         Answer::Later(wait, why) => format!("{why}; retry after {wait:?}"),
     };

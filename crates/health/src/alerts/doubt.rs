@@ -1,0 +1,116 @@
+//! Repeats a message that may have reached some of its recipients; see [`Answer::Doubtful`](super::Answer::Doubtful).
+//!
+//! Each repeat is a duplicate for those recipients. The schedule is therefore slow, and is part of the delivery
+//! record, so that neither a restart nor another sender begins it again.
+
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::delivery::{Alert, Batch, Delivery};
+use super::sender::{FAILING, Failure};
+use super::{Act, Alerts, Sink, after};
+
+/// The seconds until the next attempt, by the number of earlier ones. The last value repeats.
+const DELAYS: [u64; 9] = [20, 40, 60, 80, 100, 180, 300, 600, 900];
+/// A recovery is abandoned after this many doubtful attempts.
+const RECOVERIES_MAX: u8 = 3;
+/// Takes the place of the level in the [`Doubt`] of a recovery.
+const RECOVERY: u8 = u8::MAX;
+
+/// The doubtful attempts to send one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Doubt {
+    /// The time of the last attempt.
+    pub(crate) at: Wall,
+    pub(crate) attempts: u8,
+    /// The level of the alert, or [`RECOVERY`]. A different message is sent at once.
+    pub(crate) level: u8,
+}
+
+impl Doubt {
+    /// When the next attempt is due, if that is later than `wall`.
+    pub(super) fn wait_until(self, wall: Wall) -> Option<Wall> {
+        let step = usize::from(self.attempts).clamp(1, DELAYS.len()) - 1;
+        let delay = Duration::from_secs(DELAYS[step]);
+        // A time far ahead comes from a wrong clock.
+        Some(after(self.at, delay)).filter(|due| wall < *due && self.at <= after(wall, delay))
+    }
+}
+
+impl Alert {
+    const fn doubt_level(&self) -> u8 {
+        match self.act {
+            Act::Ends => RECOVERY,
+            Act::Begins | Act::Repeats => self.record.level,
+        }
+    }
+
+    /// The doubtful attempts to send this alert, by any node.
+    pub(super) fn doubt(&self) -> Option<Doubt> {
+        (self.record.doubt).filter(|it| it.level == self.doubt_level())
+    }
+
+    /// [`Self::doubt`] after one more attempt.
+    pub(super) fn next_doubt(&self, at: Wall) -> Doubt {
+        Doubt {
+            at,
+            attempts: self.doubt().map_or(1, |it| it.attempts.saturating_add(1)),
+            level: self.doubt_level(),
+        }
+    }
+}
+
+impl Alerts {
+    /// Marks the sink as failing. The server has responded, so there is no back-off and no other sender.
+    pub(super) fn conclude_doubtful(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        (now, wall): (Time, Wall),
+        batch: &Batch,
+        why: &Arc<str>,
+    ) {
+        delivery.retries.succeeded(&batch.alerts);
+        let since = delivery.failures.since(delivery.delivered_at);
+        let failure = failure(wall, since.unwrap_or(wall), why);
+        self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
+        self.set_failure(sink, delivery, now, Arc::clone(&self.me), None);
+    }
+
+    /// Renews the mark while an alert is in doubt, because it expires, and another delivery clears it.
+    pub(super) fn keep_failing_while_in_doubt(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        alerts: &[Alert],
+        now: Time,
+    ) {
+        if delivery.failures.get(FAILING).is_none()
+            && let Some(doubt) = alerts.iter().find_map(Alert::doubt)
+        {
+            let why = "a notification may have missed some of its recipients";
+            let failure = failure(doubt.at, doubt.at, why);
+            self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
+        }
+    }
+
+    /// Whether a doubtful recovery is not sent again. During the next incident, it would mislead its recipients.
+    pub(super) fn abandons_recovery(&self, alert: &Alert) -> bool {
+        alert.doubt().is_some_and(|doubt| {
+            let subject = self.subjects.get(&alert.id);
+            doubt.attempts >= RECOVERIES_MAX
+                || subject.is_some_and(|it| it.incident(alert.record.kind).is_some())
+        })
+    }
+}
+
+fn failure(at: Wall, since: Wall, why: &str) -> Failure {
+    Failure {
+        at,
+        since,
+        why: why.into(),
+        times: 1,
+        is_partial: false,
+    }
+}
