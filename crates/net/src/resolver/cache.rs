@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use model::Scope;
 
-use super::history::LookupHistory;
 use super::servers::{Answer, Found, LookupError};
 use crate::lock;
 
@@ -32,16 +31,6 @@ pub(crate) enum Cached {
     NoName,
 }
 
-impl Cached {
-    /// Whether it has an address outside the private ranges; `None` without any address.
-    fn is_public(&self) -> Option<bool> {
-        let Self::Addresses(list, _) = self else {
-            return None;
-        };
-        Some(list.iter().any(|it| Scope::of(it.ip()) != Scope::Private))
-    }
-}
-
 /// The results for one address family.
 #[derive(Default)]
 pub(crate) struct Cache {
@@ -57,7 +46,7 @@ struct Entry {
     /// The last failure, for the checks that waited for that query.
     failure: Option<(Instant, LookupError)>,
     /// When the current series of failures began.
-    troubled: Option<Instant>,
+    failing_since: Option<Instant>,
     /// Held during a query.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
@@ -68,28 +57,12 @@ impl Entry {
         self.known.as_ref().filter(|_| is_fresh)
     }
 
-    /// Records a failed lookup, and returns whether the name rather than the resolver is at fault.
-    fn record_failure(
-        &mut self,
-        name: &str,
-        is_answered: bool,
-        history: &LookupHistory,
-        now: Instant,
-    ) -> bool {
-        let since = *self.troubled.get_or_insert(now);
-        let is_public = self
-            .known
-            .as_ref()
-            .and_then(Cached::is_public)
-            .unwrap_or(true);
-        match is_answered {
-            true => history.is_name_specific((name, is_public), since, now),
-            // A resolver may wait longer for a dead domain's servers than a check does.
-            false => {
-                now - since >= LAST_KNOWN
-                    && history.has_resolved_within(is_public, LAST_KNOWN / 2, now)
-            }
-        }
+    /// Whether all last known addresses are private; `None` without any.
+    fn is_private(&self) -> Option<bool> {
+        let Some(Cached::Addresses(list, _)) = &self.known else {
+            return None;
+        };
+        Some(list.iter().all(|it| Scope::of(it.ip()) == Scope::Private))
     }
 
     fn is_recent(&self) -> bool {
@@ -103,32 +76,35 @@ impl Cache {
         lock(&self.names).get(name)?.fresh().cloned()
     }
 
-    /// Refreshes `name`, unless a concurrent check just did.
-    pub(crate) async fn renew(
+    /// Refreshes `name`, unless a concurrent check just did. `query` receives the time since which the name may
+    /// have been failing, and whether its last known addresses are private.
+    pub(crate) async fn renew<F: Future<Output = Result<Found, LookupError>>>(
         &self,
         name: &str,
-        history: &LookupHistory,
-        query: impl Future<Output = Result<Found, LookupError>>,
+        query: impl FnOnce(Instant, Option<bool>) -> F,
     ) -> Result<Cached, LookupError> {
         let came = Instant::now();
         let turn = self.turn(name);
         let _turn = turn.lock().await;
+        let (mut since, mut is_private) = (Instant::now(), None);
         if let Some(entry) = lock(&self.names).get(name) {
             if let Some(known) = entry.fresh() {
                 return Ok(known.clone());
             }
             match &entry.failure {
                 Some((at, failure)) if *at >= came => return Err(failure.clone()),
-                _ => {}
+                _ => {
+                    (since, is_private) = (entry.failing_since.unwrap_or(since), entry.is_private())
+                }
             }
         }
-        let found = query.await;
+        let found = query(since, is_private).await;
         let mut names = lock(&self.names);
         let entry = names.entry(name.into()).or_default();
         let now = Instant::now();
         match found {
             Ok((answer, seconds)) => {
-                entry.troubled = None;
+                entry.failing_since = None;
                 let known = match answer {
                     Answer::Addresses(list) => {
                         entry.learned = Some(now);
@@ -137,15 +113,13 @@ impl Cache {
                     Answer::NoAddress => Cached::NoAddress,
                     Answer::NoName => Cached::NoName,
                 };
-                history.resolved(known.is_public() == Some(true), now);
                 let seconds = seconds.clamp(TTL_MIN, TTL_MAX);
                 entry.until = Some(now + Duration::from_secs(seconds.into()));
                 entry.known = Some(known.clone());
                 Ok(known)
             }
-            Err(mut failure) => {
-                failure.is_name_specific =
-                    entry.record_failure(name, failure.is_answered, history, now);
+            Err(failure) => {
+                entry.failing_since = Some(since);
                 match &entry.known {
                     Some(Cached::Addresses(list, _))
                         if !failure.is_name_specific && entry.is_recent() =>
@@ -192,24 +166,5 @@ impl Cache {
             }
         }
         Arc::clone(&names.entry(name.into()).or_default().turn)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_that_keeps_timing_out_fails_only_while_others_resolve() {
-        let (mut entry, history, start) =
-            (Entry::default(), LookupHistory::default(), Instant::now());
-        let at = |minutes| start + Duration::from_mins(minutes);
-        let mut fails = |minutes| entry.record_failure("shop", false, &history, at(minutes));
-        assert!(!fails(0));
-        history.resolved(true, at(1));
-        assert!(!fails(2), "brief packet loss");
-        assert!(!fails(10), "the resolver itself does not respond");
-        history.resolved(true, at(11));
-        assert!(fails(12));
     }
 }

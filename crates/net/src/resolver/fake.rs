@@ -31,7 +31,7 @@ pub(super) enum Behavior {
     Silence,
 }
 
-/// A server's records by fully qualified name. Other names do not exist.
+/// A server's records by fully qualified name. Other names have the record `*`, or else do not exist.
 pub(super) type Zone = Arc<Mutex<HashMap<&'static str, Behavior>>>;
 
 /// Name servers on 127.0.0.1, 127.0.0.2 and so on, with one port, and the files that list them.
@@ -151,10 +151,10 @@ fn reply(question: &[u8], zone: &Zone, by_tcp: bool) -> Option<Vec<u8>> {
     let mut answer = Message::new(question.metadata.id, MessageType::Response, OpCode::Query);
     answer.metadata.recursion_available = true;
     answer.add_query(query.clone());
+    let zone = zone.lock().unwrap();
     let act = zone
-        .lock()
-        .unwrap()
         .get(&*query.name().to_string())
+        .or(zone.get("*"))
         .cloned();
     let mut record = |name: &Name, ip: &IpAddr, seconds| {
         let data = match ip {

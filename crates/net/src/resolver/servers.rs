@@ -37,7 +37,7 @@ pub(crate) struct LookupError {
     pub(crate) detail: String,
     /// Whether at least one server responded with an error.
     pub(crate) is_answered: bool,
-    /// Whether the failure appears to affect only this name.
+    /// Whether the servers are known to work, so that the name is at fault.
     pub(crate) is_name_specific: bool,
 }
 

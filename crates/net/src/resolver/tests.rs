@@ -41,6 +41,7 @@ fn fails(found: Result<String, ProbeError>, result: CheckResult, words: &str) {
 }
 
 const NO_NAME: CheckResult = CheckResult::Failed(Reason::NameNotFound);
+const FAILED: CheckResult = CheckResult::Failed(Reason::NameServer);
 const INCONCLUSIVE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::NameServer);
 
 #[test]
@@ -107,7 +108,7 @@ fn the_family_decides_which_addresses_are_used_and_which_come_first() {
 fn files_are_reloaded_even_if_created_after_startup() {
     let net = FakeDns::new(2);
     std::fs::remove_file(net.files.path().join("resolv.conf")).unwrap();
-    net.set(0, "shop.test.", Behavior::Silence);
+    net.set(0, "*", Behavior::Silence);
     net.set(1, "shop.test.", give(&["10.0.0.2"]));
     let names = net.names();
     fails(
@@ -129,7 +130,7 @@ fn nxdomain_from_the_second_server_is_ignored_if_the_first_times_out() {
     let names = net.names();
     net.set(0, "shop.test.", give(&["10.0.0.1"]));
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
-    net.set(0, "slow.test.", Behavior::Silence);
+    net.set(0, "*", Behavior::Silence);
     fails(
         any(&names, "slow.test"),
         INCONCLUSIVE,
@@ -142,6 +143,7 @@ fn nxdomain_from_the_second_server_is_ignored_if_the_first_times_out() {
     net.set(1, "bad.test.", give(&["10.0.0.3"]));
     assert_eq!(any(&names, "bad.test").as_deref(), Ok("10.0.0.3"));
     // After NXDOMAIN from the first server, the second is not queried.
+    net.zones[0].lock().unwrap().remove("*");
     net.set(1, "gone.test.", give(&["10.0.0.4"]));
     fails(any(&names, "gone.test"), NO_NAME, "does not exist");
 }
@@ -153,38 +155,88 @@ fn a_search_list_never_turns_a_failing_server_into_no_such_name() {
     let names = net.names();
     net.set(0, "db.corp.test.", give(&["10.0.0.1"]));
     assert_eq!(any(&names, "db").as_deref(), Ok("10.0.0.1"));
-    net.set(0, "shop.test.", Behavior::Silence);
-    fails(
-        any(&names, "shop.test"),
-        INCONCLUSIVE,
-        "127.0.0.1 did not respond",
-    );
-    // The server resolves other names, so only this name is affected.
     net.set(0, "shop.test.", Behavior::Fail);
-    let failed = CheckResult::Failed(Reason::NameServer);
-    fails(any(&names, "shop.test"), failed, "127.0.0.1 returned");
+    fails(any(&names, "shop.test"), FAILED, "127.0.0.1 returned");
 }
 
 #[test]
-fn a_local_name_does_not_prove_that_public_names_can_be_resolved() {
+fn all_names_of_a_broken_domain_fail_at_once_despite_their_last_known_addresses() {
+    for behavior in [Behavior::Fail, Behavior::Silence] {
+        let all = ["www.acme.com.", "shop.acme.com.", "api.acme.com."];
+        let net = FakeDns::with_records(&all.map(|name| (name, &["198.51.100.1"][..])));
+        let names = net.names();
+        for name in all {
+            any(&names, name).unwrap();
+            net.set(0, name, behavior.clone());
+        }
+        thread::sleep(Duration::from_millis(1_100));
+        for name in all {
+            let until = Instant::now() + Duration::from_secs(3);
+            let found = run(names.resolve(name, Family::OnlyV4, until));
+            assert_eq!(found.unwrap_err().result, FAILED, "{name} {behavior:?}");
+        }
+    }
+}
+
+#[test]
+fn a_control_from_before_a_failure_proves_nothing() {
     let net = FakeDns::new(1);
     let names = net.names();
-    let failing = ["shop.test.", "blog.test."];
-    for name in failing {
-        net.set(0, name, Behavior::Fail);
-        any(&names, name).expect_err("the server fails");
+    net.set(0, "shop.test.", Behavior::Fail);
+    fails(
+        resolve(&names, "shop.test.", Family::OnlyV4),
+        FAILED,
+        "returned",
+    );
+    net.set(0, "*", Behavior::Fail);
+    fails(any(&names, "blog.test."), INCONCLUSIVE, "returned");
+}
+
+#[test]
+fn controls_are_shared_and_sent_only_after_failures_without_the_search_list() {
+    let net = FakeDns::with_records(&[("db.corp.test.", &["10.0.0.1"])]);
+    net.write(
+        "resolv.conf",
+        "search corp.test\noptions attempts:1 ndots:5\nnameserver 127.0.0.1\n",
+    );
+    let (names, asked) = (net.names(), || net.asked.load(Ordering::SeqCst));
+    any(&names, "db").unwrap();
+    assert_eq!(asked(), 1);
+    net.set(0, "shop.test.", Behavior::Fail);
+    let start = Instant::now();
+    for _ in 0..50 {
+        fails(
+            resolve(&names, "shop.test.", Family::OnlyV4),
+            FAILED,
+            "returned",
+        );
     }
-    net.set(0, "nas.lan.", give(&["192.168.7.2"]));
-    assert_eq!(any(&names, "nas.lan").as_deref(), Ok("192.168.7.2"));
-    for name in failing {
+    let controls = asked() - 51;
+    assert!(
+        controls as u64 <= 1 + start.elapsed().as_secs(),
+        "{controls}"
+    );
+}
+
+#[test]
+fn without_internet_access_another_name_proves_the_servers_only_for_private_names() {
+    let net = FakeDns::with_records(&[("wiki.example.org.", &["10.0.0.1"])]);
+    let names = net.names();
+    any(&names, "wiki.example.org").unwrap();
+    for name in ["wiki.example.org.", "*"] {
+        net.set(0, name, Behavior::Fail);
+    }
+    thread::sleep(Duration::from_millis(1_100));
+    any(&names, "wiki.example.org").expect("the last known address");
+    for name in ["shop.test.", "db.lan."] {
         fails(any(&names, name), INCONCLUSIVE, "returned");
     }
-    net.set(0, "other.test.", give(&["198.51.100.1"]));
-    assert_eq!(any(&names, "other.test").as_deref(), Ok("198.51.100.1"));
-    for name in failing {
-        let failed = CheckResult::Failed(Reason::NameServer);
-        fails(any(&names, name), failed, "returned");
-    }
+    net.set(0, "nas.lan.", give(&["192.168.7.2"]));
+    any(&names, "nas.lan.").unwrap();
+    names.v4.expire();
+    fails(any(&names, "wiki.example.org"), FAILED, "returned");
+    fails(any(&names, "db.lan."), FAILED, "returned");
+    fails(any(&names, "shop.test."), INCONCLUSIVE, "returned");
 }
 
 #[test]
@@ -192,7 +244,9 @@ fn the_last_known_addresses_are_used_while_the_servers_fail() {
     let net = FakeDns::with_records(&[("shop.test.", &["10.0.0.1"])]);
     let names = net.names();
     assert_eq!(any(&names, "shop.test").as_deref(), Ok("10.0.0.1"));
-    net.set(0, "shop.test.", Behavior::Silence);
+    for name in ["shop.test.", "*"] {
+        net.set(0, name, Behavior::Silence);
+    }
     thread::sleep(Duration::from_millis(1_100));
     let until = Instant::now() + Duration::from_millis(600);
     let found = run(names.resolve("shop.test", Family::Any, until)).unwrap();
