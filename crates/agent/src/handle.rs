@@ -82,7 +82,7 @@ pub struct NodeHandle {
     pub identity: Identity,
     /// The part of the config that the API needs; changes with a reload.
     pub settings: ArcSwap<Settings>,
-    /// The token from the data directory. It acts as `api.token` while the config has no token.
+    /// The token from the data directory. It acts as `api.token` while no member's config has a credential.
     pub generated_token: OnceLock<Secret>,
     /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,

@@ -56,9 +56,11 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Whether the config has an API token.
-    pub(crate) const fn has_tokens(&self) -> bool {
-        self.token.is_some() || !self.tokens.is_empty()
+    /// Whether the config has any way to authenticate. `api.read: tokens` alone is none.
+    pub(crate) fn has_credentials(&self) -> bool {
+        let has_reader =
+            (self.readers.as_ref()).is_some_and(|it| it.token.is_some() || it.basic.is_some());
+        self.token.is_some() || !self.tokens.is_empty() || self.oidc.is_some() || has_reader
     }
 
     pub(crate) fn of(config: &Config) -> Self {

@@ -53,13 +53,17 @@ impl Boot {
         self.handle.report_config_warnings(&self.config);
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
+        let is_first_start = !data_dir.join(disk::FILE).exists();
         let opened = disk::open(&data_dir)?;
-        if !self.handle.settings.load().has_tokens() {
+        let is_member = self.config.cluster.listen.is_some();
+        self.handle
+            .awaits_peers
+            .store(is_member, std::sync::atomic::Ordering::Relaxed);
+        if !self.handle.settings.load().has_credentials() {
             let generated = &self.handle.generated_token;
             generated.get_or_init(|| token::load_or_create(&data_dir));
         }
-        let is_member = self.config.cluster.listen.is_some();
-        token::start(&self.runtime, &self.handle, is_member);
+        token::start(&self.runtime, &self.handle, is_first_start);
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport

@@ -1,7 +1,7 @@
-//! The token that a node generates if its config has none, and the link that signs in with it.
+//! The token that a node generates if its config has no credential, and the link that signs in with it.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use config_reader::Secret;
 
 use crate::handle::NodeHandle;
 use crate::telemetry::liveness::Liveness;
+use crate::web::api::access::credentials;
 use crate::web::api::access::links::{self, Kind};
 use crate::web::api::access::named::{for_browsers, owner};
 use crate::web::api::access::tokens::{Tokens, fresh_secret};
@@ -28,6 +29,9 @@ const READY_WITHIN: Duration = Duration::from_secs(15);
 const TURN: Duration = Duration::from_secs(2);
 /// How long the first node of a cluster delays its link, so that the link works on the other nodes too.
 const FIRST_PEER: Duration = Duration::from_secs(30);
+
+/// How often a member compares its declaration with its config.
+const DECLARE_EVERY: Duration = Duration::from_millis(500);
 
 /// Reads the token, or creates it. The store must be open, because its lock also covers this file.
 pub(super) fn load_or_create(data_dir: &Path) -> Secret {
@@ -71,16 +75,30 @@ fn write(data_dir: &Path, token: &Secret) -> io::Result<()> {
     File::open(data_dir)?.sync_all()
 }
 
-/// Withholds a member's replicated tokens until it is ready, and then logs a sign-in link.
-pub(super) fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, is_member: bool) {
-    handle.awaits_peers.store(is_member, Relaxed);
+/// Ends the wait of a member's tokens once it is ready, and then logs how to sign in. Also keeps the
+/// member's declaration of its credentials up to date.
+pub(super) fn start(
+    runtime: &tokio::runtime::Handle,
+    handle: &Arc<NodeHandle>,
+    is_first_start: bool,
+) {
+    runtime.spawn(keep_declared(Arc::clone(handle)));
     let handle = Arc::clone(handle);
     runtime.spawn(async move {
         until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
         wait(READY_WITHIN, || handle.is_ready()).await;
         handle.awaits_peers.store(false, Relaxed);
-        announce(&handle).await;
+        // A log that is kept or collected has more readers than the node has administrators.
+        announce(&handle, is_first_start || io::stderr().is_terminal()).await;
     });
+}
+
+async fn keep_declared(handle: Arc<NodeHandle>) {
+    until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
+    loop {
+        credentials::reconcile(&handle).await;
+        tokio::time::sleep(DECLARE_EVERY).await;
+    }
 }
 
 async fn until(is_done: impl Fn() -> bool) {
@@ -119,14 +137,32 @@ fn has_peer(handle: &NodeHandle) -> bool {
     })
 }
 
-async fn announce(handle: &NodeHandle) {
-    let tokens = Tokens::of(handle);
-    let Some(token) = tokens.unnamed().filter(|_| !tokens.settings.has_tokens()) else {
+async fn announce(handle: &NodeHandle, may_log_link: bool) {
+    if handle.generated_token.get().is_none() {
         return;
-    };
+    }
     // A node that is alone may join a cluster later, and its `owner` could end that cluster's sessions.
-    if handle.view.load().cluster_view().is_some() {
+    if may_log_link && handle.view.load().cluster_view().is_some() {
         wait(FIRST_PEER, || owner(handle).is_some() || has_peer(handle)).await;
+    }
+    let generated = || {
+        let tokens = Tokens::of(handle);
+        tokens.unnamed().filter(|it| tokens.is_generated(it))
+    };
+    // The declaration of a peer may arrive just after the peer itself.
+    wait(TURN, || generated().is_some()).await;
+    let Some(token) = generated() else {
+        return tracing::info!(
+            event = "generated_token_disabled",
+            "the generated token is disabled, because a member has credentials in its config or runs an \
+             older release; configure the cluster's credentials on this node too"
+        );
+    };
+    if !may_log_link {
+        return tracing::info!(
+            event = "sign_in_hint",
+            "to sign in, run `roundsman sign-in` on this machine"
+        );
     }
     let token = if has_peer(handle) {
         wait_for_turn(handle).await;

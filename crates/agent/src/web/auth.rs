@@ -53,7 +53,12 @@ pub(super) async fn admit(
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
     }
     // The token may have been revoked while this node was down.
-    if is_catching_up && caller.token.as_ref().is_some_and(|it| tokens.is_stored(it)) {
+    if is_catching_up
+        && caller
+            .token
+            .as_ref()
+            .is_some_and(|it| tokens.depends_on_peers(it))
+    {
         let is_health = matches!(route, Route::Api("/healthz" | "/-/healthy" | "/readyz", _));
         if caller.session.is_none() && !is_health {
             return loading::retry();
@@ -180,8 +185,8 @@ fn refusal(
         ),
         None if tokens.all().next().is_none() => Problem::new(
             StatusCode::FORBIDDEN,
-            "writes are disabled because the node has no token; set api.token_file in the config, or \
-             restart the node to generate one",
+            "writes are disabled because the node has no token; set api.token_file in the config, \
+             because a token is generated only at startup, and only if no member has credentials",
         ),
         None if bearer_token(headers).is_some() => unauthorized("invalid token", BEARER),
         None => unauthorized(

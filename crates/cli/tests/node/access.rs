@@ -384,3 +384,84 @@ fn an_invalid_start_time_gets_an_example() {
     let exit = roundsman(&["silence", "shop", "--for", "1h", "--from", "tonight"]);
     exit.assert_error(2, "such as 2026-12-24T22:00:00Z");
 }
+
+#[test]
+fn a_log_has_a_link_only_at_the_first_start() {
+    let mut node = start(&[]);
+    logged_link(&node);
+    node.kill();
+    let links = node.log().matches("/sign-in?code=").count();
+    let before = node.log();
+    node.boot();
+    node.wait_log("sign_in_hint");
+    let log = node.log();
+    assert!(links == 1 && !log.trim_start_matches(&before).contains("/sign-in?code="));
+    let link = link_in(&cli(&node, &["sign-in"]).success());
+    assert_eq!(visit(&node, &link, "").status, 303);
+}
+
+#[test]
+fn a_node_with_only_read_credentials_accepts_no_generated_token() {
+    let mut node = start(&[]);
+    let (token, cookie) = (
+        generated(&node),
+        visit(&node, &logged_link(&node), "").cookie,
+    );
+    let address = node.address;
+    for read in [
+        "{ token: a-token-for-reading }",
+        "{ basic: { username: ops, password: a-password } }",
+    ] {
+        node.kill();
+        node.replace_config(&format!(
+            "api: {{ listen: '{address}', read: {read} }}\ntargets: []"
+        ));
+        node.boot();
+        assert!(!may_read(&node, &token));
+        assert_eq!(visit(&node, "/access", &cookie).status, 401);
+    }
+}
+
+#[test]
+fn credentials_on_one_member_end_generated_tokens_and_their_sessions_even_while_it_is_down() {
+    let [mut a, mut b] = pair();
+    let (token, link) = (generated(&a), logged_link(&a));
+    let cookie = visit(&a, &logged_link(&b), "").cookie;
+    b.wait("the session is valid", || {
+        visit(&b, "/access", &cookie).status == 200
+    });
+    let address = b.address;
+    b.replace_config(&format!(
+        "api: {{ listen: '{address}', token: {TOKEN} }}\ntargets: []"
+    ));
+    b.signal("HUP");
+    a.wait("the generated token ends", || !may_read(&a, &token));
+    assert_ne!(visit(&b, "/access", &cookie).status, 200);
+    b.kill();
+    a.kill();
+    a.boot();
+    assert!(!may_read(&a, &token));
+    assert_ne!(visit(&a, "/access", &cookie).status, 200);
+    assert_ne!(visit(&a, &link, "").status, 303);
+}
+
+#[test]
+fn a_bare_node_that_joins_a_cluster_with_credentials_gives_no_access_until_they_are_forgotten() {
+    let addresses = [free_address(), free_address()];
+    let mut a = member(&[], &[], "a", addresses[0], &addresses[..1], "targets: []");
+    a.boot();
+    let mut b = member(&[], &[], "b", addresses[1], &addresses[..1], "");
+    without_token(&b);
+    b.boot();
+    b.wait_log("generated_token_disabled");
+    assert!(!may_read(&b, &generated(&b)) && !b.log().contains("/sign-in?code="));
+
+    let admin = a.post_json("/v1/tokens", &json!({ "name": "ada", "role": "admin" }));
+    let admin = admin.unwrap().json()["token"].as_str().unwrap().to_owned();
+    a.stop();
+    assert!(!may_read(&b, &generated(&b)));
+    b.wait("the member is forgotten", || {
+        call(&b, &admin, ("POST", "/v1/members/a/forget"), "");
+        may_read(&b, &generated(&b))
+    });
+}

@@ -51,7 +51,7 @@ targets:
   - {{ name: plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
   - {{ name: good-plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin passed"] }}
   - {{ name: shop, http: "{url}/shop" }}
-  - {{ name: api, http: {{ url: "{url}/api", expect: {{ json: [{{ path: $.state, equals: ok }}] }} }} }}
+  - {{ name: api, http: {{ url: "{url}/api", expect: {{ body: {{ json: [{{ path: $.state, equals: ok }}] }} }} }} }}
   - {{ name: zoned, from: {{ each: all }}, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
 "#
     )
@@ -98,11 +98,14 @@ fn assert_private(node: &Node, expected: &[&str]) {
 
 #[test]
 fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored() {
-    let server = Server::start(|request| match &*request.path {
-        "/api" => json(r#"{"state": "zq-json"}"#),
-        "/shop" => response(500, "text/plain", "zq-excerpt"),
-        _ => response(500, "text/plain", "zq-sink"),
-    });
+    let server =
+        Server::start(
+            |request| match request.line.split(' ').nth(1).unwrap_or_default() {
+                "/api" => json(r#"{"state": "zq-json"}"#),
+                "/shop" => response(500, "text/plain", "zq-excerpt"),
+                _ => response(500, "text/plain", "zq-sink"),
+            },
+        );
     let addresses = [free_address(), free_address()];
     let mut nodes = [("a", 0), ("b", 1)].map(|(name, at)| {
         let mut node = member(&[], &[], name, addresses[at], &addresses, "");

@@ -1,5 +1,6 @@
 //! Identifies the caller of a request by a bearer token, Basic credentials or a session.
 
+pub(crate) mod credentials;
 pub(crate) mod links;
 pub(crate) mod named;
 pub(crate) mod tokens;

@@ -153,7 +153,17 @@ pub(super) async fn forget(
     _: NoQuery,
 ) -> Result<Response, Problem> {
     let request = |reply| NodeRequest::Forget(name.as_str().into(), reply);
-    accepted("forgotten", app.handle.call(request).await?, &name)
+    let mut answer = app.handle.call(request).await?;
+    // A member that has left is no longer known, but its declaration is.
+    let view = app.handle.view.load_full();
+    let is_live = view.cluster_view().is_none_or(|cluster| {
+        let mut members = cluster.members.iter();
+        members.any(|it| *it.name == *name && matches!(it.state, "alive" | "suspect"))
+    });
+    if !is_live && super::access::credentials::withdraw(&app.handle, &name).await {
+        answer = Answer::Accepted;
+    }
+    accepted("forgotten", answer, &name)
 }
 
 fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem> {

@@ -57,9 +57,9 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             }
             section.card {
                 h2 { "Tokens" }
-                @if !settings.has_tokens() {
+                @if !settings.has_credentials() {
                     p.quiet #first-token {
-                        "Any token in the config file disables the generated one. If you copy a token there, add one "
+                        "Any credential in the config file of any node disables the generated one. If you add one there, add a token "
                         "with the role admin too."
                     }
                 }

@@ -10,6 +10,7 @@ use config_reader::Secret;
 use health::Answer;
 use tokio::sync::Mutex;
 
+use super::credentials::DECLARED;
 use super::tokens::{SECTION, Tokens, decode, encode, fresh_secret};
 use crate::handle::NodeHandle;
 use crate::web::api::extract::read_json;
@@ -78,7 +79,11 @@ pub(crate) async fn create(
 
 async fn insert(handle: &NodeHandle, name: &str, role: Role, by: &str) -> Result<Secret, Problem> {
     let value = fresh_secret();
-    store(handle, SECTION, name, Some((&encode(role, &value), by))).await?;
+    let mut settings = encode(role, &value);
+    if name == OWNER {
+        settings[DECLARED] = true.into();
+    }
+    store(handle, SECTION, name, Some((&settings, by))).await?;
     let role = role.name();
     tracing::info!(event = "token_created", name, role, by, "token created");
     Ok(value)

@@ -12,6 +12,8 @@ use config_reader::Secret;
 use serde_json::{Value, json};
 
 use super::constant_time_eq;
+use super::credentials::allow_generated;
+use super::named::OWNER;
 use crate::handle::items::{ApiItems, StoredItem};
 use crate::handle::{NodeHandle, Settings};
 
@@ -26,15 +28,20 @@ pub(crate) struct Tokens {
     pub(crate) settings: Arc<Settings>,
     pub(super) generated: Option<Secret>,
     pub(super) items: Arc<ApiItems>,
+    /// Whether the token `owner` is valid.
+    pub(super) has_owner: bool,
 }
 
 impl Tokens {
     pub(crate) fn of(handle: &NodeHandle) -> Self {
         let settings = handle.settings.load_full();
-        let generated = handle.generated_token.get();
+        let (generated, items) = (handle.generated_token.get(), handle.items.load_full());
+        let exists = generated.is_some() || items.get(SECTION, OWNER).is_some();
+        let is_allowed = exists && allow_generated(handle, &items);
         Self {
-            generated: generated.filter(|_| !settings.has_tokens()).cloned(),
-            items: handle.items.load_full(),
+            generated: generated.filter(|_| is_allowed).cloned(),
+            has_owner: is_allowed,
+            items,
             settings,
         }
     }
@@ -49,7 +56,7 @@ impl Tokens {
         })
     }
 
-    pub(super) fn is_generated(&self, token: &Token) -> bool {
+    pub(crate) fn is_generated(&self, token: &Token) -> bool {
         self.generated.as_ref() == Some(&token.secret)
     }
 
@@ -76,13 +83,13 @@ impl Tokens {
     fn stored(&self) -> impl Iterator<Item = Token> {
         let items = self.items.section(SECTION);
         items
-            .filter(|(name, _)| !self.is_in_file(name))
+            .filter(|(name, _)| !self.is_in_file(name) && (self.has_owner || ***name != *OWNER))
             .filter_map(|(name, item)| decode(name, item))
     }
 
-    /// Whether `token` is from the API, so that another node may have revoked it.
-    pub(crate) fn is_stored(&self, token: &Token) -> bool {
-        self.stored().any(|it| it == *token)
+    /// Whether `token` is generated or from the API, so that another node may have ended it.
+    pub(crate) fn depends_on_peers(&self, token: &Token) -> bool {
+        self.is_generated(token) || self.stored().any(|it| it == *token)
     }
 
     /// All API tokens.
