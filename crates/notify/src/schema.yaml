@@ -4,7 +4,7 @@ sink:
   +: route
   name!: text | Identifies the sink in metrics, logs and commands
   states: some down/unknown/up/warning | The kinds of notification to send. Defaults to all.
-  unchecked: bool | Whether the state down includes targets that cannot be checked. Defaults to true.
+  unchecked: boolean | Whether the state down includes targets that cannot be checked. Defaults to true.
   match: map of some text | The labels of the targets to notify about, each with one or more values
   after: duration or 0..0 | How long an alert must last before it is sent. Defaults to 0s.
   remind: duration | The interval between reminders. Defaults to never.

@@ -389,12 +389,12 @@ fn log_availability(section: &str, name: &str, before: Option<Availability>, now
             event = "config_item_unusable",
             section,
             name,
-            error = now.error,
+            error = now.error.as_ref().map(health::Private::for_log),
             "no live node can use this config item"
         );
     }
     if !now.is_for_other_zones && before.and_then(|before| before.error) != now.error {
-        match &now.error {
+        match now.error.as_ref().map(health::Private::for_log) {
             Some(error) => tracing::warn!(
                 event = "config_item_skipped",
                 section,

@@ -53,7 +53,7 @@ impl Boot {
         self.handle.report_config_warnings(&self.config);
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
-        let is_first_start = !data_dir.join(disk::FILE).exists();
+        let is_first_start = !disk::path_in(&data_dir).exists();
         let opened = disk::open(&data_dir)?;
         let is_member = self.config.cluster.listen.is_some();
         self.handle

@@ -110,7 +110,7 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     opened.unwrap_or_else(|_| Err(corrupt("inconsistent internal structure")))
 }
 
-pub(super) fn path_in(directory: &Path) -> PathBuf {
+pub(crate) fn path_in(directory: &Path) -> PathBuf {
     directory.join("store.redb")
 }
 
