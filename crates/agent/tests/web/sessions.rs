@@ -193,7 +193,7 @@ async fn a_private_node_shows_only_the_sign_in_form() {
 async fn a_node_without_a_token_explains_how_to_create_one() {
     let user = User::anonymous(&node(|it| *it = Settings::default()).1);
     let page = user.get("/sign-in").await.text;
-    assert!(page.contains("Restart the node, and open the sign-in link"));
+    assert!(page.contains("Set api.token_file in its config"));
     assert!(!page.contains("type=\"password\""));
     assert_eq!(user.post("/sign-in", &[("token", "")]).await.status, 422);
 }

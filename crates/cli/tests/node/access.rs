@@ -167,7 +167,6 @@ fn the_first_run_prints_a_link_that_works_once_even_after_a_restart() {
     node.wait_ready();
     assert_eq!(generated(&node), token);
     assert_eq!(visit(&node, &link, "").status, 410);
-    assert_eq!(visit(&node, &logged_link(&node), "").status, 303);
     assert_eq!(visit(&node, "/access", &cookie).status, 200);
 }
 
@@ -390,12 +389,9 @@ fn a_log_has_a_link_only_at_the_first_start() {
     let mut node = start(&[]);
     logged_link(&node);
     node.kill();
-    let links = node.log().matches("/sign-in?code=").count();
-    let before = node.log();
     node.boot();
     node.wait_log("sign_in_hint");
-    let log = node.log();
-    assert!(links == 1 && !log.trim_start_matches(&before).contains("/sign-in?code="));
+    assert!(!node.log().contains("/sign-in?code="));
     let link = link_in(&cli(&node, &["sign-in"]).success());
     assert_eq!(visit(&node, &link, "").status, 303);
 }
@@ -418,7 +414,7 @@ fn a_node_with_only_read_credentials_accepts_no_generated_token() {
         ));
         node.boot();
         assert!(!may_read(&node, &token));
-        assert_eq!(visit(&node, "/access", &cookie).status, 401);
+        assert_eq!(visit(&node, "/access", &cookie).status, 403);
     }
 }
 

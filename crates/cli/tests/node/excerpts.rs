@@ -31,7 +31,7 @@ targets: [{{ name: shop, fall: 1, http: '{}', labels: {{ status_page: 'true' }} 
                  /v1/targets/shop /v1/alerts"
         .split(' ')
     {
-        outputs.push(node.try_get(path).expect("a response").text);
+        outputs.push(node.visit(path).expect("a response").text);
     }
     for output in outputs {
         assert!(!output.contains("pool exhausted"), "{output}");

@@ -78,7 +78,7 @@ fn assert_explains(node: &Node, owner: &str) {
         assert_has(&visible(&signed_in(node, path)), &common);
     }
     for path in ["/incidents", "/targets/shop", "/v1/incidents"] {
-        let anonymous = node.text(path);
+        let anonymous = node.visit(path).expect("a response").text;
         assert!(
             anonymous.contains(ERROR) && !anonymous.contains(BODY),
             "{path}"

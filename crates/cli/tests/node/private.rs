@@ -6,7 +6,7 @@ use testkit::free_address;
 
 use crate::cluster::member;
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, json, response};
+use crate::support::http::{Server, response};
 use crate::support::node::Node;
 
 /// Each source of private text has its own marker. No definition contains one.
@@ -17,7 +17,7 @@ const MARKERS: [&str; 9] = [
     "zq-plugin-failed",
     "zq-plugin-passed",
     "zq-excerpt",
-    "zq-json",
+    "zq-reply",
     "zq-sink",
     "zq-list",
 ];
@@ -37,21 +37,22 @@ const NAMES: [&str; 9] = [
 
 fn config(node: &Node, server: &Server) -> String {
     let (address, url) = (node.address, &server.url);
+    let host = url.trim_start_matches("http://");
     format!(
         r#"api: {{ listen: "{address}", token: {TOKEN} }}
 node: {{ exec: true }}
-defaults: {{ interval: 1s, timeout: 1s, fall: 1, labels: {{ status_page: All }} }}
+defaults: {{ interval: 1s, timeout: 1s, fall: 1 }}
 alerts:
   - {{ name: hook, webhook: "{url}/hook" }}
   - {{ name: quiet, webhook: "{url}/hook", states: up }}
-discover: [{{ name: list, file_sd: /zq-list/targets.json, probe: tcp }}]
+discover: [{{ name: list, file_sd: {{ files: [/zq-list/targets.json] }}, probe: tcp }}]
 targets:
-  - {{ name: job, push: {{ every: 1h }} }}
+  - {{ name: job, labels: {{ status_page: Job }}, push: {{ every: 1h }} }}
   - {{ name: good-job, push: {{ every: 1h }} }}
-  - {{ name: plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
+  - {{ name: plugin, labels: {{ status_page: Plugin }}, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
   - {{ name: good-plugin, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin passed"] }}
   - {{ name: shop, http: "{url}/shop" }}
-  - {{ name: api, http: {{ url: "{url}/api", expect: {{ body: {{ json: [{{ path: $.state, equals: ok }}] }} }} }} }}
+  - {{ name: api, tcp: {{ address: "{host}", dialogue: [{{ send: "GET /api HTTP/1.0\r\n\r\n" }}, {{ expect: welcome }}] }} }}
   - {{ name: zoned, from: {{ each: all }}, exec: [sh, -c, "printf 'z%s-%s-%s' q plugin failed; exit 2"] }}
 "#
     )
@@ -101,7 +102,7 @@ fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored()
     let server =
         Server::start(
             |request| match request.line.split(' ').nth(1).unwrap_or_default() {
-                "/api" => json(r#"{"state": "zq-json"}"#),
+                "/api" => "zq-reply\r\n".to_owned(),
                 "/shop" => response(500, "text/plain", "zq-excerpt"),
                 _ => response(500, "text/plain", "zq-sink"),
             },

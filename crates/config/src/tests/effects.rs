@@ -106,6 +106,7 @@ const RULES: &[(&str, &str)] = &[
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: <NodeDown~NodeDead> } }]"),
     ("states", "alerts: [{ name: s, slack: 'http://a', states: [<warning~down>], match: { alertname: [NodeOverloaded] } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1' }]"),
     ("states", "alerts: [{ name: s, slack: 'http://a', states: [<down~up>] }]"),
+    ("unchecked", "alerts: [{ name: s, slack: 'http://a', states: [down, <up~unknown>], unchecked: false }]"),
     ("alive after", "alerts: [{ name: s, <slack~alive>: 'http://a', after: 1m }]"),
     ("alertmanager remind", "alerts: [{ name: s, <slack~alertmanager>: 'http://a', remind: 1h }]"),
     ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),

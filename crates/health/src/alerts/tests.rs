@@ -594,6 +594,7 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
         group: 7,
         reached: Vec::new(),
         is_ending: false,
+        doubt: None,
     };
     let key = Key::Delivery("oncall".into(), "web".into());
     let sides = [record(0, UNCERTAIN), record(300, CERTAIN)];

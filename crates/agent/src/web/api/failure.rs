@@ -7,8 +7,8 @@ use crate::telemetry::statistics::Reading;
 
 /// The detail of a check or status with this reason, if `audience` may read it.
 ///
-/// A visitor reads only the details that quote no response, output or file. The reason decides, because
-/// stored statuses, events and incidents do not record their kind of probe.
+/// A visitor reads only the details that quote no output, file or response, except for the value that a JSON
+/// rule selects. The reason decides, because stored statuses, events and incidents do not record their kind of probe.
 pub(crate) fn shown_detail(
     reason: Reason,
     detail: Option<&Private>,
@@ -25,6 +25,8 @@ pub(crate) fn shown_detail(
         | Reason::NameServer
         | Reason::Denied
         | Reason::BodyMismatch
+        | Reason::JsonMismatch
+        | Reason::HeaderMismatch
         | Reason::CertExpired
         | Reason::CertNotYetValid
         | Reason::CertExpiresSoon

@@ -35,7 +35,7 @@ const STATE: &str = "state:";
 const ALL_STATES: [&str; 4] = ["down", "unknown", "warning", "up"];
 const UNCHECKED: Setting = Setting {
     field: Field::new(
-        "unchecked",
+        "skip_gaps",
         "Skip targets that cannot be checked",
         "",
         "An outage may then go unnoticed.",
