@@ -1,4 +1,4 @@
-//! Stored outages.
+//! Stored incidents: outages, gaps, lost nodes and zones, and uplink losses.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,19 +17,24 @@ pub struct Incidents {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct Incident {
+    /// outage, gap (the target could not be checked), node (a lost node), zone (a lost zone) or uplink (a node
+    /// lost a network path). An older node omits it, and lists only outages.
+    #[serde(default = "outage")]
+    pub kind: String,
+    /// The name of the target; for the kinds node, uplink and zone, that of the node or zone.
     pub target: String,
     /// Set if this describes only the checks from one zone.
     pub zone: Option<String>,
     pub began_at: Time,
-    /// null while the outage lasts.
+    /// null while the incident lasts.
     pub ended_at: Option<Time>,
-    /// recovered, paused, deleted or unknown; null while the outage lasts.
+    /// recovered, paused, deleted, unknown, or down if a gap ended with an outage; null while the incident lasts.
     pub ending: Option<String>,
-    /// Up to now, while the outage lasts.
+    /// Up to now, while the incident lasts.
     pub duration_ms: u64,
-    /// The stable code of the first cause.
+    /// The stable code of the first cause; unchecked for a gap, and unreachable for a node, zone or uplink.
     pub reason: String,
-    /// The first cause, in full.
+    /// The first cause, in full; for an uplink, the name of the path.
     pub error: String,
     /// The start of the first failing response, with its secrets redacted; null if the request has no token.
     pub excerpt: Option<String>,
@@ -41,13 +46,17 @@ pub struct Incident {
     pub acknowledgements: Vec<IncidentAcknowledgement>,
 }
 
+fn outage() -> String {
+    "outage".to_owned()
+}
+
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct IncidentObservation {
     pub at: Time,
     pub reason: String,
     pub error: String,
-    /// The node that checked the target.
+    /// The node that checked the target, or observed the incident.
     pub node: Option<String>,
     pub votes: Vec<IncidentVote>,
 }
@@ -70,7 +79,7 @@ pub struct IncidentNotification {
     /// When the sink accepted the notification.
     pub at: Time,
     pub sink: String,
-    /// Whether it reported the end of the outage.
+    /// Whether it reported the end of the incident.
     pub recovery: bool,
 }
 

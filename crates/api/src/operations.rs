@@ -414,9 +414,17 @@ pub fn list_incidents() -> Operation {
     let limit = json!({ "type": "integer", "minimum": 1, "maximum": 1000, "default": 100 });
     Operation::read(
         "listIncidents",
-        "List outages with their causes, newest first",
+        "List outages, gaps, lost nodes and zones, and uplink losses, newest first",
     )
-    .query("target", "Only this target, which may have been deleted.")
+    .query(
+        "target",
+        "Only the outages and gaps of this target, which may have been deleted.",
+    )
+    .query_of(
+        "kind",
+        "Only incidents of this kind.",
+        json!({ "type": "string", "enum": ["outage", "gap", "node", "zone", "uplink"] }),
+    )
     .query_of(
         "since",
         "Only incidents that had not ended before this time.",

@@ -153,9 +153,9 @@ pub(crate) enum Command {
     Owners(crate::owners::Owners),
     /// Print state changes, oldest first
     Events(crate::events::Events),
-    /// Show ongoing and past outages with their causes, newest first
+    /// Show outages, gaps, and lost nodes, zones and uplinks, newest first
     ///
-    /// For one target, this also prints what each node saw, who was notified and who acknowledged.
+    /// For one target or with --full, this also prints what each node saw, who was notified and who acknowledged.
     /// With an API token, it prints the start of the first failing response.
     ///
     /// Example: roundsman incidents shop --since 12h

@@ -1,5 +1,6 @@
-//! `incidents`: prints stored outages, as a table for all targets or in full for one.
+//! `incidents`: prints stored incidents, as a table or in full.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use api::{Incident, IncidentObservation, IncidentVote};
@@ -15,8 +16,16 @@ use crate::table::{from_zone, plain, prefixed, rows, span};
 /// Arguments of `incidents`.
 #[derive(Debug, Args)]
 pub(crate) struct Incidents {
-    /// Show the incidents of this target in full [default: a table of all targets]
+    /// Show the outages and gaps of this target in full [default: a table of all incidents]
     target: Option<String>,
+
+    /// Show only incidents of this kind
+    #[arg(long, value_parser = ["outage", "gap", "node", "zone", "uplink"])]
+    kind: Option<String>,
+
+    /// Show each incident in full instead of a table
+    #[arg(long)]
+    full: bool,
 
     /// Show only incidents that lasted beyond this time: a duration ago, such as 12h, or a time
     /// such as 2026-01-31T22:00:00+01:00
@@ -47,17 +56,39 @@ fn time(text: &str) -> Result<String, String> {
     (ago.or_else(|| parse_rfc3339(text).map(rfc3339))).ok_or_else(|| expected.to_owned())
 }
 
-pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Failure> {
+fn fetch(
+    node: &Client,
+    arguments: &Incidents,
+    kind: Option<&String>,
+) -> Result<Value, RequestError> {
+    let kind = kind.cloned();
     let limit = Some(arguments.limit.to_string());
     let parameters = [
         ("target", &arguments.target),
+        ("kind", &kind),
         ("since", &arguments.since),
         ("until", &arguments.until),
         ("limit", &limit),
     ];
     let given = parameters.map(|(key, value)| Some((key, value.as_deref()?)));
     let given = Vec::from_iter(given.into_iter().flatten());
-    let document: Value = match node.get(&format!("/v1/incidents{}", query(&given))) {
+    node.get(&format!("/v1/incidents{}", query(&given)))
+}
+
+pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Failure> {
+    let document = match fetch(node, arguments, arguments.kind.as_ref()) {
+        // An older node rejects the parameter, and stores only outages.
+        Err(RequestError::Problem {
+            status: 400,
+            detail,
+            ..
+        }) if detail.contains("'kind'") => {
+            if arguments.kind.as_deref() != Some("outage") {
+                let text = "the node is too old to store incidents other than outages; upgrade it";
+                return Err(Failure::Other(text.to_owned()));
+            }
+            fetch(node, arguments, None)?
+        }
         Err(RequestError::Problem { status: 404, .. }) => {
             let text =
                 "the node is too old to store incidents; upgrade it, or use `roundsman events`";
@@ -74,12 +105,14 @@ pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Fail
         out::json(&document);
         return Ok(());
     }
-    let lines = match &arguments.target {
+    let lines = match arguments.full || arguments.target.is_some() {
         _ if found.items.is_empty() => vec!["no incidents".to_owned()],
-        Some(_) => Vec::from_iter(found.items.iter().map(details)).join(&String::new()),
-        None => {
+        true => Vec::from_iter(found.items.iter().map(details)).join(&String::new()),
+        false => {
             let cells = Vec::from_iter(found.items.iter().map(row));
-            let headings = ["BEGAN", "TARGET", "LASTED", "ENDING", "ERROR"];
+            let headings = [
+                "BEGAN", "TARGET", "KIND", "LASTED", "ENDING", "NOTIFIED", "ERROR",
+            ];
             rows(headings, &cells, out::columns())
         }
     };
@@ -99,23 +132,39 @@ fn lasted(it: &Incident) -> String {
     span(Duration::from_millis(it.duration_ms))
 }
 
-fn row(it: &Incident) -> [String; 5] {
+fn row(it: &Incident) -> [String; 7] {
+    let sinks = BTreeSet::from_iter(it.notifications.iter().map(|sent| &*sent.sink));
     [
         it.began_at.to_string(),
         name(it),
+        it.kind.clone(),
         lasted(it),
         it.ending.as_deref().unwrap_or("ongoing").to_owned(),
+        match sinks.is_empty() {
+            true => "-".to_owned(),
+            false => Vec::from_iter(sinks).join(","),
+        },
         it.error.lines().next().unwrap_or_default().to_owned(),
     ]
 }
 
+fn headline(it: &Incident) -> String {
+    let (name, lasted) = (name(it), lasted(it));
+    let (noun, past, ongoing) = match &*it.kind {
+        "outage" => ("", "was down", "has been down"),
+        "gap" => ("", "could not be checked", "has not been checked"),
+        "node" => ("node ", "was lost", "has been lost"),
+        "zone" => ("zone ", "was lost", "has been lost"),
+        "uplink" => ("node ", "had no uplink", "has had no uplink"),
+        _ => ("", "had an incident", "has had an incident"),
+    };
+    let predicate = if it.ended_at.is_some() { past } else { ongoing };
+    format!("{noun}{name} {predicate} for {lasted}")
+}
+
 /// A headline, the facts in the order of their times, and the excerpt.
 fn details(it: &Incident) -> Vec<String> {
-    let (name, lasted) = (name(it), lasted(it));
-    let mut lines = vec![match &it.ended_at {
-        Some(_) => format!("{name} was down for {lasted}"),
-        None => format!("{name} has been down for {lasted}"),
-    }];
+    let mut lines = vec![headline(it)];
     let mut facts: Vec<(&str, Vec<String>)> = Vec::new();
     for part in it.zones.iter().chain([it]) {
         let zone = part.zone.as_deref().map(|zone| from_zone(zone) + ": ");
@@ -123,6 +172,10 @@ fn details(it: &Incident) -> Vec<String> {
         let observed = part.observations.iter();
         facts.extend(observed.map(|seen| (&*seen.at, observation(&zone, seen))));
         if let (Some(at), Some(ending)) = (&part.ended_at, &part.ending) {
+            let ending = match (&*part.kind, &**ending) {
+                ("gap", "recovered") => "can be checked again",
+                (_, ending) => ending,
+            };
             facts.push((at, vec![format!("{zone}{ending}")]));
         }
     }

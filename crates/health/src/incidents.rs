@@ -1,11 +1,12 @@
 //! The component that derives incidents from targets, members and stored warnings, and triggers alerts.
 //!
 //! It feeds the alerts state machine (`alerts.rs`) with *subjects*: the targets, nodes and zones that can
-//! have incidents. It also keeps the state machine's records in the store. Targets are watched only if a sink
-//! is configured. Start reading at [`Incidents::turn`], and drain [`Incidents::poll`] after every call. The
+//! have incidents. It also keeps the state machine's records in the store. Without a sink, it only follows the gaps
+//! and absences, for the journal. Start reading at [`Incidents::turn`], and drain [`Incidents::poll`] after every call. The
 //! agent sends the messages.
 
 mod faults;
+mod findings;
 mod nodes;
 mod targets;
 mod warnings;
@@ -28,6 +29,7 @@ use crate::pause::Pauses;
 use crate::pending::PendingWrites;
 use crate::status::State;
 use crate::verdicts::Verdicts;
+use findings::Findings;
 pub(crate) use nodes::Presence;
 use warnings::Thresholds;
 
@@ -71,6 +73,7 @@ pub(crate) struct Incidents {
     slice: usize,
     backlog_at: Option<Time>,
     gaps: Gaps,
+    findings: Findings,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
     relocated: BTreeSet<Slot>,
     /// Targets whose incident is on hold until a check result arrives, each with an optional deadline.
@@ -135,6 +138,7 @@ impl Incidents {
             touched: Vec::new(),
             gone: Vec::new(),
             gaps: Gaps::default(),
+            findings: Findings::default(),
             relocated: BTreeSet::new(),
             pending: BTreeMap::new(),
             recovering: BTreeSet::new(),
@@ -165,9 +169,7 @@ impl Incidents {
 
     /// Marks a target for examination in the next turn, because its row has changed.
     pub(crate) fn touch(&mut self, slot: Slot) {
-        if self.is_watching {
-            self.touched.push(slot);
-        }
+        self.touched.push(slot);
     }
 
     /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
@@ -180,6 +182,7 @@ impl Incidents {
     /// Forgets a target that has been removed.
     pub(crate) fn remove(&mut self, slot: Slot, name: &str) {
         self.gaps.close(slot);
+        self.findings.remove(slot);
         self.pending.remove(&slot);
         self.recovering.remove(&slot);
         self.rechecks.remove(&slot);
@@ -286,7 +289,7 @@ impl Incidents {
         if (idle > STALL || cx.cluster.store.is_resetting()) && self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
         }
-        if idle > STALL && self.is_watching {
+        if idle > STALL {
             self.woke_at = Some(cx.now);
             self.make_outages_pending(cx, idle);
         }
@@ -352,9 +355,11 @@ impl Incidents {
                 alerts::Output::Write(write, key, value) => {
                     self.write_record(cx, write, &key, value)
                 }
-                alerts::Output::Send(message) => self
-                    .effects
-                    .push_back(Effect::Output(Output::Alert(message))),
+                alerts::Output::Send(mut message) => {
+                    self.findings.date_gaps(cx, &mut message);
+                    self.effects
+                        .push_back(Effect::Output(Output::Alert(message)));
+                }
                 alerts::Output::AlertStatus(status) => self
                     .effects
                     .push_back(Effect::Output(Output::AlertStatus(status))),

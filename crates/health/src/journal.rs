@@ -1,12 +1,15 @@
-//! The journal: a replicated record of what happened during each outage, from which readers assemble incidents.
+//! The journal: a replicated record of what happened during each incident, from which readers assemble the list.
 //!
 //! The node that observes a fact writes it as an immutable [`Entry`], so entries never conflict and a takeover
 //! needs no handover. Start reading at [`Journal::incidents`]. See `docs/internals/journal.md`.
 
 mod entry;
 mod incident;
+mod paths;
 mod reader;
 mod retention;
+mod sighting;
+mod sightings;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -14,6 +17,10 @@ mod writer;
 pub(crate) use entry::is_outage;
 pub use entry::{Acknowledgement, Entry, Fact, Notification, Observation, RecordId};
 pub use incident::{Ending, Incident};
+pub use model::alerting::IncidentKind;
 pub use reader::{Cursor, Journal, Selection};
 pub use retention::{BYTES_MAX, RECORDS_PER_TARGET};
+pub(crate) use sighting::{Cause, Topic};
+pub use sightings::GAPS_MAX;
+pub(crate) use sightings::Observed;
 pub(crate) use writer::JournalWriter;

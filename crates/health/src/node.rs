@@ -263,7 +263,7 @@ impl Node {
             }
             Input::Stop => {
                 cx.cluster.store.finish_reset();
-                self.journal.flush(cx);
+                self.journal.stop(cx);
                 self.scheduler.stop(now);
                 self.alert(alerts::Input::Stopping);
             }

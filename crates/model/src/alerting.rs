@@ -1,5 +1,6 @@
 //! The types of alerts, sinks and silences.
 
+mod course;
 mod dependencies;
 mod kind;
 mod matcher;
@@ -9,6 +10,7 @@ mod quiet;
 mod subject;
 mod warning;
 
+pub use course::{IncidentKind, RecentOutages};
 pub use dependencies::Graph;
 pub use kind::{Condition, Fault, Kind};
 pub use matcher::{Labels, Matcher, Patterns, alert_name, label_name};

@@ -94,6 +94,15 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
         let ended = item(subject, Kind::Outage, Some((Wall(90_000), end)));
         all.push(message(sink, Act::Ends, vec![ended]));
     }
+    let mut unchecked = Subject::example("web", State::Unknown, "no uplink");
+    unchecked.is_unchecked = true;
+    for (act, ended) in [
+        (Act::Begins, None),
+        (Act::Ends, Some((Wall(90_000), End::Well))),
+    ] {
+        let gap = item(unchecked.clone(), Kind::Outage, ended);
+        all.push(message(sink, act, vec![gap]));
+    }
     all
 }
 
@@ -125,6 +134,8 @@ pub(crate) fn message(sink: &str, act: Act, items: Vec<Item>) -> Message {
 pub(crate) fn item(subject: Subject, kind: Kind, ended: Option<(Wall, End)>) -> Item {
     Item {
         began: subject.since,
+        since: subject.since,
+        is_gap: subject.is_unchecked,
         subject: Arc::new(subject),
         kind,
         times: 0,

@@ -7,7 +7,7 @@ use base::{Duration, Wall};
 use config_reader::text::{encode_target, rfc3339};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use model::alerting::{Act, Condition, End, Fault, Item, Kind, Message, Subject};
+use model::alerting::{Act, Condition, End, Fault, IncidentKind, Item, Kind, Message, Subject};
 use model::{Reason, State};
 use serde_json::{Value, json};
 
@@ -41,8 +41,10 @@ pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Va
         Act::Begins | Act::Repeats => "problem",
         Act::Ends => "recovery",
     };
+    let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
     json!({
         "event": event,
+        "incident": if is_uniform { incident(first) } else { "mixed" },
         "state": state(first),
         "title": title(&message.items, origin.now),
         "text": text(&message.items, origin.now, zone),
@@ -67,6 +69,7 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
         "name": &*subject.name,
         "address": &*subject.address,
         "kind": if subject.is_node && !item.kind.is_fault() { noun(subject) } else { item.kind.name() },
+        "incident": incident(item),
         "state": state(item),
         "since": rfc3339(since(item, origin.now)),
         "until": item.ended.map(|(at, _)| rfc3339(at)),
@@ -83,6 +86,11 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
         "url": link(std::slice::from_ref(item), origin),
         "text": line(item, origin.now, zone, usize::MAX),
     })
+}
+
+/// The kind of incident as the API lists it, or `warning`.
+fn incident(item: &Item) -> &'static str {
+    item.incident_kind().map_or("warning", IncidentKind::name)
 }
 
 /// The type of a subject, which is also its label in Alertmanager.
@@ -134,12 +142,12 @@ fn is_down(item: &Item) -> bool {
 
 /// When the alert began. An alert about an expiry holds the expiry time, which may be in the future.
 pub(crate) fn since(item: &Item, now: Wall) -> Wall {
-    item.began.min(now)
+    item.since.min(now)
 }
 
 fn lasted(item: &Item, now: Wall) -> Duration {
     let until = item.ended.map_or(now, |(at, _)| at);
-    Duration::from_millis(u64::try_from(until.0 - item.began.0).unwrap_or(0))
+    Duration::from_millis(u64::try_from(until.0 - item.since.0).unwrap_or(0))
 }
 
 /// Formats a duration with its two largest units, such as `1d 2h`.
@@ -212,6 +220,7 @@ fn predicate(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
         (Some((_, End::Paused)), Kind::LongPause) => item.kind.predicate(true),
         (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
+        (Some(_), _) if item.is_gap => "can be checked again",
         (Some(_), _) if item.subject.is_zone => "are reachable again",
         (None, _) if item.subject.is_zone && item.times > 0 => "are still unreachable",
         (None, _) if item.subject.is_zone => "are unreachable",
@@ -263,7 +272,7 @@ fn by_zone(item: &Item) -> Option<String> {
 
 /// The state from each zone, if an alert ends while a zone that saw the failure has no data.
 fn lost_zones(item: &Item) -> Option<&str> {
-    let zones = item.subject.detail.as_deref()?;
+    let zones = item.subject.detail.as_deref().filter(|_| !item.is_gap)?;
     (item.subject.is_overall && zones.contains("no data from")).then_some(zones)
 }
 
@@ -282,6 +291,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             (_, _) if item.subject.is_zone => {
                 format!("zone {name} is no longer monitored, because no target needs it")
             }
+            (End::Well, _) if item.is_gap => format!("{name} can be checked again after {lasted}"),
             (End::Well, Kind::Outage) if item.subject.is_node => {
                 format!("node {name} is back after {lasted}")
             }
@@ -396,7 +406,7 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
     if is_test(item) {
         line.push_str(": roundsman can deliver notifications here.");
     } else if by_zone(item).is_some() {
-        line.push_str(&format!(", since {}", format_time(item.began, zone)));
+        line.push_str(&format!(", since {}", format_time(item.since, zone)));
     } else if has_reason(item) {
         let subject = &item.subject;
         if !subject.reason.is_empty() {
@@ -405,7 +415,7 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
         if let Some(detail) = subject.detail.as_deref().and_then(|all| all.lines().next()) {
             line.push_str(&format!(" ({})", shortened(detail, width)));
         }
-        line.push_str(&format!(", since {}", format_time(item.began, zone)));
+        line.push_str(&format!(", since {}", format_time(item.since, zone)));
     }
     if let Some((_, end)) = item.ended
         && matches!(
@@ -413,8 +423,13 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
             Kind::Outage | Kind::Condition(Condition::Partial)
         )
     {
-        let began = format_time(item.began, zone);
-        line.push_str(&format!("; the outage began at {began}"));
+        let began = format_time(item.since, zone);
+        let what = if item.is_gap {
+            "gap in its checks"
+        } else {
+            "outage"
+        };
+        line.push_str(&format!("; the {what} began at {began}"));
         // The headline of any other recovery has the duration.
         if end != End::Well || item.kind != Kind::Outage || lost_zones(item).is_some() {
             line.push_str(&format!(

@@ -60,8 +60,10 @@ pub struct NodeRecord {
     /// For each item in [`crate::Environment::items`], the version that the API showed. A version is
     /// identified by the step that wrote it, as an index in [`crate::Environment::effects`].
     pub items: Vec<Series<Option<usize>>>,
-    /// The incidents of each target in `/v1/incidents`, read shortly before the end and at the end.
+    /// The outages of each target in `/v1/incidents`, read shortly before the end and at the end.
     pub incidents: Series<BTreeMap<usize, Vec<StoredIncident>>>,
+    /// The incidents in `/v1/incidents` that are not outages, oldest first, read at the end of the run.
+    pub other_incidents: Vec<OtherIncident>,
     /// The times at which the node logged that its config file is not in effect.
     pub file_conflicts: Vec<Time>,
     /// The uptime of each target at the end of the run.
@@ -220,6 +222,19 @@ pub struct StoredIncident {
     pub notifications: Vec<(i64, usize, bool)>,
 }
 
+/// An entry of `/v1/incidents` that is not an outage.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OtherIncident {
+    /// `gap`, `node`, `zone` or `uplink`.
+    pub kind: &'static str,
+    /// The name of the target, node or zone.
+    pub name: Arc<str>,
+    /// The first cause.
+    pub cause: Arc<str>,
+    /// Its times and notifications.
+    pub stored: StoredIncident,
+}
+
 /// An API response that gives the age of a target's status, as the time of the target's last check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Age {
@@ -296,6 +311,10 @@ pub struct Alert {
     /// The start of the incident according to the alert's timestamp, which is wrong if a node's wall clock
     /// was wrong.
     pub began: Time,
+    /// The kind under which the incident is listed, such as `gap`; `None` for a warning.
+    pub incident: Option<&'static str>,
+    /// The start and the end that the message shows, in the unit of [`Event::stamp`].
+    pub shown: (i64, Option<i64>),
     /// Why the alert ended: `recovered`, `paused` or `deleted`. It is `None` unless the alert is a recovery.
     pub end: Option<&'static str>,
 }

@@ -328,3 +328,123 @@ fn a_heartbeat_page_shows_the_last_run_and_the_next_deadline() {
     let wait = time("Next deadline").duration_since(time("Received"));
     assert_eq!(wait.unwrap().as_secs(), 25 * 3_600);
 }
+
+#[test]
+fn a_lost_zone_is_listed_with_its_node_and_its_gap_but_counts_in_no_report() {
+    let server = Server::start(|_| response(200, "text/plain", "ok"));
+    let (_webhook, hook) = Webhook::start();
+    // The target has the name of the node that is lost.
+    let config = format!(
+        "alerts: [{{ name: pager, webhook: 'http://{hook}/' }}]\n\
+         targets: [{{ name: eu1, http: 'http://{}/', interval: 1s, timeout: 1s, fall: 1, from: eu }}]\n",
+        server.address
+    );
+    let addresses = [(); 2].map(|()| free_address().to_string());
+    let start = |(zone, listen): (&str, &String)| {
+        let flags = ["--cluster-listen", listen, "--join", &addresses.join(",")];
+        let mut node = Node::prepare(&[], &flags, &config);
+        let identity = format!("name: {zone}1, zone: {zone}");
+        node.replace_config(&node.read_config().replace("name: test", &identity));
+        node.spawn();
+        node
+    };
+    let mut nodes = Vec::from_iter(["ap", "eu"].into_iter().zip(&addresses).map(start));
+    nodes.iter().for_each(Node::wait_ready);
+    nodes[0].wait_state("eu1", "up");
+    nodes[1].kill();
+    let node = &nodes[0];
+    node.wait_state("eu1", "unknown");
+    node.wait("the zone is notified", || {
+        (incidents(node, "kind=zone").first())
+            .is_some_and(|it| it["notifications"][0]["sink"] == "pager")
+    });
+    node.wait("all are listed", || incidents(node, "").len() == 3);
+    assert_eq!(column(&incidents(node, "target=eu1"), "kind"), ["gap"]);
+    assert_eq!(column(&incidents(node, "kind=node"), "target"), ["eu1"]);
+    assert!(incidents(node, "kind=outage").is_empty());
+    let (mut paged, mut query) = (Vec::new(), Some(String::new()));
+    while let Some(after) = query {
+        let page = node.get(&format!("/v1/incidents?limit=1{after}"));
+        paged.extend(column(&list(&page["items"]), "kind"));
+        query = page["next"].as_str().map(|it| format!("&after={it}"));
+    }
+    assert_eq!(paged, column(&incidents(node, ""), "kind"));
+
+    let gap = "Cannot be checked no live node in zone eu";
+    assert_has(
+        &visible(&node.text("/incidents")),
+        &[gap, "node eu1", "Zone lost no node", "pager"],
+    );
+    assert_has(&visible(&node.text("/targets/eu1")), &[gap]);
+    assert_has(
+        &node.cli(&["incidents"]).success(),
+        &["gap", "node", "zone", "pager"],
+    );
+    assert_has(
+        &node
+            .cli(&["incidents", "--kind", "zone", "--full"])
+            .success(),
+        &["zone eu has been lost for", "notified pager"],
+    );
+    let began = incidents(node, "kind=gap")[0]["began_at"].clone();
+    let month = &began.as_str().expect("a time")[..7];
+    let report = node
+        .cli(&["report", "--month", month, "--format", "json"])
+        .json();
+    assert_eq!(report["incidents"], json!([]));
+
+    nodes[1].boot();
+    for node in &nodes {
+        node.wait("all have ended", || {
+            let all = incidents(node, "");
+            all.len() == 3 && all.iter().all(|it| it["ending"] == "recovered")
+        });
+    }
+    let printed = nodes[1].cli(&["incidents", "eu1"]).success();
+    assert_has(
+        &printed,
+        &["eu1 could not be checked for", "can be checked again"],
+    );
+}
+
+#[test]
+fn the_incidents_of_a_node_that_knows_no_kinds_are_outages() {
+    let old = Server::start(|request| match request.line.contains("kind=") {
+        true => {
+            let problem = json!({ "title": "Bad Request", "status": 400, "detail": "unknown parameter 'kind'; did you mean 'limit'?" });
+            response(400, "application/problem+json", &problem)
+        }
+        false => response(
+            200,
+            "application/json",
+            &json!({ "items": [{ "target": "shop" }] }),
+        ),
+    });
+    let api = format!("http://{}", old.address);
+    let outages = roundsman(&["incidents", "--api", &api, "--kind", "outage", "--full"]);
+    assert_has(&outages.success(), &["shop has been down"]);
+    roundsman(&["incidents", "--api", &api, "--kind", "gap"]).assert_error(1, "too old");
+}
+
+#[test]
+fn the_detail_of_a_gap_is_private() {
+    let mut node = Node::prepare(&[], &[], "");
+    let plugin = r#"exec: [sh, -c, "printf 'z%s-%s' q secret; exit 3"], interval: 1s, timeout: 1s"#;
+    node.replace_config(&format!(
+        "api: {{ listen: '{}', token: {TOKEN} }}\nnode: {{ exec: true }}\n\
+         targets: [{{ name: plugin, {plugin} }}]",
+        node.address
+    ));
+    node.boot();
+    node.wait("the gap is listed", || {
+        incidents(&node, "kind=gap").len() == 1
+    });
+    for path in ["/v1/incidents", "/incidents", "/targets/plugin"] {
+        assert_has(&signed_in(&node, path), &["zq-secret"]);
+        let text = node.visit(path).expect("the node responds").text;
+        assert!(
+            text.contains("gap") && !text.contains("zq-secret"),
+            "{text}"
+        );
+    }
+}

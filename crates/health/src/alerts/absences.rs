@@ -53,6 +53,12 @@ impl Absences {
         certain.map(|(name, it)| (node_id(name), it.since))
     }
 
+    /// The name, start and description of each absence that may be notified.
+    pub(crate) fn reported(&self) -> impl Iterator<Item = (&Arc<str>, Wall, &Arc<str>)> {
+        let reported = self.0.iter().filter(|(_, it)| it.is_reported);
+        reported.filter_map(|(name, it)| Some((name, it.since, it.why.text.as_ref()?)))
+    }
+
     /// Sets the nodes and zones that are absent now, and returns a [`Subject`] for each new or changed
     /// absence. `inherited` looks up the start time of an absence that began before this node restarted.
     pub(crate) fn update(

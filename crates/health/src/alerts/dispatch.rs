@@ -191,7 +191,9 @@ impl Alerts {
         let is_outage = record.kind == Kind::Outage;
         // An outage ends at the target's last state change (`subject.since`). A gap also counts as an outage
         // but ends without a state change, so use the current time as the end of a gap.
-        let has_turned = is_outage && subject.since >= record.began;
+        let start = subject.outage_start(record.began, record.level);
+        let is_gap = is_outage && start.is_none();
+        let has_turned = is_outage && !is_gap && subject.since >= record.began;
         let at = if has_turned { subject.since } else { wall };
         // Incidents that were first sent in one message form a group, and the last recovery closes the group.
         // A group from an older release may mix outages and warnings. The recovery of its last outage closes
@@ -201,6 +203,8 @@ impl Alerts {
         Item {
             kind: record.kind,
             began: record.began,
+            since: start.filter(|_| is_outage).unwrap_or(record.began),
+            is_gap,
             times: record.times,
             group: record.group,
             closes_group: *act == Act::Ends && is_last,

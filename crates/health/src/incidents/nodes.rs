@@ -54,7 +54,7 @@ impl Incidents {
         verdicts: &Verdicts,
         presence: &Presence,
     ) {
-        if !self.is_watching || !cx.cluster.is_ready() {
+        if !cx.cluster.is_ready() {
             return;
         }
         let (now, wall) = (cx.now, cx.wall());
@@ -100,7 +100,7 @@ impl Incidents {
                 // The node with the incident is not a known member. But this node has just started, and may
                 // not know all members yet, so keep the incident open.
                 false if has_just_started => continue,
-                false if !remembered_by(cx, &name).is_empty() => continue,
+                false if is_remembered(cx, &name) => continue,
                 false => Subject::forgotten(&id, wall),
             };
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
@@ -225,11 +225,16 @@ impl Incidents {
         if published.map_or(self.is_watching, |published| !published.is_current(&able)) {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
         }
-        let is_isolated = self.is_watching && uplink.is_contradicted();
+        let is_isolated = uplink.is_contradicted();
         if is_isolated != self.isolated.contains(&me) {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
     }
+}
+
+/// Whether a peer remembers a member that this node does not know.
+pub(super) fn is_remembered(cx: &Context<'_>, name: &str) -> bool {
+    !remembered_by(cx, name).is_empty()
 }
 
 /// The peers that know the member `name` only from their disks, each with the member's id. `membership` does

@@ -153,7 +153,12 @@ impl Incidents {
         touched.sort_unstable();
         touched.dedup();
         for slot in touched {
-            if let Some(subject) = self.subject_of(cx, verdicts, pauses, slot) {
+            if !self.is_watching && !self.may_have_gap(cx, verdicts, slot) {
+                continue;
+            }
+            let subject = self.subject_of(cx, verdicts, pauses, slot);
+            self.note_gap(slot, subject.as_ref());
+            if let Some(subject) = subject.filter(|_| self.is_watching) {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }
@@ -223,6 +228,8 @@ impl Incidents {
             (Some(row), Some(cause)) => {
                 let has_had_result = cx.active[slot.index()].passed.get().is_some();
                 let floor = if has_had_result { wall } else { gap_floor(row) };
+                self.findings
+                    .unchecked(slot, (wall, gap_floor(row)), cause.delay);
                 self.gaps
                     .open((now, wall), (slot, floor), &row.definition, cause)
             }

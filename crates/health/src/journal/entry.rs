@@ -20,7 +20,7 @@ const VOTES_MAX: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId {
     pub(super) at: Wall,
-    /// The hash of the target's name, or [`Self::MIXED`].
+    /// The hash of the target's name, [`Self::MIXED`], or the pool of a record with sightings.
     pub(super) target: u64,
     /// The hash of the record's content.
     pub(super) content: u64,
@@ -30,9 +30,19 @@ impl RecordId {
     /// Marks a record with the entries of any number of targets.
     pub(super) const MIXED: u64 = 0;
 
+    /// Sightings are kept in *pools* with bounds of their own, so that they displace no outage, and a
+    /// flapping uplink displaces no lost node.
+    pub(super) const GAPS: u64 = 1;
+    pub(super) const ABSENCES: u64 = 2;
+    pub(super) const UPLINKS: u64 = 3;
+
+    pub(super) const fn has_sightings(self) -> bool {
+        matches!(self.target, Self::GAPS | Self::ABSENCES | Self::UPLINKS)
+    }
+
     /// The value of `target` for a target and for its per-zone checks.
     pub(super) fn hash_of(name: &str) -> u64 {
-        hash64(split_zone(name).0.as_bytes()).max(1)
+        hash64(split_zone(name).0.as_bytes()).max(Self::UPLINKS + 1)
     }
 
     pub(crate) fn to_key(self) -> Vec<u8> {
@@ -87,6 +97,8 @@ pub enum Fact {
 pub struct Observation {
     /// The kind of failure.
     pub reason: Reason,
+    /// The cause of an incident that is not an outage, in place of `reason`.
+    pub summary: Option<Arc<str>>,
     /// The values that explain the failure.
     pub detail: Option<Private>,
     /// The start of the failing response, with its secrets redacted.
@@ -243,6 +255,7 @@ impl<'a> RawEntry<'a> {
         let fact = match self.tag {
             1 => Fact::Failing(Observation {
                 reason: Reason::from_stored(r.small("reason")?),
+                summary: None,
                 detail: optional(r.text()?),
                 excerpt: optional(r.text()?),
                 node: r.text()?.into(),

@@ -6,20 +6,22 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::entry::is_outage;
-use super::{Acknowledgement, Entry, Fact, Notification, Observation};
+use super::{Acknowledgement, Entry, Fact, IncidentKind, Notification, Observation};
 use crate::Private;
 use crate::definition::split_zone;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
 
-/// One outage of a target.
+/// One outage of a target, or an incident of another [`IncidentKind`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// The target's name.
+    /// What kind of incident this is.
+    pub kind: IncidentKind,
+    /// The name of the target, node or zone.
     pub target: Arc<str>,
     /// Set if only the checks from this zone failed, and the target as a whole stayed up.
     pub zone: Option<Arc<str>>,
-    /// When the outage was declared.
+    /// When the outage was declared, or an incident of another kind began.
     pub began: Wall,
     /// When and how it ended; `None` while it lasts.
     pub ended: Option<(Wall, Ending)>,
@@ -34,14 +36,16 @@ pub struct Incident {
 }
 
 /// How an incident ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
-    /// The target passed its checks again.
+    /// The target passed its checks again, or the node, zone or path returned.
     Recovered,
     /// The target was paused.
     Paused,
-    /// The target was deleted.
+    /// The target was deleted, the node was removed, or no target needs the zone any more.
     Deleted,
+    /// A gap ended with the start of an outage.
+    Down,
     /// The target's state became unknown, or the end was not recorded.
     Unknown,
 }
@@ -54,6 +58,7 @@ impl Ending {
             Self::Recovered => "recovered",
             Self::Paused => "paused",
             Self::Deleted => "deleted",
+            Self::Down => "down",
             Self::Unknown => "unknown",
         }
     }
@@ -176,6 +181,7 @@ impl Run {
     fn new(entry: &Entry) -> Self {
         let (target, zone) = split_zone(&entry.name);
         let incident = Incident {
+            kind: IncidentKind::Outage,
             target: target.into(),
             zone: zone.map(Arc::from),
             began: entry.outage,
@@ -269,7 +275,8 @@ fn of_one_check(mut entries: Vec<Entry>, current: Option<u32>) -> Vec<Incident> 
     all
 }
 
-/// Adds a notification or an acknowledgement to its incident. One about a gap in the checks has none.
+/// Adds a notification or an acknowledgement to its incident. An older release also records the recovery
+/// of a gap like that of an outage, and then there is none.
 fn attach(all: &mut [Incident], entry: Entry) {
     // An alert continues the gap that preceded its outage, so it may have begun before its incident.
     let overlaps =

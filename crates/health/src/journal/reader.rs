@@ -7,19 +7,23 @@ use base::Wall;
 
 use super::entry::RawEntry;
 use super::incident::assemble;
-use super::{Entry, Fact, Incident, RecordId};
+use super::sighting::{self, SightingEntry, SightingFact};
+use super::{Entry, Fact, Incident, IncidentKind, RecordId};
 use crate::definition::split_zone;
 use crate::row::Row;
 use crate::status::State;
 use crate::view::View;
 
-/// The start, target and zone of an incident. Incidents are listed in descending order of these.
+/// The start, target and zone of an incident. Incidents are listed in descending order of these. In place of
+/// a zone, one that is not an outage has its kind and cause.
 pub type Cursor = (Wall, Arc<str>, Option<Arc<str>>);
 
 /// The incidents to find.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// Only those of this target, which need not exist any more.
+    /// Only those of this kind.
+    pub kind: Option<IncidentKind>,
+    /// Only the outages and gaps of this target, which need not exist any more.
     pub target: Option<Arc<str>>,
     /// Only those that had not ended before this time.
     pub since: Option<Wall>,
@@ -40,13 +44,32 @@ impl Selection {
             && self.until.is_none_or(|until| began <= until)
             && !self.after.as_ref().is_some_and(is_later)
     }
+
+    fn matches(&self, it: &Incident) -> bool {
+        self.includes((it.began, &it.target), it.until())
+            && (!self.has_ended || it.ended.is_some())
+            && self.after.as_ref().is_none_or(|after| it.cursor() < *after)
+    }
+
+    fn first_page(&self, mut found: Vec<Incident>) -> Vec<Incident> {
+        found.sort_by_cached_key(|it| std::cmp::Reverse(it.cursor()));
+        found.truncate(self.limit);
+        found
+    }
 }
 
 impl Incident {
     /// The incident's position in a list.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
-        (self.began, Arc::clone(&self.target), self.zone.clone())
+        let rest = match self.kind {
+            IncidentKind::Outage => self.zone.clone(),
+            kind => {
+                let cause = self.cause().summary.as_deref().unwrap_or_default();
+                Some(format!("{} {:x}", kind.name(), base::hash64(cause.as_bytes())).into())
+            }
+        };
+        (self.began, Arc::clone(&self.target), rest)
     }
 }
 
@@ -67,6 +90,27 @@ impl Journal {
     /// The selected incidents, newest first. The time grows with the size of the journal.
     #[must_use]
     pub fn incidents(&self, view: &View, selection: &Selection) -> Vec<Incident> {
+        let is_selected = |kind| selection.kind.is_none_or(|it| it == kind);
+        let mut found = sighting::assemble(self.sightings(|kind, name| {
+            let is_named = |target| kind.is_of_target() && target == name;
+            is_selected(kind) && selection.target.as_deref().is_none_or(is_named)
+        }));
+        found.retain(|it| selection.matches(it));
+        if is_selected(IncidentKind::Outage) {
+            found.extend(self.outages(view, selection));
+        }
+        selection.first_page(found)
+    }
+
+    fn sightings(
+        &self,
+        is_wanted: impl Fn(IncidentKind, &str) -> bool + Copy,
+    ) -> impl Iterator<Item = SightingEntry> {
+        let records = self.0.iter().filter(|(id, _)| id.has_sightings());
+        records.flat_map(move |(_, (bytes, from))| SightingEntry::all(&bytes[*from..], is_wanted))
+    }
+
+    fn outages(&self, view: &View, selection: &Selection) -> Vec<Incident> {
         if let Some(target) = &selection.target {
             return self.of_targets(view, selection, [&**target].into());
         }
@@ -87,22 +131,33 @@ impl Journal {
         }
     }
 
-    /// When each sink last accepted a notification about an outage.
+    /// When each sink last accepted a notification about an incident.
     #[must_use]
     pub fn last_notified(&self) -> BTreeMap<Arc<str>, Wall> {
         let mut last = BTreeMap::new();
         let others = self.entries(|_| true).filter(|it| !it.is_failing());
+        let mut add = |sink, at: Wall| {
+            let latest = last.entry(sink).or_insert(at);
+            *latest = at.max(*latest);
+        };
         for entry in others.filter_map(|it| it.decode().ok()) {
             if let Fact::Notified(notification) = entry.fact {
-                let at = last.entry(notification.sink).or_insert(entry.at);
-                *at = entry.at.max(*at);
+                add(notification.sink, entry.at);
+            }
+        }
+        for entry in self.sightings(|_, _| true) {
+            if let SightingFact::Notified(notification) = entry.fact {
+                add(notification.sink, entry.at);
             }
         }
         last
     }
 
     fn entries(&self, is_wanted: impl Fn(&RecordId) -> bool) -> impl Iterator<Item = RawEntry<'_>> {
-        let records = self.0.iter().filter(move |(id, _)| is_wanted(id));
+        let records = self
+            .0
+            .iter()
+            .filter(move |(id, _)| !id.has_sightings() && is_wanted(id));
         records.flat_map(|(_, (bytes, from))| RawEntry::all(&bytes[*from..]))
     }
 
@@ -159,14 +214,9 @@ impl Journal {
             let row = view.get(name).into_iter();
             let rows = row.flat_map(|row| view.zone_rows(row).map(|it| it.1).chain([row]));
             let statuses = Vec::from_iter(rows.map(|row| (row.title(), row.status())));
-            found.extend(assemble(entries, &statuses).into_iter().filter(|it| {
-                selection.includes((it.began, name), it.until())
-                    && (!selection.has_ended || it.ended.is_some())
-                    && (selection.after.as_ref()).is_none_or(|after| it.cursor() < *after)
-            }));
+            let assembled = assemble(entries, &statuses).into_iter();
+            found.extend(assembled.filter(|it| selection.matches(it)));
         }
-        found.sort_by_cached_key(|it| std::cmp::Reverse(it.cursor()));
-        found.truncate(selection.limit);
-        found
+        selection.first_page(found)
     }
 }

@@ -25,6 +25,7 @@ fn entry(name: &str, outage: i64, at: i64, fact: Fact) -> Entry {
 fn failing(name: &str, outage: i64, at: i64, detail: &str) -> Entry {
     let seen = Observation {
         reason: Reason::Status(503),
+        summary: None,
         detail: Some(detail.into()),
         excerpt: Some("pool exhausted".into()),
         node: "n1".into(),
@@ -337,4 +338,20 @@ fn a_full_journal_deletes_its_oldest_records() {
             .copied()
             .eq((0..deleted.len() as i64).map(mixed))
     );
+}
+
+#[test]
+fn a_flood_of_gaps_or_uplink_losses_displaces_only_its_own_kind() {
+    let mut retention = Retention::default();
+    let record = |at, target| RecordId {
+        target,
+        ..id(at, "calm", 0)
+    };
+    let kept = [id(0, "calm", 0), record(0, RecordId::ABSENCES)];
+    assert!(kept.iter().all(|id| retention.add(*id, 100).is_empty()));
+    for pool in [RecordId::GAPS, RecordId::UPLINKS] {
+        let deleted = (1..=2_000).flat_map(|at| retention.add(record(at, pool), 32 << 10));
+        let deleted = Vec::from_iter(deleted);
+        assert!(deleted.len() > 1_850 && deleted.iter().all(|id| id.target == pool));
+    }
 }

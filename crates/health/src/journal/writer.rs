@@ -8,8 +8,11 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
 
+use super::paths::Paths;
 use super::retention::Retention;
-use super::{Acknowledgement, Entry, Fact, Notification, RecordId};
+use super::sighting::{SightingEntry, Topic};
+use super::sightings::{Observed, Sightings};
+use super::{Acknowledgement, Ending, Entry, Fact, IncidentKind, Notification, RecordId};
 use crate::alerts::{Act, Answer, Item, Kind, Message, Quieting, Silence};
 use crate::context::Context;
 use crate::input::{Output, Probed};
@@ -36,13 +39,72 @@ pub(crate) struct JournalWriter {
     /// The first failing response of each target whose next status is not decided yet.
     excerpts: BTreeMap<Slot, Arc<str>>,
     /// For each notification in flight, the entries to write if it is delivered.
-    sending: BTreeMap<u64, Vec<Entry>>,
+    sending: BTreeMap<u64, Sending>,
+    sightings: Sightings,
+    /// A record with sightings has been deleted since the last review.
+    has_lost_sightings: bool,
+    paths: Paths,
     /// The end of the current [`BURST_WINDOW`], and the number of entries in it.
     window: (Time, u32),
     collected: Vec<u8>,
 }
 
+#[derive(Debug, Default)]
+struct Sending {
+    outages: Vec<Entry>,
+    others: Vec<(Observed, Notification)>,
+}
+
 impl JournalWriter {
+    /// Notes that this node has lost a network path at the time `at`, or no longer has. `at` may be in the
+    /// past. A path that is no longer in use must be reported as not lost.
+    pub(crate) fn path_changed(&mut self, at: Time, path: Arc<str>, is_lost: bool) {
+        self.paths.changed(at, path, is_lost);
+    }
+
+    /// Begins and ends the incidents that are not outages. Call this once a second. `end_of` returns the end
+    /// of a gap or an absence, if this node knows that it is over.
+    pub(crate) fn review(
+        &mut self,
+        cx: &mut Context<'_>,
+        observed: Vec<Observed>,
+        end_of: impl Fn(&Context<'_>, &Topic) -> Option<(Wall, Ending)>,
+    ) {
+        if std::mem::take(&mut self.has_lost_sightings) {
+            self.sightings.retain(|id| self.retention.contains(id));
+        }
+        self.paths.record(cx, &mut self.sightings, false);
+        if cx.cluster.is_ready() {
+            self.sightings.end(cx, |id, sighting| match id.0.kind {
+                IncidentKind::Uplink if id.0.name == cx.cluster.name && self.paths.holds(id) => {
+                    None
+                }
+                IncidentKind::Uplink => Some((sighting.last?, Ending::Unknown)),
+                _ => end_of(cx, &id.0),
+            });
+            self.sightings.begin(cx, observed);
+        }
+        self.write_sightings(cx);
+    }
+
+    /// Writes everything that a shutdown would lose.
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
+        self.paths.record(cx, &mut self.sightings, true);
+        self.write_sightings(cx);
+        self.flush(cx);
+    }
+
+    /// No status records a gap, so its notifications take its times from the journal.
+    pub(crate) fn date_gaps(&self, cx: &Context<'_>, message: &mut Message) {
+        for item in message.items.iter_mut().filter(|item| item.is_gap) {
+            let topic = Topic::new(IncidentKind::Gap, &item.subject.name);
+            if let Some((start, end)) = self.sightings.span(&topic, item.began, cx.wall()) {
+                item.since = item.since.min(start);
+                item.ended = item.ended.map(|(at, how)| (end.unwrap_or(at), how));
+            }
+        }
+    }
+
     /// Keeps the excerpt of a check that may begin an outage or change its cause.
     pub(crate) fn probed(&mut self, cx: &Context<'_>, probed: &Probed) {
         match (probed.result, &probed.excerpt) {
@@ -98,35 +160,45 @@ impl JournalWriter {
     /// Notes a notification that is being sent. [`Self::answered`] must follow.
     pub(crate) fn sending(&mut self, message: &Message) {
         let is_recorded = |item: &&Item| {
-            let is_outage = item.kind == Kind::Outage && !item.subject.is_node;
             // A retry for the remaining recipients is not another notification.
-            is_outage
+            item.kind == Kind::Outage
                 && message.reached.is_empty()
                 && match message.act {
-                    Act::Begins => !item.subject.is_unchecked && item.times <= REMINDERS_MAX,
+                    Act::Begins => item.times <= REMINDERS_MAX,
                     Act::Ends => true,
                     Act::Repeats => false,
                 }
         };
-        let entry = |item: &Item| Entry {
-            name: Arc::clone(&item.subject.name),
-            outage: item.began,
-            number: 0,
-            at: item.began,
-            fact: Fact::Notified(Notification {
+        let mut sending = Sending::default();
+        for item in message.items.iter().filter(is_recorded) {
+            let notification = Notification {
                 sink: Arc::clone(&message.sink),
                 is_recovery: message.act == Act::Ends,
-            }),
-        };
-        let entries = message.items.iter().filter(is_recorded).map(entry);
-        self.sending.insert(message.id, entries.collect());
+            };
+            match Observed::of_item(item) {
+                Some(about) => sending.others.push((about, notification)),
+                None => sending.outages.push(Entry {
+                    name: Arc::clone(&item.subject.name),
+                    outage: item.began,
+                    number: 0,
+                    at: item.began,
+                    fact: Fact::Notified(notification),
+                }),
+            }
+        }
+        self.sending.insert(message.id, sending);
     }
 
     /// Records a notification if it has reached any recipient.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>, id: u64, answer: &Answer) {
-        let entries = self.sending.remove(&id).unwrap_or_default();
+        let sending = self.sending.remove(&id).unwrap_or_default();
         let is_partial = matches!(answer, Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty());
         if *answer == Answer::Delivered || is_partial {
+            for (about, notification) in sending.others {
+                self.sightings.notified(cx, about, notification);
+            }
+            self.write_sightings(cx);
+            let entries = sending.outages;
             let (at, is_batch) = (cx.wall(), entries.len() > 1);
             for entry in entries {
                 self.append(cx, Entry { at, ..entry });
@@ -185,6 +257,25 @@ impl JournalWriter {
         }
     }
 
+    fn write_sightings(&mut self, cx: &mut Context<'_>) {
+        let mut records: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
+        for entry in std::mem::take(&mut self.sightings.unwritten) {
+            let pool = match entry.id.0.kind {
+                IncidentKind::Outage | IncidentKind::Gap => RecordId::GAPS,
+                IncidentKind::Node | IncidentKind::Zone => RecordId::ABSENCES,
+                IncidentKind::Uplink => RecordId::UPLINKS,
+            };
+            let record = records.entry(pool).or_default();
+            if record.len() >= COLLECTED_MAX {
+                self.write(cx, pool, std::mem::take(record));
+            }
+            record.extend(entry.encode());
+        }
+        for (pool, record) in records {
+            self.write(cx, pool, record);
+        }
+    }
+
     fn write(&mut self, cx: &mut Context<'_>, target: u64, record: Vec<u8>) {
         let id = RecordId {
             at: cx.wall(),
@@ -193,9 +284,19 @@ impl JournalWriter {
         };
         // Each writer makes room for its own record, so no node has to be elected for the cleanup.
         for old in self.retention.add(id, record.len()) {
+            self.has_lost_sightings |= old.has_sightings();
             cx.cluster.write(cx.now, old.to_key(), None);
         }
+        self.read_sightings(id, &record);
         cx.cluster.write(cx.now, id.to_key(), Some(record));
+    }
+
+    fn read_sightings(&mut self, id: RecordId, record: &[u8]) {
+        if id.has_sightings() {
+            for entry in SightingEntry::all(record, |_, _| true) {
+                self.sightings.add(&entry, Some(id));
+            }
+        }
     }
 
     /// Reads a record that was added to the store or deleted from it.
@@ -203,6 +304,10 @@ impl JournalWriter {
         let record = cx.cluster.store.share(&id.to_key());
         let length = record.as_ref().map(|(bytes, from)| bytes.len() - from);
         self.retention.set(id, length);
+        match &record {
+            Some((bytes, from)) => self.read_sightings(id, &bytes[*from..]),
+            None => self.has_lost_sightings |= id.has_sightings(),
+        }
         Output::Journal(id, record)
     }
 }

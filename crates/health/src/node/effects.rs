@@ -56,7 +56,17 @@ impl Node {
     fn apply_verdict_effect(&mut self, effect: verdicts::Effect) {
         use verdicts::Effect;
         match effect {
-            Effect::Output(output) => self.outputs.push_back(output),
+            Effect::Output(output) => {
+                if let Output::Log(event) = &output
+                    && let LogEvent::Uplink { is_lost } = **event
+                {
+                    // The silence of peers alone may mean that they are dead.
+                    let is_lost = is_lost && self.verdicts.uplink().is_disconnected();
+                    self.journal
+                        .path_changed(self.shared.now, "uplink".into(), is_lost);
+                }
+                self.outputs.push_back(output);
+            }
             Effect::Event(event) => self.log_limited(event),
             Effect::RareEvent(event) => self.log(event),
             Effect::Probe(check) => {
@@ -88,8 +98,9 @@ impl Node {
     fn apply_incident_effect(&mut self, effect: incidents::Effect) {
         use incidents::Effect;
         match effect {
-            Effect::Output(output) => {
-                if let Output::Alert(message) = &output {
+            Effect::Output(mut output) => {
+                if let Output::Alert(message) = &mut output {
+                    self.journal.date_gaps(&self.shared.context(), message);
                     self.journal.sending(message);
                 }
                 self.outputs.push_back(output);

@@ -105,7 +105,7 @@ impl Node {
         self.scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
         self.notices.delete_expired(&mut self.shared.context());
-        self.journal.flush(&mut self.shared.context());
+        self.review_journal();
         for (name, status, since) in self.orphans.sweep_statuses(&mut self.shared.context()) {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, &name, &status, since);
@@ -133,6 +133,15 @@ impl Node {
         }
         self.lifecycle
             .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
+    }
+
+    fn review_journal(&mut self) {
+        let cx = &mut self.shared.context();
+        let observed = self.incidents.observed(cx);
+        self.journal.review(cx, observed, |cx, topic| {
+            self.incidents.end_of(cx, &self.verdicts, topic)
+        });
+        self.journal.flush(cx);
     }
 
     /// The housekeeping that only a node with present or past peers needs.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::Wall;
 
+use super::course::IncidentKind;
 use super::kind::Kind;
 use super::subject::Subject;
 
@@ -40,8 +41,12 @@ pub struct Item {
     pub subject: Arc<Subject>,
     /// The kind of incident.
     pub kind: Kind,
-    /// When the incident began; for a certificate or domain, when it expires.
+    /// When the incident began; for a certificate or domain, when it expires. This is part of the key.
     pub began: Wall,
+    /// The start to show. It differs from `began` for an outage that has continued a gap's alert.
+    pub since: Wall,
+    /// Whether the target could not be checked, and has had no outage during this alert.
+    pub is_gap: bool,
     /// How many times this incident was sent before.
     pub times: u16,
     /// The id of the group of incidents that were first reported together, in one message.
@@ -55,6 +60,17 @@ pub struct Item {
 }
 
 impl Item {
+    /// The kind under which the incident is listed; `None` for a warning.
+    #[must_use]
+    pub fn incident_kind(&self) -> Option<IncidentKind> {
+        (self.kind == Kind::Outage).then(|| match &*self.subject {
+            Subject { is_zone: true, .. } => IncidentKind::Zone,
+            Subject { is_node: true, .. } => IncidentKind::Node,
+            _ if self.is_gap => IncidentKind::Gap,
+            _ => IncidentKind::Outage,
+        })
+    }
+
     /// An identifier that is the same in every message about this incident, from any node.
     #[must_use]
     pub fn key(&self) -> String {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 
+use super::course::RecentOutages;
 use super::kind::{Fault, Kind};
 use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::definition::{Definition, ProbeKinds};
@@ -46,6 +47,8 @@ pub struct Subject {
     pub slow: Option<(Duration, Duration)>,
     /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
+    /// The recent outages, including those that have ended.
+    pub outages: RecentOutages,
     /// The time within which a check notices that the target has failed: the interval, plus the timeout, plus
     /// 1 s. Targets that fail at the same moment therefore all have a failed check within this time.
     pub falls_in: Duration,
@@ -138,6 +141,7 @@ impl Subject {
                 _ => None,
             }),
             incidents: incidents.into(),
+            outages: RecentOutages::of(status),
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
             rises_in: rises + definition.timeout + Duration::from_secs(1),
             downs: downs.into(),
@@ -250,6 +254,7 @@ impl Subject {
             detail: None,
             slow: None,
             incidents: [incident].into(),
+            outages: RecentOutages::default(),
             falls_in: Duration::ZERO,
             rises_in: Duration::ZERO,
             downs: Box::default(),

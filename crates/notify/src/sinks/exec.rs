@@ -68,6 +68,7 @@ impl SinkKind for Exec {
         command
             .env("ROUNDSMAN_EVENT", text("event"))
             .env("ROUNDSMAN_STATE", text("state"))
+            .env("ROUNDSMAN_INCIDENT", text("incident"))
             .env("ROUNDSMAN_TITLE", text("title"))
             .env("ROUNDSMAN_TEXT", text("text"))
             .stdin(Stdio::piped())

@@ -320,3 +320,42 @@ fn every_service_is_told_how_long_single_and_grouped_outages_lasted() {
         }
     }
 }
+
+#[test]
+fn every_service_reports_the_end_of_a_gap_without_claiming_an_outage() {
+    for (kind, _) in SERVICES {
+        for (count, end) in [(1, End::Well), (3, End::Well), (1, End::Paused)] {
+            let mut message = recovery_of(&jobs(count, "job", ""));
+            for item in &mut message.items {
+                (item.is_gap, item.ended) = (true, Some((Wall(item.since.0 + 300_000), end)));
+            }
+            let body = payload(kind, "zone: UTC", &message).to_string();
+            let is_closed = end == End::Paused || body.contains("can be checked again after 5m");
+            assert!(is_closed, "{kind}: {body}");
+            assert!(
+                !body.contains("up again") && !body.contains("outage began"),
+                "{body}"
+            );
+        }
+    }
+}
+
+#[test]
+fn templates_get_the_kind_of_incident_and_an_outage_has_its_own_start() {
+    let mut message = recovery_of(&jobs(2, "job", ""));
+    let key = message.items[1].key();
+    message.items[0].is_gap = true;
+    (message.items[1].since, message.items[1].ended) =
+        (Wall(120_000), Some((Wall(180_000), End::Well)));
+    let body = payload("webhook", "zone: UTC", &message);
+    let (gap, outage) = (&body["items"][0], &body["items"][1]);
+    assert_eq!(
+        [&body["incident"], &gap["incident"], &outage["incident"]],
+        ["mixed", "gap", "outage"]
+    );
+    assert_eq!([&gap["kind"], &outage["key"]], ["outage", &key]);
+    assert_eq!(
+        [&outage["since"], &outage["duration"]],
+        ["1970-01-01T00:02:00.000Z", "1m"]
+    );
+}

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use base::Duration;
-use health::journal::{Incident, Selection};
+use health::journal::{Incident, IncidentKind, Selection};
 
 use super::Cluster;
 use crate::environment::Environment;
-use crate::record::StoredIncident;
+use crate::record::{OtherIncident, StoredIncident};
 use crate::scenario::Detail;
 
 /// Two reads tell a lasting difference between nodes from a write that is on its way.
@@ -42,17 +42,28 @@ impl Cluster {
         };
         let mut by_target = BTreeMap::<usize, Vec<StoredIncident>>::new();
         let incidents = process.journal.incidents(process.node.view(), &all);
+        let mut others = Vec::new();
         for incident in incidents.iter().rev() {
             let (name, stored) = (&*incident.target, stored(&self.env, incident));
             self.log(Some(node), Some(name), || {
-                format!("lists for {name}: {stored:?}")
+                format!("lists {} for {name}: {stored:?}", incident.kind.name())
             });
+            if incident.kind != IncidentKind::Outage {
+                others.push(OtherIncident {
+                    kind: incident.kind.name(),
+                    name: name.into(),
+                    cause: incident.cause().summary.clone().unwrap_or_default(),
+                    stored,
+                });
+                continue;
+            }
             let target = self
                 .env
                 .target(name)
                 .expect("only the scenario defines targets");
             by_target.entry(target).or_default().push(stored);
         }
+        self.record.nodes[node].other_incidents = others;
         self.record.nodes[node].incidents.set(self.now, by_target);
     }
 }

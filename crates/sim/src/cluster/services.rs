@@ -463,6 +463,10 @@ fn alert(item: &Item) -> Alert {
                 .unsigned_abs()
                 * 1_000,
         ),
+        incident: item
+            .incident_kind()
+            .map(health::journal::IncidentKind::name),
+        shown: (item.since.0, item.ended.map(|(at, _)| at.0)),
         end: item.ended.map(|(_, end)| end.description()),
     }
 }

@@ -7,6 +7,7 @@ mod domains;
 mod files;
 mod forecast;
 mod generated;
+mod incident_kinds;
 mod incidents;
 mod items;
 mod jobs;

@@ -1,4 +1,4 @@
-//! `/v1/incidents`: the stored outages. The web UI uses [`find`] too.
+//! `/v1/incidents`: the stored incidents. The web UI uses [`find`] too.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config_reader::text::parse_rfc3339;
-use health::journal::{Cursor, Incident, Journal, Observation, Selection};
+use health::journal::{Cursor, Incident, IncidentKind, Journal, Observation, Selection};
 use health::{Audience, Reason, View, Vote};
 
 use super::access::Caller;
@@ -28,7 +28,7 @@ pub(super) async fn list(
     Extension(caller): Extension<Caller>,
     query: Query,
 ) -> JsonResult<Incidents> {
-    query.allow(&["target", "since", "until", "after", "limit"], &[])?;
+    query.allow(&["target", "kind", "since", "until", "after", "limit"], &[])?;
     Ok(Json(
         find(&app, &caller, selection(&query)?, Part::All).await?,
     ))
@@ -38,6 +38,7 @@ fn selection(query: &Query) -> Result<Selection, Problem> {
     let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
     let limit = |text: &str| text.parse().ok().filter(|n| (1..=LIMIT_MAX).contains(n));
     Ok(Selection {
+        kind: parse_kind(query)?,
         target: query.get("target").map(Arc::from),
         since: query.parse("since", expected, parse_rfc3339)?,
         until: query.parse("until", expected, parse_rfc3339)?,
@@ -45,6 +46,11 @@ fn selection(query: &Query) -> Result<Selection, Problem> {
         has_ended: false,
         limit: (query.parse("limit", "a number from 1 to 1000", limit)?).unwrap_or(LIMIT),
     })
+}
+
+pub(crate) fn parse_kind(query: &Query) -> Result<Option<IncidentKind>, Problem> {
+    let expected = "'outage', 'gap', 'node', 'zone' or 'uplink'";
+    query.parse("kind", expected, IncidentKind::from_name)
 }
 
 /// The incidents to find, by whether they have ended.
@@ -115,12 +121,19 @@ fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api
     let audience = caller.audience();
     let excerpt = incident.excerpt().filter(|_| caller.token.is_some());
     let end = incident.ended.map_or(now, |(at, _)| at);
+    let code = |seen: &Observation| match incident.kind {
+        IncidentKind::Outage => seen.reason.code(),
+        IncidentKind::Gap => Reason::Unchecked.code(),
+        IncidentKind::Node | IncidentKind::Zone | IncidentKind::Uplink => {
+            Reason::Unreachable.code()
+        }
+    };
     let observations = incident
         .observations
         .iter()
         .map(|(at, seen)| IncidentObservation {
             at: time(*at),
-            reason: seen.reason.code(),
+            reason: code(seen),
             error: error(seen, audience),
             node: Some(seen.node.to_string()).filter(|node| !node.is_empty()),
             votes: seen.votes.iter().map(|it| vote(it, view)).collect(),
@@ -144,13 +157,14 @@ fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api
             });
     let zones = incident.zones.iter();
     api::Incident {
+        kind: incident.kind.name().into(),
         target: incident.target.to_string(),
         zone: incident.zone.as_deref().map(String::from),
         began_at: time(incident.began),
         ended_at: incident.ended.map(|(at, _)| time(at)),
         ending: incident.ended.map(|(_, how)| how.name().into()),
         duration_ms: u64::try_from(end.0.saturating_sub(incident.began.0)).unwrap_or(0),
-        reason: incident.cause().reason.code(),
+        reason: code(incident.cause()),
         error: error(incident.cause(), audience),
         excerpt: excerpt.and_then(|it| it.show(audience)).map(String::from),
         observations: observations.collect(),
@@ -163,6 +177,9 @@ fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api
 /// Unlike [`failure`], this keeps all lines of the detail, such as the output of a job.
 fn error(seen: &Observation, audience: Audience) -> String {
     let detail = shown_detail(seen.reason, seen.detail.as_ref(), audience);
+    if let Some(summary) = &seen.summary {
+        return detail.map_or_else(|| summary.to_string(), |it| format!("{summary}: {it}"));
+    }
     match (seen.reason, detail) {
         (Reason::None, Some(detail)) => detail.to_owned(),
         (reason, Some(detail)) => format!("{}: {detail}", reason.description()),

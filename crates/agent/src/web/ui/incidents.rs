@@ -8,21 +8,21 @@ use std::sync::Arc;
 use api::Incidents;
 use axum::response::Response;
 use base::Wall;
-use health::journal::Selection;
+use health::journal::{IncidentKind, Selection};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
 use super::{Viewer, bad_request};
-use crate::web::api::incidents::{Part, find, parse_cursor};
+use crate::web::api::incidents::{Part, find, parse_cursor, parse_kind};
 use crate::web::api::{Problem, Query};
 
 pub(super) use entry::list;
 
 const PAGE: usize = 20;
 /// The parameters of the filter. `tz` is the time zone of `from` and `to`.
-const FILTER: [&str; 4] = ["target", "from", "to", "tz"];
+const FILTER: [&str; 5] = ["target", "kind", "from", "to", "tz"];
 
 /// `GET /incidents`.
 pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
@@ -57,7 +57,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
     let content = html! {
         header.page {
             h1 { "Incidents" }
-            p.quiet { "Each outage with its cause, and who was notified." }
+            p.quiet { "Outages, gaps in the checks, and lost nodes, zones and uplinks, each with its cause and who was notified." }
         }
         (filter(&query))
         div data-live="incidents" {
@@ -93,6 +93,7 @@ fn read(query: &Query) -> Result<(Selection, Option<Part>), Problem> {
         _ => None,
     })?;
     let selection = Selection {
+        kind: parse_kind(query)?,
         target: query.get("target").map(|name| Arc::from(name.trim())),
         since: time("from")?,
         // The field has no seconds, so it includes its whole minute.
@@ -125,12 +126,21 @@ fn filter(query: &Query) -> Markup {
     html! {
         form.period method="get" action="/incidents" role="search" aria-label="Filter incidents" {
             (field("target", "Target", "search"))
+            div.field {
+                label for="kind" { "Kind" }
+                select #kind name="kind" {
+                    option value="" { "All kinds" }
+                    @for kind in IncidentKind::ALL {
+                        option value=(kind.name()) selected[query.get("kind") == Some(kind.name())] { (entry::label(kind)) }
+                    }
+                }
+            }
             (field("from", "From", "datetime-local"))
             (field("to", "To", "datetime-local"))
             input type="hidden" name="tz" value=[query.get("tz")] data-zone-name;
             p.buttons {
                 button { "Filter" }
-                @if FILTER[..3].iter().any(|key| query.get(key).is_some()) { a.button href="/incidents" { "Clear" } }
+                @if FILTER[..4].iter().any(|key| query.get(key).is_some()) { a.button href="/incidents" { "Clear" } }
             }
         }
     }
@@ -138,7 +148,9 @@ fn filter(query: &Query) -> Markup {
 
 fn nothing(viewer: &Viewer, selection: &Selection) -> String {
     let view = viewer.app.handle.view.load();
-    let is_filtered = selection.since.or(selection.until).is_some() || selection.after.is_some();
+    let is_filtered = selection.since.or(selection.until).is_some()
+        || selection.kind.is_some()
+        || selection.after.is_some();
     match selection.target.as_deref() {
         Some(name) if view.get(name).is_none() => {
             format!("There is no target “{name}”. Enter its full name.")

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::alerts::{Matcher, Quieting, Silence};
-use crate::journal::{Ending, Incident, Selection};
+use crate::journal::{Ending, Incident, IncidentKind, Selection};
 
 fn new_cluster(hosts: usize, targets: usize) -> TestCluster {
     let mut cluster = TestCluster::new(hosts, targets);
@@ -11,9 +11,10 @@ fn new_cluster(hosts: usize, targets: usize) -> TestCluster {
     cluster
 }
 
-/// The incidents in a node's journal alone, without help from the statuses.
+/// The outages in a node's journal alone, without help from the statuses.
 fn recorded(cluster: &TestCluster, at: usize) -> Vec<Incident> {
     let selection = Selection {
+        kind: Some(IncidentKind::Outage),
         limit: usize::MAX,
         ..Selection::default()
     };

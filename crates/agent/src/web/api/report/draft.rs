@@ -7,7 +7,7 @@ use std::sync::Arc;
 use api::{Report, ReportFigures, ReportIncident, ReportRow};
 use base::Wall;
 use health::history::{Replicas, TargetHistory};
-use health::journal::{Incident, Selection};
+use health::journal::{Incident, IncidentKind, Selection};
 use health::{Row, View};
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -66,6 +66,7 @@ impl Draft {
         let windows = handle.applied.windows.load_full();
         let maintenance = Maintenance::new(&windows, extent.within(kept))?;
         let selection = Selection {
+            kind: Some(IncidentKind::Outage),
             target: rows.first().filter(|_| rows.len() == 1).map(Row::title),
             since: Some(Wall(extent.from)),
             until: Some(Wall(extent.until)),

@@ -287,7 +287,7 @@ fn excluded(shown: &Source<'_>, window: &Window, known: &[Arc<Silence>]) -> Vec<
 
 /// The outages of the target, or only those of its checks from `zone`.
 fn outages(incidents: &[Incident], zone: Option<&str>, now: i64) -> Vec<Span> {
-    let mut shown = Vec::from_iter(incidents);
+    let mut shown = Vec::from_iter(incidents.iter().filter(|it| it.kind == "outage"));
     if zone.is_some() {
         shown.extend(incidents.iter().flat_map(|it| &it.zones));
         shown.retain(|it| it.zone.as_deref() == zone);

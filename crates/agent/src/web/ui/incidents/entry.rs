@@ -3,6 +3,7 @@
 use api::{Incident, IncidentObservation, Time};
 use base::{Duration, Wall};
 use config_reader::text::parse_rfc3339;
+use health::journal::IncidentKind;
 use maud::{Markup, html};
 
 use crate::web::api::zones::zone_title;
@@ -13,7 +14,7 @@ const LINES_MAX: usize = 8;
 /// A fact this soon after the start is shown without its date.
 const SAME_DAY: Duration = Duration::from_hours(12);
 
-/// With `has_names`, each incident links to its target.
+/// With `has_names`, each incident links to its target, or to the nodes.
 pub(in crate::web::ui) fn list(incidents: &[Incident], now: Wall, has_names: bool) -> Markup {
     html! {
         @if !incidents.is_empty() {
@@ -26,9 +27,45 @@ pub(super) fn wall(at: &Time) -> Wall {
     parse_rfc3339(at).unwrap_or(Wall(0))
 }
 
+/// The kind of an incident that this node has described.
+pub(super) fn kind(incident: &Incident) -> IncidentKind {
+    IncidentKind::from_name(&incident.kind).unwrap_or(IncidentKind::Outage)
+}
+
+pub(super) const fn label(kind: IncidentKind) -> &'static str {
+    match kind {
+        IncidentKind::Outage => "Outage",
+        IncidentKind::Gap => "Cannot be checked",
+        IncidentKind::Node => "Node lost",
+        IncidentKind::Zone => "Zone lost",
+        IncidentKind::Uplink => "Uplink lost",
+    }
+}
+
+/// Marks an incident that is not an outage.
+pub(super) fn badge(kind: IncidentKind) -> Markup {
+    html! { @if kind != IncidentKind::Outage { span.badge { (label(kind)) } " " } }
+}
+
+/// A link to what the incident is about. `fragment` is a section of a target's page.
+pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
+    match kind(it) {
+        IncidentKind::Outage | IncidentKind::Gap => {
+            (actions::path(&it.target) + fragment, it.target.clone())
+        }
+        IncidentKind::Node | IncidentKind::Uplink => {
+            ("/nodes".into(), format!("node {}", it.target))
+        }
+        IncidentKind::Zone => ("/nodes".into(), format!("zone {}", it.target)),
+    }
+}
+
 fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
     let (began, is_ongoing) = (wall(&it.began_at), it.ended_at.is_none());
-    let id = base::hash64(format!("{:?}", (&it.target, &it.zone, began.0)).as_bytes());
+    let (kind, (href, name)) = (kind(it), subject(it, ""));
+    let path = (kind == IncidentKind::Uplink).then_some(&it.error);
+    let id = (&it.kind, &it.target, &it.zone, path, began.0);
+    let id = base::hash64(format!("{id:?}").as_bytes());
     let clock = |at: &Time| match format::between(began, wall(at)) < SAME_DAY {
         true => html! { time datetime=(at) data-as="clock" { (&format::moment(wall(at))[11..]) } },
         false => parts::moment(wall(at)),
@@ -56,19 +93,20 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
     });
     let first = it.observations.first();
     html! {
-        li.outage .ongoing[is_ongoing] .zonal[it.zone.is_some()] id=(format!("i{id:x}")) data-key=(format!("i{id:x}")) {
+        li.outage .ongoing[is_ongoing] .zonal[it.zone.is_some()] .gap[kind == IncidentKind::Gap] id=(format!("i{id:x}")) data-key=(format!("i{id:x}")) {
             div.when {
-                @if has_name { a href=(actions::path(&it.target)) data-row { (it.target) } }
+                @if has_name { a href=(href) data-row { (name) } }
                 (parts::moment(began))
                 span {
                     @if let Some(at) = &it.ended_at {
                         b { (format::span(Duration::from_millis(it.duration_ms))) }
-                        ", " (ending(it.ending.as_deref())) " " (clock(at))
+                        ", " (ending(kind, it.ending.as_deref())) " " (clock(at))
                     } @else { b.down { "Ongoing for " (parts::ago(began, now)) } }
                 }
             }
             div.what {
                 p.cause.lines {
+                    (badge(kind))
                     @if let Some(zone) = &it.zone { span.badge { "only from " (zone_title(zone)) } " " }
                     (it.error)
                 }
@@ -77,7 +115,7 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
                     @if let Some(seen) = first.filter(|seen| !seen.votes.is_empty()) {
                         dt { "Votes" } dd { (votes(seen)) }
                     } @else if let Some(node) = first.and_then(|it| it.node.as_ref()).filter(|_| it.zones.is_empty()) {
-                        dt { "Checked by" } dd { (node) }
+                        dt { @if kind == IncidentKind::Outage { "Checked by" } @else { "Seen by" } } dd { (node) }
                     }
                     (facts("Zones", zones))
                     (facts("Later", later))
@@ -94,8 +132,12 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
     }
 }
 
-fn ending(ending: Option<&str>) -> &'static str {
+fn ending(kind: IncidentKind, ending: Option<&str>) -> &'static str {
     match ending {
+        Some("recovered") if kind == IncidentKind::Gap => "checked again at",
+        Some("recovered") if !kind.is_of_target() => "back at",
+        Some("deleted") if !kind.is_of_target() => "removed at",
+        Some("down") => "down from",
         Some("recovered") => "recovered at",
         Some("paused") => "paused at",
         Some("deleted") => "deleted at",

@@ -9,12 +9,12 @@ use health::journal::Selection;
 use maud::{Markup, html};
 use tokio::sync::Mutex;
 
-use super::entry::wall;
+use super::entry::{badge, kind, subject, wall};
 use crate::web::api::AppState;
 use crate::web::api::access::Caller;
 use crate::web::api::incidents::{Part, find};
 use crate::web::api::zones::zone_title;
-use crate::web::ui::{Viewer, actions, format, parts};
+use crate::web::ui::{Viewer, format, parts};
 
 const SHOWN: usize = 5;
 /// A result is reused for at least this many times as long as its search took.
@@ -64,13 +64,14 @@ pub(in crate::web::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
                     h2 { "Recent incidents " small { a href="/incidents" { "Show all" } } }
                     ul { @for it in incidents.iter() {
                         li {
-                            a href={ (actions::path(&it.target)) "#incidents" } { (it.target) }
+                            @let (href, name) = subject(it, "#incidents");
+                            a href=(href) { (name) }
                             span.quiet {
                                 (parts::ago(wall(&it.began_at), now)) " ago, for "
                                 (format::span(Duration::from_millis(it.duration_ms)))
                                 @if let Some(zone) = &it.zone { ", from " (zone_title(zone)) }
                             }
-                            span { (it.error.lines().next().unwrap_or_default()) }
+                            span { (badge(kind(it))) (it.error.lines().next().unwrap_or_default()) }
                         }
                     } }
                 }
