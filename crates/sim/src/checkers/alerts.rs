@@ -29,6 +29,8 @@ pub(super) const WARNINGS: [(&str, Action); 3] = [
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
 /// The longest downtime that counts as a short restart. A short restart does not reset an alert's deadline.
 const RESTART_MAX: Duration = Duration::from_secs(10);
+/// A job that reports a failure stays down until its alert is sent, for at most this long.
+pub(super) const JOB_HOLD: Duration = Duration::from_secs(20);
 /// While a `TargetFlapping` alert is open, the alert about an outage is due this much later.
 const FLAPPING_HOLD: Duration = Duration::from_mins(2);
 
@@ -126,13 +128,17 @@ impl Truth<'_> {
         is_blocked.when(|it| *it)
     }
 
-    /// Returns the times when `sender` is connected with the node `name`. If the alert is not `NodeDown`,
-    /// `name` is a zone, and any node in that zone counts.
-    pub(super) fn contact(&self, sender: usize, alertname: &str, name: &str) -> Spans {
-        let is_named = |node| match alertname {
+    /// Whether `name` is this node in a `NodeDown` alert, or its zone in any other alert.
+    pub(super) fn is_named(&self, node: usize, alertname: &str, name: &str) -> bool {
+        match alertname {
             NODE_DOWN => self.env.node(name) == Some(node),
             _ => self.zone(node) == name,
-        };
+        }
+    }
+
+    /// Returns the times when `sender` is connected with a node that an alert names.
+    pub(super) fn contact(&self, sender: usize, alertname: &str, name: &str) -> Spans {
+        let is_named = |node| self.is_named(node, alertname, name);
         self.when(None, |moment, _| moment.side(sender).any(is_named))
     }
 }
@@ -307,7 +313,8 @@ fn honest_switch(
     }
 }
 
-/// Checks that each failure that a job reports is notified, even if a success follows at once.
+/// Checks that each failure that a job reports is notified, even if a success follows at once. The manual
+/// excepts faults in the time for which the job is held down.
 fn failed_runs_are_notified(
     truth: &Truth<'_>,
     (job, sink): (usize, usize),
@@ -322,12 +329,13 @@ fn failed_runs_are_notified(
         | &truth.broken_links()
         | &truth.sink_faults(sink)
         | &truth.spans(Action::Pause, job);
-    let excused = (troubled | &truth.removals_of(job)).recently(SECOND * 10) | covered;
+    let excused = (troubled | &truth.removals_of(job)).recently(SECOND * 10);
     for run in truth.record.probes[job]
         .iter()
         .filter(|it| it.response == Response::Bad)
     {
-        if !excused.meets(run.at, run.at + limit)
+        if !excused.meets(run.at, run.at + verdict_time(settings) + JOB_HOLD)
+            && !covered.meets(run.at, run.at + limit)
             && truth.reaches(run.node.into(), sink).contains(run.at)
         {
             let message = format!(
@@ -357,7 +365,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
             (None, _) => {
                 let contact = truth.contact(request.node, alert.alertname, &alert.name);
                 (truth.runs[request.node].clone() - &contact)
-                    | &truth.broken_links()
+                    | &truth.broken_link(request.node)
                     | &lost_by_others(truth, alert)
                     | &truth.blocked(alert.alertname, &alert.name)
             }
@@ -430,20 +438,21 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
         || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
 }
 
-/// Returns the times when no running node is connected with the node or zone that an alert names.
+/// Returns the times when no running node of those that an alert names has a working link.
 fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
-    let contacts: Spans = truth
+    let named = truth
         .nodes()
-        .map(|(node, _)| truth.contact(node, alert.alertname, &alert.name))
-        .collect();
-    contacts.complement()
+        .filter(|it| truth.is_named(it.0, alert.alertname, &alert.name));
+    let works = named.map(|(node, _)| truth.runs[node].clone() - &truth.broken_link(node));
+    works.collect::<Spans>().complement()
 }
 
 /// Returns the times when `node` and its connected peers may all be unable to get a result for the target.
 /// Only then is an alert that the target cannot be checked justified.
 fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
+    let undelivered = truth.on_way_of_results(node, target, |it| truth.broken_link(it));
     if truth.env.original(target).is_job() {
-        return no_heartbeat(truth, node, target) | &truth.broken_links();
+        return no_heartbeat(truth, node, target) | &undelivered;
     }
     let of = |edition: &Target| {
         let none = truth.when(Some((Subject::Target, target)), |moment, at| {
@@ -457,11 +466,11 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
         });
         // A node that has just started waits for the absent zones before it decides a failing target's state.
         let starts = truth.record.nodes[node].boots.iter().map(|it| it.from);
-        let waits = Spans::after(starts, SECOND * 25) & &truth.lacks_zone(node, edition);
+        let waits = Spans::after(starts, truth.bound(target)) & &truth.lacks_zone(node, edition);
         none | &truth.lost_support(node, target, edition) | &(waits & &truth.failing(target))
     };
     let looks_lost = (truth.looks_reset() | &truth.looks_offline()) & &truth.failing(target);
-    truth.env.editions(target).map(of).collect::<Spans>() | &truth.broken_links() | &looks_lost
+    truth.env.editions(target).map(of).collect::<Spans>() | &undelivered | &looks_lost
 }
 
 /// Returns the times when a job is overdue, judging by the heartbeats that `node` or its peers received. Only

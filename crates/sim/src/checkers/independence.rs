@@ -73,22 +73,9 @@ pub fn check_independence(
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
         first.map(Spans::since).unwrap_or_default()
     };
-    // A node that restarts during a partition needs up to 26 s to detect that its peers are missing. If the
-    // node stops or goes offline within that time, its alerts about those peers wait until it returns.
-    // `silence` computes the period in which those alerts may be missing.
-    let silence = |(restart, node): (&Effect, usize)| {
-        let away = truths[0].spans(Action::Offline, env.nodes[node].1)
-            | &truths[0].spans(Action::Stall, node)
-            | &truths[0].spans(Action::Kill, node);
-        let searched = restart.until + SECOND * 26;
-        let is_silenced = apart.contains(restart.from) && away.meets(restart.until, searched);
-        let search = Spans::from_iter(is_silenced.then_some((restart.from, searched)));
-        search.extended_by(&away.recently(SECOND * 30))
-    };
-    let restarts = env.effects.iter().filter(|it| it.step.unrelated);
-    let restarts = restarts.flat_map(|it| it.on.iter().map(move |&node| (it, node)));
-    let loses_addresses = (restarts.clone()).any(|(it, node)| !env.has_dns(node, it.until));
-    let silenced: Spans = restarts.map(silence).collect();
+    let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
+    let lacks_dns = |it: &Effect| it.on.iter().any(|&node| !env.has_dns(node, it.until));
+    let loses_addresses = restarts.any(lacks_dns);
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);
@@ -130,11 +117,9 @@ pub fn check_independence(
             - &lost.map(Spans::since).unwrap_or_default();
         // Chance decides which side of a partition receives a job's heartbeat or a `forget` command, so
         // ignore the differences that this can cause.
-        let silenced = silenced.clone() & &without;
         let differs = match target.is_some_and(|it| env.original(it).is_job()) {
             true => differs - &truths[0].united.complement().recently(limit),
-            false if alertname == NODE_DOWN => differs - &forgotten_apart(name) - &silenced,
-            false if alertname == ZONE_UNREACHABLE => differs - &silenced,
+            false if alertname == NODE_DOWN => differs - &forgotten_apart(name),
             false => differs,
         };
         // A restart empties the DNS cache. If the name server is unreachable then, the node cannot check

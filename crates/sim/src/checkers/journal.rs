@@ -9,6 +9,7 @@ use super::config::calm;
 use super::truth::{SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::{Event, NodeRecord, Response, State, StoredIncident};
+use crate::scenario::Action;
 use crate::spans::Spans;
 
 /// Each node dates the deletion of a target itself, so their timestamps differ by up to this much.
@@ -64,6 +65,7 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
         agree(truth, &readers, violations);
     }
     let (all, exact, delay) = (transitions(truth), exact(truth), SECOND * 10 + spread);
+    let exiting = exiting(truth);
     for &reader in &readers {
         let copies = |(node, _)| (truth.connected(node, reader) & &calm).held(delay);
         let copies = Vec::from_iter(truth.nodes().map(copies));
@@ -83,11 +85,11 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
                 let numbers = before.into_iter().chain(outage).chain(after.first());
                 let numbers = Vec::from_iter(numbers.map(|it| it.1.number));
                 let is_exact = exact.around(from).is_some_and(|it| until + delay < it.1)
-                    && !is_predated(truth, events, &outage[0].1)
                     && numbers.windows(2).all(|it| it[1] <= it[0] + 1)
                     && outage.iter().chain(after.first()).all(is_kept);
                 let kept = outage.iter().filter(|it| is_kept(it));
-                let problem = mismatch(incidents, kept.map(|it| &it.1), is_exact.then_some(after));
+                let after = is_exact.then_some(after);
+                let problem = mismatch(incidents, kept.map(|it| &it.1), after, &exiting);
                 Some((from, problem?))
             });
             if let Some((at, problem)) = problems.next() {
@@ -104,18 +106,18 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
 /// the verdicts of several nodes, so its start and end need not be those in one event stream.
 fn exact(truth: &Truth<'_>) -> Spans {
     let apart = truth.any_runs() - &truth.united;
-    let clocks = truth.wrong_clocks().first().map(Spans::since);
-    let faults = apart | &truth.lossy | &truth.rough | &truth.data_losses();
-    (faults.recently(SECOND * 30) | &clocks.unwrap_or_default()).complement()
+    let busy = truth.during(|it| matches!(it, Action::Starve | Action::SlowDisk));
+    let delays = (truth.runs.len() > 1).then(|| busy | &truth.lossy | &truth.broken_links());
+    let faults = delays.unwrap_or_default() | &apart | &truth.data_losses() | &truth.wrong_clocks();
+    faults.recently(SECOND * 30).complement()
 }
 
-/// Whether a target was deleted after `outage` and created again, and a wrong clock then dated a new outage
-/// before it. Their times and their numbers both overlap, as for the two sides of a partition.
-fn is_predated(truth: &Truth<'_>, events: &[(usize, Event)], outage: &Event) -> bool {
-    let later = events.iter().map(|it| &it.1).filter(|it| it.at > outage.at);
-    let mut recreated = later.skip_while(|it| it.to.is_some());
-    let has_wrong_clock = |it: &Event| truth.wrong_clocks().meets(it.at - SECOND * 2, it.at);
-    recreated.any(|it| is_outage(it) && it.stamp < outage.stamp && has_wrong_clock(it))
+/// Returns the times shortly before an exit or the end of the run. A transition from then may be saved, but
+/// never published.
+fn exiting(truth: &Truth<'_>) -> Spans {
+    let exits = truth.nodes().flat_map(|it| &it.1.boots);
+    let exits = exits.map(|it| it.until.min(truth.env.end()));
+    exits.map(|at| (at - SECOND * 5, at + SKEW)).collect()
 }
 
 /// What `incidents` get wrong about the events of one outage. `after` has the events that follow the outage,
@@ -124,6 +126,7 @@ fn mismatch<'a>(
     incidents: &[StoredIncident],
     outage: impl Iterator<Item = &'a Event> + Clone,
     after: Option<&[(usize, Event)]>,
+    exiting: &Spans,
 ) -> Option<&'static str> {
     let find = |event: &Event| {
         let mut whole = incidents.iter().filter(|it| it.zone.is_none());
@@ -140,10 +143,12 @@ fn mismatch<'a>(
     let mut ends = ends
         .map(|it| Some(&it.1))
         .chain(after.is_empty().then_some(None));
+    let end = incident.ended.map(|it| time(it.0));
+    let is_unpublished = end.is_some_and(|at| exiting.contains(at));
     match () {
         () if found.iter().any(|it| *it != incident) => Some("several incidents"),
         () if !outage.take(1).all(|it| starts(incident, it)) => Some("another start"),
-        () if !ends.any(|last| ends_with(incident, last)) => Some("another end"),
+        () if !is_unpublished && !ends.any(|last| ends_with(incident, last)) => Some("another end"),
         () => None,
     }
 }
@@ -276,15 +281,11 @@ fn has_occurred(
         return probes
             .any(|it| it.response != Response::Good && truth.zone(it.node.into()) == &**zone);
     }
-    // A transition that is saved just before an exit is not published.
-    let (began, has_clocks) = (time(incident.began), truth.wrong_clocks().first().is_none());
-    let exits = truth.nodes().flat_map(|it| &it.1.boots).map(|it| it.until);
-    let mut exits = exits
-        .filter(|at| *at <= truth.env.end())
-        .chain([truth.env.end()]);
-    let is_cut_short = |at: Time| {
-        (began - SKEW..began + SECOND * 5).contains(&at) || !has_clocks && at < truth.env.end()
-    };
-    events.iter().any(is_start)
-        || exits.any(is_cut_short) && truth.failing(target).first().is_some()
+    // With a wrong clock, the timestamp does not tell whether the transition came just before an exit.
+    let has_exit = truth
+        .nodes()
+        .any(|it| it.1.boots.iter().any(|it| it.until < truth.env.end()));
+    let is_unpublished = exiting(truth).contains(time(incident.began))
+        || has_exit && truth.wrong_clocks().first().is_some();
+    events.iter().any(is_start) || is_unpublished && truth.failing(target).first().is_some()
 }

@@ -12,7 +12,7 @@ use super::truth::{SECOND, Truth};
 use super::{About, Invariant, Violations, seconds};
 use crate::environment::Path;
 use crate::record::{Alert, Exit, Notification, Probe, Response, State};
-use crate::scenario::Action;
+use crate::scenario::{Action, Subject, Target};
 use crate::spans::{NEVER, Series, Spans};
 
 /// All alerts with one key that one sink received.
@@ -138,14 +138,12 @@ fn may_be_lost(truth: &Truth<'_>, sink: usize) -> Spans {
         let has_no_path =
             |_: &_, at| !matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         let is_idle = truth.when(None, has_no_path).held(SECOND * 30);
-        (exits | &splits | &truth.spans(Action::Stall, node)) - &is_idle
+        // Over a bad link, peers may learn that the node tried to notify the sink, but not that it failed.
+        let unheard = (truth.runs.len() > 1).then(|| truth.broken_link(node) & &failing);
+        ((exits | &splits | &truth.spans(Action::Stall, node)) - &is_idle)
+            | &unheard.unwrap_or_default()
     });
-    // Over a bad link, peers may learn that a node tried to notify the sink, but not that the attempt failed.
-    let links = match truth.runs.len() {
-        1 => Spans::default(),
-        _ => truth.broken_links(),
-    };
-    Spans::from_iter(faults) | &interruptions.collect() | &links | &truth.data_losses()
+    Spans::from_iter(faults) | &interruptions.collect() | &truth.data_losses()
 }
 
 /// Whether a recovery notification is justified, for example by a passed check or an operator's action.
@@ -166,19 +164,14 @@ fn has_evidence(
     let since = since.unwrap_or(earliest);
     let Some(target) = target else {
         let has_left = |(node, it): (usize, &crate::NodeRecord)| {
-            let is_named = match alert.alertname {
-                NODE_DOWN => truth.env.node(&alert.name) == Some(node),
-                _ => truth.zone(node) == &*alert.name,
-            };
             let stops = it.boots.iter().filter(|it| it.exit == Exit::Stopped);
             let stops = Spans::after(stops.map(|it| it.until), SECOND);
-
-            is_named
+            truth.is_named(node, alert.alertname, &alert.name)
                 && (has_happened(truth.retirements(node))
                     || alert.alertname == NODE_DOWN && stops.meets(since - LIMIT, request.at))
         };
         // A zone's alert may end because an operator has edited a target that is checked from that zone.
-        let is_unneeded = |(target, it): (usize, &crate::scenario::Target)| {
+        let is_unneeded = |(target, it): (usize, &Target)| {
             alert.alertname == ZONE_UNREACHABLE
                 && (it.each.is_some() || it.from.selects(&alert.name))
                 && has_happened(truth.edits_of(target))
@@ -193,7 +186,14 @@ fn has_evidence(
             || truth.nodes().any(has_left)
             || truth.editions().any(is_unneeded);
     };
-    let (mut editions, original) = (truth.env.editions(target), truth.env.original(target));
+    // An edit of `from` or `each` ends an outage, but only one that was open at the time.
+    let is_listed = |it: &&Target| {
+        let mut listings = truth.nodes().map(|(node, _)| truth.lists(node, target, it));
+        listings.any(|it| it.meets(since, request.at))
+    };
+    let mut editions = truth.env.editions(target);
+    let mut listed = editions.clone().filter(is_listed);
+    let original = listed.next().unwrap_or_else(|| truth.env.original(target));
     match alert.end {
         Some("deleted") => return has_happened(truth.removals_of(target)),
         Some("paused") => {
@@ -201,7 +201,7 @@ fn has_evidence(
                 || editions.any(|it| it.paused);
         }
         _ if truth.spans(Action::Pause, target).meets(since, request.at) => return true,
-        _ if editions.any(|it| (&it.from, it.each) != (&original.from, original.each)) => {
+        _ if listed.any(|it| (&it.from, it.each) != (&original.from, original.each)) => {
             return true;
         }
         _ => {}
@@ -309,22 +309,35 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
     nodes.map(due).collect()
 }
 
+/// Returns the times when a fault of `node`, or of its path to `sender`, may make `sender` repeat a notification.
+/// They include the moments at which `node` starts or exits, but not the time in between.
+fn may_repeat(truth: &Truth<'_>, sender: usize, node: usize) -> Spans {
+    let (env, boots) = (truth.env, &truth.record.nodes[node].boots);
+    let edges = boots.iter().flat_map(|it| [it.from, it.until]);
+    let of_site = env.effects_on(Subject::Site, env.nodes[node].1);
+    let faults = env.effects_on(Subject::Node, node).chain(of_site);
+    let lasts = |it: Action| it.is_infrastructure_fault() && !it.stops_process();
+    let faults = faults.filter(|it| lasts(it.step.action));
+    let both = truth.runs[sender].clone() & &truth.runs[node];
+    Spans::after(edges.filter(|at| *at > Time::ZERO), SECOND)
+        | &faults.map(|it| (it.from, it.until + SECOND)).collect()
+        | &truth.broken_link(node)
+        | &(truth.lossy_link(node) & &truth.lossy)
+        | &(both - &truth.connected(sender, node))
+}
+
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
     let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
-    // `changes` holds the times at which a duplicate notification is allowed. It includes the moments at
-    // which a node starts or exits, but not the time for which a node stays stopped.
-    let changes = Spans::after(truth.changes[1..].iter().copied(), SECOND)
-        | &truth.united.complement()
-        | &truth.broken_links()
-        | &truth.lossy
-        | &truth.during(|it| matches!(it, Action::Starve | Action::SlowDisk));
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
-        opened.entry(&alert.key).or_insert(request.at);
+        let (first, senders) = opened
+            .entry(&alert.key)
+            .or_insert((request.at, BTreeSet::new()));
+        senders.insert(request.node);
         // Compare the state too, because an unconfirmed failure is notified again once it is confirmed.
         let content = (alert.end.is_some(), alert.state);
         let previous = last.insert(
             (request.sink, alert.alertname, &alert.name),
-            (content, request.at, &alert.key),
+            (content, request, &alert.key),
         );
         let Some((_, then, _)) =
             previous.filter(|it| it.0 == content && (alert.end.is_none() || *it.2 == alert.key))
@@ -332,19 +345,20 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
             continue;
         };
         let target = truth.target_of(alert.alertname, &alert.name);
-        let faults = changes.clone()
+        let senders = senders.iter().chain([&then.node]);
+        let faults = Spans::from_iter(senders.map(|&it| may_repeat(truth, request.node, it)))
             | &truth.sink_faults(request.sink)
             | &target.map(|it| truth.removals_of(it)).unwrap_or_default();
         // Both sides of a partition may have sent the alert, and each side then sends its own recovery. A
         // duplicate recovery is therefore allowed if there was any fault since the alert was first sent.
-        let since = alert.end.map_or(then, |_| opened[&alert.key]);
+        let since = alert.end.map_or(then.at, |_| *first);
         if !faults.meets(since - LIMIT, request.at) {
             let sink = truth.sink_name(request.sink);
             let message = format!(
                 "{sink} received the same {} about {} at {}",
                 alert.alertname,
                 alert.name,
-                seconds(then)
+                seconds(then.at)
             );
             let about = (Some(request.node), target);
             violations.add(Invariant::NoDuplicate, request.at, about, message);

@@ -151,26 +151,13 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let yields = truth
         .looks_reset()
         .extended_by(&sinks_down.recently(SECOND * 8));
-    // A node takes back its yielded targets a minute after its uplink tests succeed again. Two nodes may then
-    // check the same target, so add the period from 60 to 85 s after each recovery to `yields`.
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
-    let longer = lost.extended_by(&truth.disturbed);
-    // A site may return while another is still away, which `lost` does not show.
-    let outages = truth.env.effects_of(&[Action::Offline, Action::Blackout]);
-    let returns = lost
-        .iter()
-        .chain(longer.iter())
-        .chain(outages.map(|it| (it.from, it.until)))
-        .map(|it| (it.0.max(it.1 - SECOND * 60), it.1));
-    let yields = returns
-        .map(|it| (it.0 + SECOND * 60, it.1 + SECOND * 85))
-        .collect::<Spans>()
-        | &yields;
-    let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15) | &yields;
+    let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15);
+    let imperfect: Spans = truth.nodes().map(|it| truth.lossy_link(it.0)).collect();
     let takeover = truth.detection_times()[2] + CATCH_UP;
     let stalls = truth.during(|it| it == Action::Stall);
-    let troubled = truth.united.complement() | &truth.imperfect() | &truth.rough | &stalls;
+    let troubled = truth.united.complement() | &imperfect | &truth.rough | &stalls;
     let troubled = (troubled | &clocks).recently(takeover) | &edits;
     // A node that reaches only its peers is cut off too, but that excuses no other node.
     let cut_off = Vec::from_iter(truth.nodes().map(|it| truth.looks_isolated(it.0) | &lost));
@@ -186,10 +173,10 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let waits = truth.nodes().map(|it| truth.lacks_observer(it.0, target));
         let healthy = truth.healthy(target) - &waits.collect();
         // A yield causes extra checks, because the old owner keeps retrying the target while the new owner
-        // checks it. The old owner may also take the target back before the new owner has seen a recovery,
-        // and then yield it again. Allow one more interval for that second yield.
-        let unsettled = yields.recently(interval) | &unsettled;
-        let steady = ((healthy.clone() & &truth.united) - &truth.imperfect() - &unsettled)
+        // checks it, and later takes it back.
+        let yields = lost.extended_by(&truth.disturbed);
+        let unsettled = yields.recently(truth.bound(target) + takeover) | &unsettled;
+        let steady = ((healthy.clone() & &truth.united) - &imperfect - &unsettled)
             .held(interval * 2 + CATCH_UP);
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);

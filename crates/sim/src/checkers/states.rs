@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Time};
 
+use super::alerts::JOB_HOLD;
 use super::truth::{SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::record::{Event, NodeRecord, Probe, Response, State, Status};
@@ -15,7 +16,8 @@ const CLOCK_ERROR: Duration = Duration::from_millis(60);
 
 type Predicate = fn(&Status) -> bool;
 
-/// The end of the first five-minute period of the uptime history. That period begins before the run does.
+/// The end of the first five-minute period of the uptime history. The history caps a period's downtime at
+/// its length, but this one begins before the run does.
 const FIRST_PERIOD_END: Time = Time((300_000 - world::EPOCH_MS % 300_000) * 1_000);
 
 impl Truth<'_> {
@@ -110,7 +112,7 @@ impl Truth<'_> {
         let sees: Vec<Spans> = self.nodes().map(sees).collect();
         let without_pass = self.runs.iter().zip(&sees).map(|it| it.0.clone() - it.1);
         let blind = Spans::from_iter(sees.clone()).complement() | &without_pass.collect();
-        let recovery = self.longest(target, recovery_time) + SECOND * 22;
+        let recovery = self.longest(target, recovery_time) + self.detection_times()[2];
         let failing = self.failing(target).recently(recovery);
         failing.extended_by(&(blind | &self.unsettled()).recently(recovery))
     }
@@ -190,9 +192,16 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
     let end = truth.env.end();
-    let clocks = truth.env.effects_of(&[Action::Ahead, Action::Behind]);
     // Each clock fault makes the wall clock jump by `delay` twice: when the fault begins and when it ends.
-    let clock_error: Duration = clocks.map(|it| it.step.delay * 2).sum();
+    let jumps = |during: &Spans| -> Duration {
+        let clocks = truth.env.effects_of(&[Action::Ahead, Action::Behind]);
+        let jumps = clocks.flat_map(|it| [(it.from, it.step.delay), (it.until, it.step.delay)]);
+        jumps
+            .filter(|it| during.contains(it.0))
+            .map(|it| it.1)
+            .sum()
+    };
+    let clock_error = jumps(&Spans::since(Time::ZERO));
     for target in 0..truth.env.targets.len() {
         let Some((node, uptime)) = truth
             .nodes()
@@ -201,13 +210,12 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             continue;
         };
         let (name, about) = (truth.name(target), (Some(node), Some(target)));
-        let down = truth.downtime(target).length(Time::ZERO, end);
-        // Both sides of a partition count the same downtime. The history normally hides this, because it caps
-        // the sum at the time elapsed in each five-minute period. The first period began before the run, so
-        // its cap is too high. In that period, allow the downtime during a partition to count twice.
-        let down =
-            down + (truth.failing(target) - &truth.united).length(Time::ZERO, FIRST_PERIOD_END);
-        if uptime.down > down + clock_error * u32::from(!down.is_zero()) {
+        let down = truth.downtime(target);
+        // According to the manual, both sides of a partition may count up to a minute of the same downtime.
+        let split = truth.failing(target) & &(truth.any_runs() - &truth.united);
+        let twice = (split.clone() - &split.held(SECOND * 60)).length(Time::ZERO, FIRST_PERIOD_END);
+        let down = down.length(Time::ZERO, end) + twice + jumps(&down);
+        if uptime.down > down {
             let message = format!(
                 "{name} has {:?} of downtime, but failed for at most {down:?}",
                 uptime.down
@@ -262,7 +270,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
-    let settled = truth.unsettled().complement() - &edits - &truth.imperfect();
+    let settled = truth.unsettled().complement() - &edits;
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
         let limit = recovery_time(edition)
@@ -272,7 +280,8 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
         let wrong = truth.nodes_with_capacity().filter_map(|(node, record)| {
             let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
                 & &truth.has_reported(target, edition);
-            let passes = passes - &truth.lacks_observer(node, target);
+            let lossy = truth.on_way_of_results(node, target, |it| truth.lossy_link(it));
+            let passes = passes - &truth.lacks_observer(node, target) - &lossy;
             let due = (passes & &truth.lists(node, target, edition) & &settled).held(limit);
             Some((
                 (due & &record.shows(target, |it| it.is_stale)).first()?,
@@ -296,8 +305,6 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
-        let relapses = edition.is_job().then(|| relapses(truth));
-        let relapses = relapses.unwrap_or_default();
         // If each zone checks the target, allow extra time: the overall state changes only once every zone
         // has a result or has become stale.
         let extra = if edition.each.is_some() {
@@ -307,20 +314,18 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         } + truth.distance() * 4
             + truth.transfer_time();
         let [down, up] = [verdict_time(edition), recovery_time(edition)].map(|it| it + extra);
-        // A job that reports a failure is held down until its alert is sent, for up to 20 s (`held`).
+        // A late heartbeat may be on a node that comes and goes, so a job's outage is then due only by B.
+        let bound = truth.bound(target).max(down);
+        let eventful = edition.is_job().then(|| truth.eventful(bound));
+        let eventful = eventful.unwrap_or_default();
+        let overdue = |fails: &Spans| (fails.held(down) - &eventful) | &fails.held(bound);
+        // A job that reports a failure is held down. According to the manual, a restart renews the hold.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
-        let mut held = Spans::after(failures.map(|it| it.at), SECOND * 20);
-        // If a node restarts while a failed job is held down, the new process does not know how much of the
-        // 20 s has passed. The process waits the full 20 s again, so extend `held`.
         let boots = truth.nodes().flat_map(|(_, it)| it.boots.windows(2));
-        let mut restarts = Vec::from_iter(boots.map(|it| (it[0].until, it[1].from)));
-        restarts.sort_unstable();
-        for (exit, start) in restarts {
-            if held.recently(down).meets(exit, start) {
-                held = Spans::after([start], SECOND * 20) | &held;
-            }
-        }
+        let restarts =
+            Spans::from_iter(boots.map(|it| (it[0].until - down, it[1].from + JOB_HOLD)));
+        let held = Spans::after(failures.map(|it| it.at), JOB_HOLD).extended_by(&restarts);
         let wrong = truth.nodes_with_capacity().flat_map(|(node, record)| {
             let steady = (truth.lists(node, target, edition) & &settled) - &edits;
             let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
@@ -338,12 +343,11 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             // nodes see it fail. Do not require it to be shown as down then.
             let fails = sees(Verdict::Down)
                 - &truth.lost_support(node, target, edition)
-                - &looks_lost[node]
-                - &relapses;
+                - &looks_lost[node];
             let rules: [(Spans, &str, Predicate); 5] = [
-                (fails.held(down), "fails", |it| it.state.is_outage()),
+                (overdue(&fails), "fails", |it| it.state.is_outage()),
                 (
-                    (fails & &can_confirm).held(down),
+                    overdue(&(fails & &can_confirm)),
                     "fails for a quorum",
                     |it| it.state == State::Down,
                 ),
@@ -385,25 +389,6 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     }
 }
 
-/// Returns the 25 s after each return of a node that had gone missing again soon after an earlier return. A
-/// late heartbeat may still be on that node.
-fn relapses(truth: &Truth<'_>) -> Spans {
-    let mut returns = Vec::new();
-    for (node, _) in truth.nodes() {
-        let away = truth.when(None, |moment, _| {
-            moment.running().any(|it| !moment.connects(node, it))
-        });
-        let mut unsteady_until = None;
-        for (from, until) in away.iter() {
-            let is_relapse = Some(from) < unsteady_until;
-            returns.extend(is_relapse.then_some(until));
-            unsteady_until =
-                Some(until.min(truth.env.end()) + SECOND * if is_relapse { 27 } else { 12 });
-        }
-    }
-    Spans::after(returns, SECOND * 25)
-}
-
 /// The times at which an operator changed the targets.
 pub(super) fn edits(truth: &Truth<'_>) -> Vec<Time> {
     let edits = truth
@@ -435,11 +420,8 @@ fn has_quorum(truth: &Truth<'_>, node: usize, edition: &Target) -> Spans {
 
 pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
     let stops = truth.during(|it| it == Action::Stop).recently(SECOND * 15);
-    let left =
-        truth.during(|it| matches!(it, Action::Forget | Action::Standalone | Action::Rename));
     let replaced = truth.during(|it| matches!(it, Action::Wipe | Action::Restore));
-    let departures = replaced.extended_by(&truth.whole.held(SECOND * 30).complement())
-        | &left.first().map(Spans::since).unwrap_or_default();
+    let departures = replaced.extended_by(&truth.whole.held(SECOND * 30).complement());
     let waits = truth.during(|it| it == Action::Stall) | &truth.rough;
     for (node, event) in truth.transitions() {
         let Event { at, target, .. } = event;
@@ -474,16 +456,18 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
             .collect::<BTreeSet<_>>()
             .len();
         // Find the members that could have voted. Leave the list empty, and so require no votes, if a member
-        // was ever removed or has just stopped, or if a node has lost its disk and may not know all members.
+        // has just stopped, if a node has lost its disk and may not know all members, or if this node has left.
+        let has_left = |node| truth.retirements(node).meets(Time::ZERO, at);
         let members = truth.members(from - SECOND * 10).filter(|&it| {
             truth.is_eligible(edition, it, at)
+                && !has_left(it)
                 && truth.record.nodes[it]
                     .boots
                     .iter()
                     .all(|it| !it.is_older || edition.from.is_empty())
         });
         let members: Vec<usize> = members
-            .filter(|_| !departures.meets(from, at) && !stops.meets(from, at))
+            .filter(|_| !departures.meets(from, at) && !stops.meets(from, at) && !has_left(node))
             .collect();
         let is_connected = |it: &&usize| truth.connected(node, **it).meets(from, at);
         let connected = members.iter().filter(is_connected).count();

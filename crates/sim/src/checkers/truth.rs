@@ -8,6 +8,7 @@ mod disks;
 mod edits;
 mod items;
 mod jobs;
+mod links;
 mod observations;
 
 use std::collections::BTreeMap;
@@ -284,20 +285,6 @@ impl<'a> Truth<'a> {
     pub(super) fn retirements(&self, node: usize) -> Spans {
         let steps = [Action::Forget, Action::Rename, Action::Standalone];
         Spans::from_iter(steps.map(|it| self.spans(it, node)))
-    }
-
-    /// Returns the times when congestion or a one-way cut may block messages even between connected nodes.
-    pub(super) fn broken_links(&self) -> Spans {
-        self.during(|it| matches!(it, Action::Congest | Action::Cut))
-    }
-
-    /// Returns the times when packets between nodes can be lost or late. If any site has a constant loss
-    /// rate, however small, that is the whole run.
-    pub(super) fn imperfect(&self) -> Spans {
-        match self.env.sites.iter().any(|it| it.loss > 0) {
-            true => Spans::since(Time::ZERO),
-            false => self.lossy.clone(),
-        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The simulator's tests. They share one executable, because each extra executable needs its own linker run
 //! and its own copy of the generic code. Only `memory` is separate, because it replaces the allocator.
 
+mod allowances;
 mod defect_list;
 mod defects;
 mod domains;

@@ -64,9 +64,14 @@ impl Truth<'_> {
         self.longest(target, |it| of(it).max(verdict_time(it))) + SECOND * 60
     }
 
-    /// Combines the bounds `t` and `b`. Only `b` applies if a link or a machine was degraded within `t`, or
-    /// if there was more than one interruption, such as a restart, a stall or a partition.
     pub(crate) fn bounds(&self, t: Duration, b: Duration) -> Bounds {
+        let (b, eventful) = (b.max(t), self.eventful(t));
+        Bounds { t, b, eventful }
+    }
+
+    /// Returns the times when, within the last `span`, a link or a machine was degraded, or there was more than
+    /// one interruption, such as a restart, a stall or a partition.
+    pub(crate) fn eventful(&self, span: Duration) -> Spans {
         let absences = self.runs.iter().map(Spans::complement);
         let absences = absences.flat_map(|it| Vec::from_iter(it.iter()));
         let faults = self.env.effects.iter().filter(|it| {
@@ -75,16 +80,13 @@ impl Truth<'_> {
         });
         let interruptions = absences.chain(faults.map(|it| (it.from, it.until)));
         let (mut once, mut twice) = (Spans::default(), Spans::default());
-        // A takeover is still under way for some time after its cause.
-        let span = t + self.detection_times()[2];
         for edges in interruptions.filter(|it| it.1 > Time::ZERO + SECOND) {
-            let recent = Spans::after(<[Time; 2]>::from(edges), span);
+            // A takeover is still under way for some time after its cause.
+            let recent = Spans::after(<[Time; 2]>::from(edges), span + self.detection_times()[2]);
             twice = twice | &(recent.clone() & &once);
             once = once | &recent;
         }
-        let eventful = twice | &(self.rough.clone() | &self.lossy).recently(t);
-        let b = b.max(t);
-        Bounds { t, b, eventful }
+        twice | &(self.rough.clone() | &self.lossy).recently(span)
     }
 
     /// Returns three limits on the time that the nodes take to notice that a node is gone. They apply with

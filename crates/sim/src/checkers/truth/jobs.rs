@@ -3,6 +3,7 @@
 use base::{Duration, Time};
 
 use super::{SECOND, Truth};
+use crate::record::NodeRecord;
 use crate::scenario::{Action, Target};
 use crate::spans::{NEVER, Spans};
 
@@ -19,6 +20,20 @@ impl Truth<'_> {
         (received | &resets)
             .complement()
             .held(edition.every + Target::GRACE)
+    }
+
+    /// Returns the times when a node may miss a heartbeat, or fail to pass it on.
+    fn may_hide_heartbeats(&self) -> Spans {
+        use Action::{Offline, Overload, SlowDisk, Starve};
+        let of = |(node, it): (usize, &NodeRecord)| {
+            let member = Spans::since(it.boots.first().map_or(NEVER, |it| it.from));
+            let busy = [Overload, Starve, SlowDisk].map(|it| self.spans(it, node));
+            (member - &self.runs[node])
+                | &Spans::from_iter(busy)
+                | &self.spans(Offline, self.env.nodes[node].1)
+        };
+        let links = self.united.complement() | &self.lossy | &self.broken_links();
+        (links | &self.nodes().map(of).collect()).recently(SECOND * 3) | &self.reconnecting()
     }
 
     /// Returns two sets of times: when the job may be reported as down, and when it must be.
@@ -56,43 +71,27 @@ impl Truth<'_> {
             .collect();
         // An edit, a pause or the loss of a disk resets the job's deadline, so a new period starts.
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
-        let offline = self.during(|it| it == Action::Offline);
-        let unreachable = self.disturbed.recently(SECOND * 3) | &offline | &self.reconnecting();
+        let unreachable = self.may_hide_heartbeats();
         let late = |at: Time, is_run: bool| {
-            let (every, grace) = (settings.every, Target::GRACE);
-            // After a job has run, its next heartbeat is due a whole number of periods later (`has_rhythm`).
-            // Its first heartbeat, and the first after `resets`, may come at any time within a period.
-            let lost_until = unreachable
-                .around(at)
-                .filter(|_| is_run)
-                .map(|it| it.1.min(self.env.end()));
-            let (mut from, mut has_rhythm) = (lost_until.unwrap_or(at), is_run);
-            loop {
-                let runs = from.since(at).as_micros() / every.as_micros() + 1;
-                let due = at + every * runs as u32;
-                let (sent, due) = if has_rhythm {
-                    (due, due)
-                } else {
-                    (from, from + every)
-                };
-                // If no node was reachable when the heartbeat was due, the heartbeat may have been lost. The
-                // nodes then wait for the job's next run, so move the deadline.
-                // A first heartbeat counts as missed only once a check has found it missing.
-                let unnoticed = (settings.interval + SECOND) * u32::from(!has_rhythm);
-                let missed = unreachable
-                    .iter()
-                    .filter(|it| it.0 <= due + grace + unnoticed && sent <= it.1);
-                let reset = resets.iter().filter(|it| it.0 <= from + every + grace);
-                let [missed, reset] = [missed.last(), reset.last()].map(|it| Some(it?.1));
-                match missed.max(reset).filter(|until| *until > from) {
-                    Some(until) if until < self.env.end() => {
-                        has_rhythm &= reset.is_none_or(|it| it <= from);
-                        from = until;
-                    }
-                    Some(_) => return (NEVER, NEVER),
-                    None => return (from + every + grace, next_success(at)),
-                }
-            }
+            let (every, grace, until) = (settings.every, Target::GRACE, next_success(at));
+            // After a run, a fault matters only if the next run is due during it, a whole number of periods
+            // later. The first heartbeat, and the first after a reset, may come at any time.
+            let reset = (resets.clone() & &Spans::since(at))
+                .first()
+                .unwrap_or(NEVER);
+            let regular_until = if is_run { reset } else { at };
+            let hides = |&(from, end): &(Time, Time)| {
+                let runs = (from - grace)
+                    .since(at)
+                    .as_micros()
+                    .div_ceil(every.as_micros());
+                from <= at || end >= regular_until || at + every * runs.max(1) as u32 <= end
+            };
+            let blind = Spans::from_iter(unreachable.iter().filter(hides)) | &resets;
+            // Such a heartbeat counts as missed only once a check has found it missing.
+            let unnoticed = (settings.interval + SECOND) * u32::from(regular_until < until);
+            let missed = (Spans::since(at) - &blind).held(every + grace + unnoticed);
+            (missed.first().map_or(NEVER, |it| it - unnoticed), until)
         };
         let starts = successes.map(|at| (at, true)).chain([(created, false)]);
         let is_late: Spans = starts.map(|(at, is_run)| late(at, is_run)).collect();
