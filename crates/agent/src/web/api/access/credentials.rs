@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use health::{ApiItem, ClusterView};
+use health::ApiItem;
 use serde_json::json;
 
 use super::named::{OWNER, revoke};
@@ -19,55 +19,73 @@ const SECTION: &str = "credentials";
 /// The key that marks a token `owner` of a release that has declarations.
 pub(super) const DECLARED: &str = "declared";
 
-fn is_configured(declaration: &StoredItem) -> bool {
-    declaration.settings["configured"] == true
+/// `None` if another node has recorded that the member runs an older release.
+fn is_configured(declaration: &StoredItem) -> Option<bool> {
+    declaration.settings["configured"].as_bool()
+}
+
+/// Whether the declaration of another member has this value.
+fn is_declared(handle: &NodeHandle, items: &ApiItems, value: Option<bool>) -> bool {
+    let mut others = (items.section(SECTION)).filter(|it| *it.0 != handle.identity.name);
+    handle.view.load().cluster_view().is_some() && others.any(|it| is_configured(it.1) == value)
 }
 
 /// Whether the config of this node or of another member is known to have a credential.
 fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
-    let mut others = (items.section(SECTION)).filter(|it| *it.0 != handle.identity.name);
-    handle.settings.load().has_credentials()
-        || handle.view.load().cluster_view().is_some() && others.any(|it| is_configured(it.1))
+    handle.settings.load().has_credentials() || is_declared(handle, items, Some(true))
 }
 
-/// Whether a member runs an older release, which may have credentials without declaring them.
-fn has_undeclared(cluster: &ClusterView, items: &ApiItems) -> bool {
-    cluster.members.iter().any(|it| {
+/// A member that runs an older release, and so may have credentials without declaring them.
+fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
+    let view = handle.view.load();
+    let cluster = view.cluster_view()?;
+    let member = cluster.members.iter().find(|it| {
         let is_starting = it.state == "alive" && it.is_draining;
         it.name != cluster.me && !is_starting && items.get(SECTION, &it.name).is_none()
-    })
+    });
+    member.map(|it| Arc::clone(&it.name))
+}
+
+/// Whether an older release has created `owner`. Its users must not lose it during their upgrade.
+fn is_inherited(items: &ApiItems) -> bool {
+    let owner = items.get(tokens::SECTION, OWNER);
+    owner.is_some_and(|it| it.settings[DECLARED] != true)
 }
 
 /// Whether this node accepts its generated token and the token `owner`.
 pub(super) fn allow_generated(handle: &NodeHandle, items: &ApiItems) -> bool {
-    // Older members that have created `owner` rely on it, and must not lose it during their upgrade.
-    let owner = items.get(tokens::SECTION, OWNER);
-    let is_inherited = owner.is_some_and(|it| it.settings[DECLARED] != true);
-    let view = handle.view.load();
-    !are_configured(handle, items)
-        && (is_inherited
-            || !view
-                .cluster_view()
-                .is_some_and(|it| has_undeclared(it, items)))
+    let has_older = || undeclared(handle, items).is_some() || is_declared(handle, items, None);
+    !are_configured(handle, items) && (is_inherited(items) || !has_older())
 }
 
-/// Updates this member's declaration, and revokes `owner` if it must not be valid, because older members would
-/// accept it. The next call repeats a write that fails.
+/// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
+/// it. The next call repeats a write that fails.
 pub(crate) async fn reconcile(handle: &NodeHandle) {
     let (items, name) = (handle.items.load_full(), &*handle.identity.name);
-    let configured = handle.settings.load().has_credentials();
+    let own = Some(handle.settings.load().has_credentials());
     let is_member = handle.view.load().cluster_view().is_some();
-    if is_member && items.get(SECTION, name).map(|it| is_configured(it)) != Some(configured) {
-        if let Some(former) = surplus(handle, &items) {
-            withdraw(handle, &former).await;
+    if is_member && items.get(SECTION, name).and_then(|it| is_configured(it)) != own {
+        declare(handle, &items, name, own).await;
+    }
+    if !handle.is_ready() {
+        return;
+    }
+    if are_configured(handle, &items) {
+        if items.get(tokens::SECTION, OWNER).is_some() {
+            drop(revoke(handle, OWNER, name).await);
         }
-        let declaration = json!({ "configured": configured });
-        drop(store(handle, SECTION, name, Some((&declaration, name))).await);
+    } else if let Some(older) = undeclared(handle, &items).filter(|_| !is_inherited(&items)) {
+        // A restarted node does not remember a member that has stopped.
+        declare(handle, &items, &older, None).await;
     }
-    let has_owner = items.get(tokens::SECTION, OWNER).is_some();
-    if has_owner && handle.is_ready() && are_configured(handle, &items) {
-        drop(revoke(handle, OWNER, name).await);
+}
+
+async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, configured: Option<bool>) {
+    if let Some(former) = surplus(handle, items) {
+        withdraw(handle, &former).await;
     }
+    let (declaration, by) = (json!({ "configured": configured }), &*handle.identity.name);
+    drop(store(handle, SECTION, node, Some((&declaration, by))).await);
 }
 
 /// The former member whose declaration makes room, in a cluster whose nodes keep changing their names.
@@ -76,7 +94,7 @@ fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
     let members = &view.cluster_view()?.members;
     let former =
         (items.section(SECTION)).filter(|(name, _)| members.iter().all(|it| it.name != **name));
-    let (name, _) = former.min_by_key(|(_, it)| (is_configured(it), it.at))?;
+    let (name, _) = former.min_by_key(|(_, it)| (is_configured(it) != Some(false), it.at))?;
     (items.section(SECTION).count() >= ApiItem::COUNT_MAX / 2).then(|| Arc::clone(name))
 }
 
