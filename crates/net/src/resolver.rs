@@ -23,13 +23,11 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use model::{CheckResult, InconclusiveReason, Reason};
-use tokio::sync::Notify;
-use tokio::time::timeout;
 
 use crate::{Family, ProbeError, lock};
 use cache::{Cache, Cached};
 use control::Control;
-use servers::{Answer, Found, LookupError};
+use servers::LookupError;
 use system::{Stamp, SystemConfig};
 
 pub use lookup::{lookup_host, lookup_host_blocking};
@@ -241,50 +239,10 @@ impl Resolver {
         if !system.uses_dns {
             return Ok(Cached::NoName);
         }
-        let query = |since, is_private: Option<bool>| {
-            let is_private = is_private.unwrap_or_else(|| system.is_local(name));
-            self.query_with_control(system, (name, is_private), v6, (since, until))
+        let query = |since, is_private| {
+            (self.control).query(system, (name, v6, is_private), (since, until))
         };
         Box::pin(cache.renew(name, query)).await
-    }
-
-    /// Queries the servers. Once an attempt has failed, a control runs beside the remaining ones.
-    async fn query_with_control(
-        &self,
-        system: &SystemConfig,
-        (name, is_private): (&str, bool),
-        v6: bool,
-        (since, until): (Instant, Instant),
-    ) -> Result<Found, LookupError> {
-        let (left, failed) = (
-            until.saturating_duration_since(Instant::now()),
-            Notify::new(),
-        );
-        // The results are swapped, so that an answer cancels the control.
-        let lookup = async {
-            let found = servers::query(system, name, v6, until).await;
-            failed.notify_one();
-            found.map_or_else(Ok, Err)
-        };
-        let control = timeout(left * 4 / 5, async {
-            // No attempt takes longer. The last fifth of the time is kept for the last known address.
-            let _ = timeout(left / 3, failed.notified()).await;
-            self.control
-                .do_servers_work(system, (name, is_private), (since, until))
-                .await
-        });
-        match tokio::try_join!(biased; lookup, async { Ok(control.await == Ok(true)) }) {
-            Ok((failure, is_name_specific)) => Err(LookupError {
-                is_name_specific,
-                ..failure
-            }),
-            Err(found) => {
-                if matches!(found.0, Answer::Addresses(_)) {
-                    self.control.record_addresses();
-                }
-                Ok(found)
-            }
-        }
     }
 }
 

@@ -1,81 +1,81 @@
-//! Decides whether a failed lookup is caused by the name or by the name servers.
-//!
-//! A resolver without an uplink fails like a healthy one does for a broken domain. A control query for a name
-//! that no cache can hold distinguishes the two: if it is answered, even with NXDOMAIN, the servers work.
+//! Blames a name for a failed lookup if its servers answer a control query, which no cache can hold.
 
 use std::hash::{BuildHasher, RandomState};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use hickory_proto::op::Query;
 use hickory_proto::rr::{Name, RecordType};
-use tokio::time::sleep_until;
+use tokio::sync::{Mutex, Notify};
+use tokio::time::{sleep_until, timeout};
 
-use super::servers::{Trust, query_in_order};
+use super::servers::{self, Answer, Found, LookupError, Trust, query_in_order};
 use super::system::SystemConfig;
 use crate::lock;
 
-/// How long the result of a control is used, and so the least time between two below one domain.
+/// How long the result of a control is used, and the least time between two below one domain.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How long the addresses of another name count. Cached names are queried at least this often.
+/// How long the addresses of another name count. No name is cached for longer.
 const RESOLVED_MAX: Duration = Duration::from_mins(5);
 
-/// The evidence that the name servers work.
+/// When a control was sent, and whether it was answered. `None` if its lookup was cancelled.
+type Sent = (Instant, Option<bool>);
+/// Since when a name may have been failing, and the deadline of its lookup.
+type Span = (Instant, Instant);
+
 #[derive(Default)]
 pub(crate) struct Control {
     /// The last controls below `com` and `net`. The lock is held during a query, so that lookups share it.
-    last: [tokio::sync::Mutex<Option<Sent>>; 2],
+    last: [Mutex<Option<Sent>>; 2],
     /// When a server last returned addresses.
-    resolved: Mutex<Option<Instant>>,
-}
-
-#[derive(Clone, Copy)]
-struct Sent {
-    at: Instant,
-    /// When it ended, and whether with an answer. `None` if its lookup was cancelled.
-    result: Option<(Instant, bool)>,
+    resolved: std::sync::Mutex<Option<Instant>>,
 }
 
 impl Control {
-    pub(crate) fn record_addresses(&self) {
-        *lock(&self.resolved) = Some(Instant::now());
-    }
-
-    /// Whether the servers have worked after `since`, when `name` began to fail. The caller enforces `until`.
-    pub(crate) async fn do_servers_work(
+    /// Resolves `name`. Once an attempt has failed, a control runs too.
+    pub(crate) async fn query(
         &self,
         system: &SystemConfig,
-        (name, is_private): (&str, bool),
-        (since, until): (Instant, Instant),
-    ) -> bool {
-        // A network without internet access answers no control.
-        let is_recent = |at: Instant| at > since && at.elapsed() < RESOLVED_MAX;
-        if is_private && lock(&self.resolved).is_some_and(is_recent) {
-            return true;
-        }
-        let top_level = name.trim_end_matches('.').rsplit('.').next();
-        let is_com = top_level.is_some_and(|it| it.eq_ignore_ascii_case("com"));
-        let mut last = self.last[usize::from(is_com)].lock().await;
-        if let Some(Sent { at, result }) = *last {
-            match result {
-                Some((end, is_answered)) if at >= since && end.elapsed() < INTERVAL => {
-                    return is_answered;
-                }
-                _ => sleep_until((at + INTERVAL).into()).await,
+        (name, v6, is_private): (&str, bool, Option<bool>),
+        (since, until): Span,
+    ) -> Result<Found, LookupError> {
+        let (left, failed) = (until.duration_since(Instant::now()), Notify::new());
+        // The results are swapped, so that an answer cancels the control.
+        let lookup = async {
+            let found = servers::query(system, name, v6, until).await;
+            if matches!(found, Ok((Answer::Addresses(_), _))) {
+                *lock(&self.resolved) = Some(Instant::now());
             }
+            failed.notify_one();
+            found.map_or_else(Ok, Err)
+        };
+        // No attempt takes more than a third of the time. The last fifth is for the last known address.
+        let control = timeout(left * 4 / 5, async {
+            let _ = timeout(left / 3, failed.notified()).await;
+            // A network without internet access answers no control.
+            let resolved = lock(&self.resolved).filter(|at| at.elapsed() < RESOLVED_MAX);
+            resolved > Some(since) && is_private.unwrap_or_else(|| system.is_local(name))
+                || self.test(system, name, (since, until)).await
+        });
+        let both = tokio::try_join!(lookup, async { Ok(control.await == Ok(true)) });
+        both.map_or_else(Ok, |(mut failure, is_answered)| {
+            failure.is_name_specific = is_answered;
+            Err(failure)
+        })
+    }
+
+    async fn test(&self, system: &SystemConfig, name: &str, (since, until): Span) -> bool {
+        let is_com = name.trim_end_matches('.').rsplit('.').next() == Some("com");
+        let (asked, mut last) = (Instant::now(), self.last[usize::from(is_com)].lock().await);
+        match *last {
+            Some((at, Some(result))) if at >= since && at + INTERVAL > asked => return result,
+            Some((at, _)) => sleep_until((at + INTERVAL).into()).await,
+            None => {}
         }
-        let (at, label) = (Instant::now(), RandomState::new().hash_one(since));
-        let control = format!(
-            "roundsman-{label:016x}.{}.",
-            if is_com { "net" } else { "com" }
-        );
-        let control = Name::from_ascii(control).expect("the name is valid");
-        let (question, sent) = (
-            Query::query(control, RecordType::A),
-            last.insert(Sent { at, result: None }),
-        );
+        let (label, domain) = (RandomState::new().hash_one(asked), ["com", "net"]);
+        let name = format!("roundsman-{label:016x}.{}.", domain[usize::from(is_com)]);
+        let question = Query::query(Name::from_ascii(name).expect("a name"), RecordType::A);
+        let (_, result) = last.insert((Instant::now(), None));
         let found = query_in_order(system, &question, Trust::FirstServer, until).await;
-        sent.result = Some((Instant::now(), found.is_ok()));
-        found.is_ok()
+        *result.insert(found.is_ok())
     }
 }

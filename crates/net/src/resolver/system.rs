@@ -18,16 +18,6 @@ const SERVERS_MAX: usize = 3;
 /// A server that has not responded for this long is considered dead rather than slow.
 const DEAD_AFTER: Duration = Duration::from_secs(30);
 
-const LOCAL_DOMAINS: [&str; 7] = [
-    "local",
-    "localdomain",
-    "lan",
-    "home",
-    "home.arpa",
-    "corp",
-    "internal",
-];
-
 /// The directory of the files, and the port of the name servers.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
@@ -194,9 +184,9 @@ impl SystemConfig {
     /// Whether `name` has one label, a top-level domain for local use, or a domain of the search list.
     pub(crate) fn is_local(&self, name: &str) -> bool {
         let name = name.trim_end_matches('.').to_ascii_lowercase();
-        let mut domains = (self.search.iter().map(String::as_str)).chain(LOCAL_DOMAINS);
-        !name.contains('.')
-            || domains.any(|it| name.ends_with(&format!(".{}", it.to_ascii_lowercase())))
+        let usual = "local localdomain lan home home.arpa corp internal".split(' ');
+        let mut domains = self.search.iter().map(String::as_str).chain(usual);
+        !name.contains('.') || domains.any(|it| name.ends_with(&format!(".{it}")))
     }
 
     /// The addresses of `name` in the hosts file.
