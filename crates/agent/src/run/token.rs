@@ -147,10 +147,12 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     }
     let generated = || {
         let tokens = Tokens::of(handle);
-        tokens.unnamed().filter(|it| tokens.is_generated(it))
+        tokens
+            .unnamed()
+            .filter(|it| tokens.is_generated(it) && credentials::allow_owner(handle))
     };
     // The declaration of a peer may arrive just after the peer itself.
-    wait(TURN, || generated().is_some()).await;
+    wait(READY_WITHIN, || generated().is_some()).await;
     let Some(token) = generated() else {
         return tracing::info!(
             event = "generated_token_disabled",

@@ -47,7 +47,9 @@ async fn fields_of(user: &User, path: &str) -> Vec<(String, String)> {
     let mut fields = Vec::new();
     for tag in between(&page, "<main", "</main>").split('<') {
         let value = match tag.split(' ').next() {
-            Some("input") if tag.contains("checkbox") => tag.contains("checked").then_some("on"),
+            Some("input") if tag.contains("checkbox") => {
+                between(tag, "", ">").contains("checked").then_some("on")
+            }
             Some("input") => Some(between(tag, "value=\"", "\"")),
             Some("textarea") => tag.split_once(">\n").map(|it| it.1),
             Some("select") => Some(""),

@@ -58,6 +58,16 @@ pub(super) fn allow_generated(handle: &NodeHandle, items: &ApiItems) -> bool {
     !are_configured(handle, items) && (is_inherited(items) || !has_older())
 }
 
+/// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
+pub(crate) fn allow_owner(handle: &NodeHandle) -> bool {
+    let (view, items) = (handle.view.load(), handle.items.load());
+    let are_declared = view.cluster_view().is_none_or(|cluster| {
+        let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
+        others.all(|it| items.get(SECTION, &it.name).is_some())
+    });
+    (are_declared || is_inherited(&items)) && allow_generated(handle, &items)
+}
+
 /// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
 /// it. The next call repeats a write that fails.
 pub(crate) async fn reconcile(handle: &NodeHandle) {

@@ -10,7 +10,7 @@ use config_reader::Secret;
 use health::Answer;
 use tokio::sync::Mutex;
 
-use super::credentials::DECLARED;
+use super::credentials::{DECLARED, allow_owner};
 use super::tokens::{SECTION, Tokens, decode, encode, fresh_secret};
 use crate::handle::NodeHandle;
 use crate::web::api::extract::read_json;
@@ -104,7 +104,7 @@ pub(crate) async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
     let _lock = CREATING.lock().await;
     // A node that has not synced would overwrite the cluster's token, and so end its sessions.
     let may_create = handle.is_ready() && reject_older_members(handle, "token").is_ok();
-    if may_create && owner(handle).is_none() {
+    if may_create && allow_owner(handle) && owner(handle).is_none() {
         // Nobody learns the value. After a failure, the generated token is still a way in.
         drop(insert(handle, OWNER, Role::Admin, &token.name).await);
     }
