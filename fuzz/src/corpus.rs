@@ -66,7 +66,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         timeout: Duration::from_secs(2),
                         local: true,
                         address: None,
-                        is_routed: false,
+                        transit: health::Transit::default(),
                         latency: None,
                         expiry: None,
                         excerpt: None,

@@ -164,7 +164,7 @@ fn respond(now: Time, output: &Output) -> Option<Input> {
             timeout: Duration::from_secs(1),
             local: true,
             address: None,
-            is_routed: false,
+            transit: health::Transit::default(),
             latency: None,
             expiry: None,
             excerpt: None,

@@ -144,7 +144,7 @@ fn passed(check: Check) -> Probed {
         timeout: Duration::from_secs(2),
         local: false,
         address: None,
-        is_routed: false,
+        transit: health::Transit::default(),
         latency: None,
         expiry: None,
         excerpt: None,

@@ -32,7 +32,6 @@ use config_reader::secret::SecretFiles;
 use health::packet::Responder;
 use health::{Batch, Cause, CheckResult, Definition, Dropped, File, Input, Node, Probed, Request};
 use net::guard::Guard;
-use net::subnets::Subnets;
 use probes::{Finished, Job, Shared, Workers};
 use transport::{Arrival, Transport};
 
@@ -64,6 +63,8 @@ const BATCH_TIME: Duration = Duration::from_millis(10);
 /// The node applies writes when they are on disk, so a turn confirms only about this many.
 const CONFIRMED_MAX: usize = 1_000;
 const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
+/// How often the interfaces are read. A machine can move to another network.
+const SUBNETS_EVERY: Duration = Duration::from_secs(10);
 /// A disk that confirms no write for this long is treated as failing.
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A joining node commits the whole store at once, which takes longer on a healthy disk.
@@ -76,7 +77,10 @@ pub(crate) enum Message {
     /// The result of a notification.
     Alerted(u64, health::alerting::Answer),
     /// The result of a connection test.
-    Connected(Arc<str>, health::Connection),
+    Connected(
+        Box<health::Dial>,
+        (Option<std::net::IpAddr>, health::Connection),
+    ),
     /// The disk has this batch and all before it.
     Persisted(Batch),
     /// A request from the API, the UI or discovery.
@@ -174,7 +178,8 @@ pub(crate) struct Driver {
     api_refused: u64,
     history: HistoryBuffer,
     faults: Faults,
-    subnets: Subnets,
+    /// When the machine's subnets are read next.
+    subnets_at: Time,
 }
 
 /// Why the driver exited without [`Message::Stop`].
@@ -268,7 +273,7 @@ impl Driver {
             api_refused: 0,
             history: HistoryBuffer::default(),
             faults: Faults::default(),
-            subnets: Subnets::default(),
+            subnets_at: Time::ZERO,
         };
         driver.faults.secret_files = parts.secret_files;
         driver.apply_node_settings();
@@ -296,6 +301,7 @@ impl Driver {
     fn apply_node_settings(&mut self) {
         let settings = self.handle.settings.load_full();
         self.shared.allow_programs(settings.runs_programs);
+        self.read_subnets();
         self.feed(Input::Uplink(settings.uplink.clone()));
     }
 
@@ -389,6 +395,18 @@ impl Driver {
         self.wall_at = self.handle.clock.now() + WALL_CLOCK_EVERY;
         self.feed(Input::WallClock(wall));
         self.look_up_windows();
+        if self.handle.clock.now() >= self.subnets_at {
+            self.read_subnets();
+        }
+    }
+
+    fn read_subnets(&mut self) {
+        self.subnets_at = self.handle.clock.now() + SUBNETS_EVERY;
+        let subnets = net::subnets::of_this_machine();
+        // A machine whose link is down may have lost its addresses, but its targets have not moved.
+        if !subnets.is_empty() {
+            self.feed(Input::Subnets(subnets));
+        }
     }
 
     /// Handles one message. Returns `true` if the driver must stop.
@@ -398,7 +416,7 @@ impl Driver {
             Message::Urgent => {}
             Message::Finished(finished) => self.finished(finished),
             Message::Alerted(id, answer) => self.feed(Input::Alerted(id, answer)),
-            Message::Connected(server, result) => self.feed(Input::Connected(server, result)),
+            Message::Connected(dial, result) => self.feed(Input::Connected(dial, result)),
             Message::Persisted(batch) => self.persisted(batch),
             Message::Request(request) => self.handle_request(request),
             Message::Arrived(Arrival { from, way, bytes }) => {
@@ -498,7 +516,7 @@ impl Driver {
                 timeout: finished.timeout,
                 local: finished.local,
                 address: finished.outcome.address,
-                is_routed: (finished.outcome.address).is_some_and(|it| self.subnets.is_routed(it)),
+                transit: finished.transit.clone(),
                 latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
                 expiry: finished.outcome.expiry(),
                 excerpt: finished.outcome.excerpt.clone(),

@@ -102,6 +102,8 @@ pub struct NodeHandle {
     warnings: RwLock<HashMap<Arc<str>, Arc<[Warning]>>>,
     /// Silences, maintenance windows and the status of each sink.
     pub board: ArcSwap<AlertStatus>,
+    /// The name of each network path, and whether it is lost.
+    pub paths: ArcSwap<Vec<(Arc<str>, bool)>>,
     /// The cluster's `status_page` section.
     pub status_page: ArcSwap<StatusPage>,
     /// The cluster's `status_pages`. Of two with the same address, the first is served.
@@ -213,6 +215,7 @@ impl NodeHandle {
             stopping: tokio::sync::watch::channel(false).0,
             warnings: RwLock::default(),
             board: ArcSwap::default(),
+            paths: ArcSwap::default(),
             status_page: ArcSwap::default(),
             named_pages: ArcSwap::default(),
             reserved_pages: ArcSwap::default(),

@@ -158,8 +158,35 @@ pub struct Checks {
     /// Recent reports of unresponsive members that can explain a change of owner: nodes in the target's
     /// order, and nodes that are not alive. Oldest first. Each node keeps at most 64 reports.
     pub accused: Vec<Accusation>,
+    /// The network path of the last check. Null when partial, or if the check had no address on another
+    /// machine.
+    pub path: Option<NetworkPath>,
     #[serde(flatten)]
     pub provider: Provider,
+}
+
+/// A network path of the node that checks a target.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct NetworkPath {
+    /// For example 'public IPv4', 'on-link IPv6' or 'proxy HOST:PORT'.
+    pub name: String,
+    /// Several hosts on the path are silent and none responds, so timeouts are inconclusive.
+    pub lost: bool,
+    /// The last test of each host that was consulted.
+    pub hosts: Vec<ConsultedHost>,
+}
+
+/// The last test of a host on a network path.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct ConsultedHost {
+    /// The word 'sink', 'node', 'target' or 'node.uplink', followed by a name.
+    pub host: String,
+    /// One of 'responded', 'refused', 'lossy' and 'silent'.
+    pub result: String,
+    /// The time since the test.
+    pub age_ms: u64,
 }
 
 /// The progress towards the next state change.

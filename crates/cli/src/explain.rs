@@ -109,6 +109,7 @@ fn results(lines: &mut Vec<String>, checks: &Checks) {
     let accused = accused.map(|it| format!("{}  {}, reported by {}", it.at, it.member, it.by));
     for (title, body) in [
         ("last check", checks.last.iter().flat_map(last).collect()),
+        ("path", checks.path.iter().flat_map(path).collect()),
         ("recent checks", checks.recent.iter().map(recent).collect()),
         (
             "transitions",
@@ -217,6 +218,22 @@ fn last(last: &Last) -> Vec<String> {
         lines.push(format!("fallback OpenSSL, {}, {}", tls.version, tls.cipher));
     }
     lines
+}
+
+fn path(path: &api::NetworkPath) -> Vec<String> {
+    let state = if path.lost {
+        ": lost, so timeouts do not count"
+    } else {
+        ""
+    };
+    let hosts = path.hosts.iter().map(|it| {
+        let age = span(Duration::from_millis(it.age_ms));
+        format!("{}: {}, {age} ago", it.host, it.result)
+    });
+    [format!("{}{state}", path.name)]
+        .into_iter()
+        .chain(hosts)
+        .collect()
 }
 
 fn recent(check: &Outcome) -> String {

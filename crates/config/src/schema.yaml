@@ -18,7 +18,7 @@ node:
   zone: text | The node's site or failure domain
   weight: 1..1000 | The node's relative share of the targets. Defaults to 1.
   exec: boolean | Allows this node to run commands. Defaults to false.
-  uplink: some text | Servers beyond the uplink, as HOST or HOST:PORT. A timeout counts only while one of them responds.
+  uplink: some text | Servers beyond the uplink, as HOST or HOST:PORT. On each path where one has responded, they alone decide whether a timeout counts.
 
 api:
   listen: text | The IP address and port. Defaults to 127.0.0.1:7717.
@@ -108,6 +108,7 @@ each_zone:
 target_settings:
   +: defaults
   paused: boolean | Keeps the target but does not check it
+  ignore_uplink: boolean | Counts every failure, even if the node's own network may have caused it
   labels: map of text | Key-value pairs for filtering and alert routing
   group: text | A group name for the web UI, filtering and alert routing
   warn: warn | Thresholds for warnings

@@ -25,13 +25,14 @@ pub(crate) const MODULE: &str = "module";
 /// The maximum number of networks in `allow_targets`. Every target stores them.
 const NETWORKS_MAX: usize = 256;
 /// Keys that an item of `discover` shares with a target.
-pub(crate) const SHARED: [&str; 10] = [
+pub(crate) const SHARED: [&str; 11] = [
     "interval",
     "timeout",
     "fall",
     "rise",
     "confirm",
     "paused",
+    "ignore_uplink",
     "labels",
     "group",
     "warn",

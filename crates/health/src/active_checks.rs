@@ -12,7 +12,7 @@ use crate::cluster::Stamp;
 use crate::cluster_view::Carried;
 use crate::definition::Rule;
 use crate::rows::grow_to;
-use crate::uplink::Responses;
+use crate::uplink::{PathId, Responses};
 use crate::verdict::Counters;
 
 /// The per-target state that every check reads or updates.
@@ -45,8 +45,10 @@ pub(crate) struct ActiveCheck {
     /// At least one check has passed since this node began to check the target.
     pub(crate) has_passed: bool,
     pub(crate) responses: Responses,
-    /// The last check went to a private address outside the node's subnet.
-    pub(crate) is_routed: bool,
+    /// The path of the last check, if it had an address on another machine.
+    pub(crate) path: Option<PathId>,
+    /// The last response took more than a second.
+    pub(crate) was_slow: bool,
     pub(crate) role: Role,
     /// The last round in which a check of this target left no verdict pending. A round is one pass over an
     /// owner's targets of one interval, from which `cluster/rounds.rs` derives a watermark.

@@ -396,8 +396,9 @@ impl Cluster {
             }
             Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
             Section::Ping => self.send_section(sender, &Section::Pong),
-            // `Self::received` has already checked any greeting and recorded that the sender is reachable.
-            Section::Pong | Section::Greeting(_) => {}
+            Section::Pong => self.effects.push_back(Effect::Pong(sender)),
+            // `Self::received` has already checked any greeting.
+            Section::Greeting(_) => {}
             Section::Streak(streak) => self.effects.push_back(Effect::Streak(streak)),
             Section::StatsRequest(stats_request) => {
                 self.effects

@@ -37,10 +37,6 @@ const DETAIL_MAX: usize = 200;
 /// The detail of the gaps on a node that has an uplink, but receives nothing from its peers.
 pub(crate) const NO_PEER: &str = "no other node responds";
 
-/// The key under which a node stores, next to its gaps, that the servers for uplink tests have responded. The
-/// value is a hash of those servers instead of a time.
-pub(crate) const SERVERS_RESPONDED: &str = "servers responded";
-
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
     format!("lost {zone}").into()

@@ -23,7 +23,7 @@ use crate::alerts::{
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
-use crate::gaps::{Gaps, SERVERS_RESPONDED, zone_loss};
+use crate::gaps::{Gaps, zone_loss};
 use crate::input::Output;
 use crate::pause::Pauses;
 use crate::pending::PendingWrites;
@@ -55,9 +55,6 @@ pub(crate) enum Effect {
     Warnings(Arc<str>),
     /// Check this target ahead of its schedule, because an alert is waiting for the result.
     CheckSoon(Slot),
-    /// The servers that are used to test the uplink responded before this node restarted, according to the
-    /// store. The value is a hash of the server list.
-    ServersResponded(u64),
 }
 
 /// Tracks the incidents of targets, nodes and zones, and drives the alerts state machine.
@@ -472,9 +469,6 @@ impl Incidents {
             Key::Gaps(node) if cx.is_booting && *node == cx.cluster.name => {
                 self.gaps
                     .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
-                let responded = self.gaps.inherited(SERVERS_RESPONDED);
-                self.effects
-                    .extend(responded.map(|it| Effect::ServersResponded(it.0.cast_unsigned())));
             }
             Key::Gaps(node) if !cx.is_booting && *node != cx.cluster.name => {
                 let mut gaps = Gaps::default();

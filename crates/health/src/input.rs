@@ -8,10 +8,11 @@ mod disk;
 pub use disk::{Key, Record, Write};
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Version, Wall, Way};
+use model::{Connection, Dial, Subnet};
 
 use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
 use crate::cluster::LogEvent;
@@ -28,7 +29,6 @@ use crate::owner_stats::{Missing, OwnerStats, RecentResults};
 use crate::pause::{Pause, Selector};
 use crate::section::{Changes, Section};
 pub(crate) use crate::status::Event;
-use crate::uplink::Connection;
 use crate::view::View;
 
 /// An event that a node handles.
@@ -85,8 +85,10 @@ pub enum Input {
     Alerted(u64, alerts::Answer),
     /// The servers that the setting `node.uplink` lists for uplink tests, as `HOST:PORT`.
     Uplink(Vec<Arc<str>>),
-    /// The result of an [`Output::Connect`].
-    Connected(Arc<str>, Connection),
+    /// This machine's addresses and subnets. The first that contains an address decides its path.
+    Subnets(Vec<Subnet>),
+    /// The result of an [`Output::Connect`], with the address that was used.
+    Connected(Box<Dial>, (Option<IpAddr>, Connection)),
     /// Add a silence, or replace the one with the same ID. An end time in the past ends the silence.
     Silence(Request, Box<Silence>),
     /// A `push` target sent a heartbeat.
@@ -180,8 +182,10 @@ pub enum Output {
     Log(Box<LogEvent>),
     /// Notify a sink, and return the result with [`Input::Alerted`].
     Alert(Box<Message>),
-    /// Test the connection to this `HOST:PORT`, and always return [`Input::Connected`].
-    Connect(Arc<str>),
+    /// Open and close a connection, and always return [`Input::Connected`].
+    Connect(Box<Dial>),
+    /// The name of each network path of this node, and whether it is lost.
+    Paths(Vec<(Arc<str>, bool)>),
     /// The node has checked a `push` target itself. Record the outcome like that of a probe, and
     /// return it at once with [`Input::Probed`].
     Heartbeat(Check, Box<Outcome>),

@@ -65,7 +65,9 @@ pub mod owners {
     pub use ownership::{Member, Standing, WEIGHT_MAX, order};
 }
 
-pub use owner_stats::{CheckRecord, Explanation, Missing, OwnerStats, RecentResults};
+pub use owner_stats::{
+    CheckRecord, Consulted, Explanation, Missing, OwnerStats, PathReport, RecentResults,
+};
 /// The types of alerts, sinks and silences.
 pub mod alerting {
     pub use model::alerting::*;
@@ -89,4 +91,5 @@ pub use reach::Reach;
 pub use record::count_on_under;
 pub use recorder::Recorder;
 pub use row::{OpenRow, Row};
+pub use uplink::Finding;
 pub use view::{Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View};

@@ -39,7 +39,7 @@ use crate::row::Row;
 use crate::scheduler::{self, Scheduler};
 use crate::snapshot::Snapshot;
 use crate::stats_requests::{self, StatsRequests};
-use crate::uplink::{self, Witness};
+use crate::uplink::{self, Contact};
 use crate::verdicts::Verdicts;
 use crate::view::View;
 pub use config::{Config, ConfigError, Totals};
@@ -183,7 +183,7 @@ impl Node {
             }
             Input::Received(from, way, bytes) => {
                 cx.cluster.received(now, from, way, &bytes);
-                self.verdicts(Verdicts::packet_received);
+                self.apply_effects();
             }
             Input::Join(addresses) => cx.cluster.join(now, addresses),
             Input::Listed(addresses) => cx.cluster.listed(now, addresses),
@@ -224,7 +224,9 @@ impl Node {
                 self.reply(request, reply);
             }
             Input::Alerting(plan) => {
-                let servers = plan.sinks.iter().flat_map(|sink| sink.servers.clone());
+                let servers = plan.sinks.iter().flat_map(|sink| {
+                    (sink.servers.iter()).map(|it| (Arc::clone(&sink.name), it.clone()))
+                });
                 self.verdicts
                     .update_uplink(now, uplink::Input::Sinks(servers.collect()));
                 self.incidents.configure(cx, &self.verdicts, plan);
@@ -233,13 +235,15 @@ impl Node {
             Input::Alerted(id, answer) => {
                 self.journal.answered(cx, id, &answer);
                 if let alerts::Answer::Refused(_) = answer {
-                    self.uplink(uplink::Input::Suspicion);
+                    self.uplink(uplink::Input::Glance);
                 }
                 self.alert(alerts::Input::Answered(id, answer));
             }
             Input::Uplink(servers) => self.uplink(uplink::Input::Configured(servers)),
-            Input::Connected(server, result) => {
-                self.uplink(uplink::Input::Tested(Witness::Server(server), result))
+            Input::Subnets(subnets) => self.uplink(uplink::Input::Subnets(subnets)),
+            Input::Connected(dial, (address, result)) => {
+                let server = Contact::Server(dial.server, dial.is_ipv6);
+                self.uplink(uplink::Input::Contacted(server, address, result));
             }
             Input::Silence(request, silence) => {
                 self.journal.silenced(cx, &silence);

@@ -13,6 +13,7 @@ use base::{Duration, Time, Wall};
 use crate::outcome::{CheckResult, InconclusiveReason, Phases, Reason, TlsFallback};
 use crate::record::{get_state, state_number};
 use crate::status::State;
+use crate::uplink::Finding;
 
 /// The maximum number of results in a response; the newest are kept.
 pub(crate) const RECORDS_MAX: usize = 64;
@@ -20,6 +21,8 @@ pub(crate) const RECORDS_MAX: usize = 64;
 const DETAIL_MAX: usize = 1_024;
 /// The most node names in [`OwnerStats::unable`].
 const UNABLE_MAX: usize = 64;
+/// The most hosts of a [`PathReport`] that are sent to peers.
+const CONSULTED_MAX: usize = 32;
 /// The limit on a peer's reported time until the next check. Larger values are clamped when decoding.
 const AHEAD_MAX: Duration = Duration::from_hours(24);
 
@@ -86,6 +89,58 @@ pub struct OwnerStats {
     pub unable: Vec<Arc<str>>,
     /// For a `push` target whose job has reported: the time since its last heartbeat.
     pub heartbeat_age: Option<Duration>,
+    /// The path of the last check, if it left the owner's machine and had an address.
+    pub path: Option<PathReport>,
+}
+
+/// A network path of a node, and the hosts by which the node judges it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PathReport {
+    /// The path's name, such as "public IPv4".
+    pub name: Arc<str>,
+    /// Whether timeouts on the path are inconclusive.
+    pub is_lost: bool,
+    /// The last test of each host.
+    pub hosts: Vec<Consulted>,
+}
+
+/// The last test of a host on a path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Consulted {
+    /// The host's role and name, such as "sink chat".
+    pub host: Arc<str>,
+    /// The result.
+    pub finding: Finding,
+    /// The time since the test.
+    pub age: Duration,
+}
+
+impl PathReport {
+    fn put(&self, w: &mut Writer) {
+        w.bytes(self.name.as_bytes());
+        w.number(self.is_lost.into());
+        for it in self.hosts.iter().take(CONSULTED_MAX) {
+            w.bytes(it.host.as_bytes());
+            w.number(it.finding as u64);
+            w.number(crate::clock::micros(it.age));
+        }
+    }
+
+    fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let (name, is_lost) = (truncate(r.text()?).into(), r.number()? != 0);
+        let mut hosts = Vec::new();
+        while r.left() > 0 && hosts.len() < CONSULTED_MAX {
+            let (host, finding) = (truncate(r.text()?).into(), r.small::<usize>("finding")?);
+            let age = Duration::from_micros(r.number()?);
+            let finding = Finding::ALL.get(finding);
+            hosts.extend(finding.map(|&finding| Consulted { host, finding, age }));
+        }
+        Ok(Self {
+            name,
+            is_lost,
+            hosts,
+        })
+    }
 }
 
 /// Why a target's owner statistics are unavailable.
@@ -146,6 +201,9 @@ impl OwnerStats {
         if let Some(expiry) = domain_expiry {
             w.field(17, |w| w.signed(expiry.0));
         }
+        if let Some(path) = &self.path {
+            w.field(18, |w| path.put(w));
+        }
         w.finish()
     }
 
@@ -155,7 +213,7 @@ impl OwnerStats {
         let mut by: Option<Arc<str>> = None;
         let mut explanation = Explanation::default();
         let mut results = RecentResults::default();
-        let (mut unable, mut heartbeat_age) = (Vec::new(), None);
+        let (mut unable, mut heartbeat_age, mut path) = (Vec::new(), None, None);
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => by = Some(field.rest_text()?.into()),
@@ -183,6 +241,7 @@ impl OwnerStats {
                 14 if unable.len() < UNABLE_MAX => unable.push(field.rest_text()?.into()),
                 16 => heartbeat_age = Some(Duration::from_micros(field.number()?)),
                 17 => results.domain_expiry = Some(Wall(field.signed()?)),
+                18 => path = Some(PathReport::get(field)?),
                 _ => {}
             }
         }
@@ -192,6 +251,7 @@ impl OwnerStats {
             results,
             unable,
             heartbeat_age,
+            path,
         })
     }
 }
@@ -336,6 +396,7 @@ pub(crate) mod tests {
             },
             unable: vec!["n1".into(), "n7".into()],
             heartbeat_age: Some(Duration::from_hours(30)),
+            path: None,
         }
     }
 
@@ -358,6 +419,15 @@ pub(crate) mod tests {
             results: RecentResults::default(),
             unable: Vec::new(),
             heartbeat_age: None,
+            path: Some(PathReport {
+                name: "public IPv4".into(),
+                is_lost: true,
+                hosts: vec![Consulted {
+                    host: "sink chat".into(),
+                    finding: Finding::Lossy,
+                    age: Duration::from_secs(3),
+                }],
+            }),
         };
         assert_eq!(OwnerStats::decode(&sent.encode(Time(5)), Time(5)), Ok(sent));
     }

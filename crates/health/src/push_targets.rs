@@ -32,7 +32,7 @@ pub(crate) enum Effect {
     /// Check the target again at the given time, or up to one second later.
     Retry(Slot, Time),
     /// Test the uplink.
-    TestUplink,
+    TestUplink(crate::uplink::Input),
     /// Set the target to `unknown`, with this detail.
     Unknown(Slot, Option<Arc<str>>),
     /// Write this status, which differs from the current one only in its detail text.

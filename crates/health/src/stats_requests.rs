@@ -216,6 +216,7 @@ pub(crate) fn complete(
             .cloned()
             .collect(),
         heartbeat_age: jobs.heartbeat_age(cx, cx.row(query.slot).name()),
+        path: verdicts.path_report(cx, query.slot),
     });
     match query.requester {
         Requester::Here(request) => Some(Output::StatsResponse(

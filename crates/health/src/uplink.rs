@@ -1,68 +1,64 @@
-//! Decides whether a timeout is evidence against its target, or may be this node's own fault.
+//! Decides whether a failed check is evidence against its target, or against this node's network.
 //!
-//! A timeout counts only if a *witness* beyond the uplink responds to a test that started after the check
-//! did. `uplink/witnesses.rs` ranks and tests the witnesses. A target that keeps responding while the
-//! witnesses are silent does not depend on the uplink, and needs no witness. Start reading at
-//! [`Uplink::evaluate`]; `docs/internals/evidence.md` has the reasons.
+//! A check travels a *path*. Any other host that responds on the same path proves it. Timeouts are
+//! inconclusive only while several hosts on a path are silent and none responds. `uplink/rule.rs` is that
+//! rule, and this file schedules its tests. `docs/internals/evidence.md` has the reasons.
 
-mod hosts;
-mod location;
+mod paths;
+mod rule;
+mod sinks;
 #[cfg(test)]
 mod tests;
-mod witnesses;
+mod witness;
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, hash64};
+use base::{Duration, NodeId, Slot, Time};
+use model::{Connection, Dial, Server};
 
-pub(crate) use hosts::Host;
-use hosts::Hosts;
-pub(crate) use location::Location;
-pub(crate) use model::{Connection, Scope};
-pub(crate) use witnesses::{Avoided, Witness};
-use witnesses::{Rank, SETTLE, Tests, Witnesses};
+pub(crate) use paths::{Host, PathId};
+use paths::{Level, Paths};
+pub(crate) use rule::{Attempt, Proof, Responses, Symptom};
+pub(crate) use sinks::Avoided;
+use sinks::Holds;
+pub(crate) use witness::Contact;
+pub use witness::Finding;
+use witness::{Step, Witness};
 
-/// After the uplink returns, timeouts count only for checks that start at least this much later.
-const STEADY: Duration = Duration::from_secs(2);
-/// If a target responds this many times in a row while the uplink's witnesses are silent, the target does not
-/// depend on the uplink, and its timeouts count without a test.
-const RESPONSES_MIN: i8 = 4;
-/// How long the witnesses must be silent before a responding target counts as independent of the uplink. A
-/// shorter silence may mean that the link is only lossy. The longer `AFTER_SLOW` applies if a witness server
-/// was slow or has never responded.
-const SILENCE_MIN: Duration = Duration::from_secs(10);
-const AFTER_SLOW: Duration = Duration::from_mins(1);
-/// To count as independent of the uplink, a target that has timed out needs this many responses in addition
-/// to [`RESPONSES_MIN`], because a lossy link lets some responses through by chance.
-const RESPONSES_AGAIN: i8 = 8;
-
-/// This node's route to the targets counts as broken, even if the witnesses respond, once peers have reached
-/// this many targets that timed out on this node. Any response from a target resets the count.
-const OUTVOTED_MAX: u8 = 5;
+/// The least time between two rounds of tests on one path.
+const ROUND_EVERY: Duration = Duration::from_secs(1);
+const URGENT_ROUND_EVERY: Duration = Duration::from_millis(100);
+/// How often a lost path or a silent host is tested again.
+const RETEST_EVERY: Duration = Duration::from_secs(5);
+/// While nothing fails, the servers of `node.uplink` take turns to get one connection this often.
+const IDLE_EVERY: Duration = Duration::from_secs(40);
+/// How many peers are tested on each path.
+const PEERS_MAX: usize = 3;
+/// How many targets are probed at once on each path.
+const PROBED_MAX: usize = 2;
 
 /// An input of [`Uplink::handle`].
 #[derive(Debug)]
 pub(crate) enum Input {
+    Subnets(Vec<model::Subnet>),
     /// The servers of `node.uplink`.
     Configured(Vec<Arc<str>>),
-    /// The servers of all sinks.
-    Sinks(Vec<Arc<str>>),
-    /// The cluster's members: whether this node has `any` peers, and whether it has peers in `other_zones`.
-    Peers { any: bool, other_zones: bool },
-    /// The value of [`Uplink::responded_servers`] before the restart. If the same servers responded before
-    /// the restart, their silence now means that the uplink is lost, and not that a firewall blocks them.
-    Inherited(u64),
-    /// The uplink may be lost, so test it.
-    Suspicion,
-    /// Test the uplink as soon as possible, because the verdict on a failure other than a timeout is waiting.
-    Urgent,
-    /// A target timed out here, but peers reached it and outvoted this node. `is_routed` is whether the
-    /// target has a private address outside this node's subnet, to which this node may have no route.
-    Outvoted { is_routed: bool },
-    /// The result of an [`Output::Test`].
-    Tested(Witness, Connection),
+    /// The servers of all sinks, each with its sink's name.
+    Sinks(Vec<(Arc<str>, Server)>),
+    /// The other members, live ones first. Sent once a second, also on a node without peers.
+    Peers(Vec<(NodeId, Arc<str>, IpAddr)>),
+    /// Test this path, or all paths.
+    Suspicion(Option<PathId>),
+    /// Like [`Self::Suspicion`], but sooner: a failure other than a timeout is usually the target's.
+    Urgent(Option<PathId>),
+    /// Contact the sinks and peers once, and test them only if that fails.
+    Glance,
+    /// A target on this path timed out here, but peers reached it and outvoted this node.
+    Outvoted(Option<PathId>),
+    /// The result of a dial, ping or probe, with a server's address. A silent peer needs no result.
+    Contacted(Contact, Option<IpAddr>, Connection),
     /// The time from [`Uplink::deadline`] has been reached.
     Tick,
 }
@@ -70,161 +66,88 @@ pub(crate) enum Input {
 /// An output of [`Uplink::poll`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    /// Contact this witness and report the result as [`Input::Tested`]. A silent peer needs no report.
-    Test(Witness),
-    /// A test has finished, so a pending timeout may be decided now.
+    Dial(Dial),
+    Ping(NodeId),
+    Probe(Slot),
+    /// A test has finished, so a pending failure may be decided now.
     Progress,
-    /// The path to the targets was lost (`true`) or restored.
-    Lost(bool),
+    /// Failures on some path have become inconclusive (`true`), or count again.
+    Cut(bool),
+    /// The name of each path in use, and whether the path is lost. Emitted when that changes.
+    Paths(Vec<(Arc<str>, bool)>),
     /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }
 
-/// A failed check of a target on another machine.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Attempt {
-    pub(crate) started: Time,
-    pub(crate) location: Location,
-    /// `None` if the check got no address.
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) interval: Duration,
-    /// Whether the target was up before this failure, or is new and refused the connection. Always false if
-    /// the failure is a plugin's exit status.
-    pub(crate) is_up: bool,
-    /// The target's address refused the connection.
-    pub(crate) is_refusal: bool,
-    /// The failure counts only once the uplink has passed a test that started at or after this time.
-    pub(crate) since: Time,
-    /// The start of the target's previous check if that check failed too, or else the start of this check.
-    pub(crate) failing_since: Time,
-}
-
-/// How often (`count`) one target has responded during the uplink outage whose sequence number is `silence`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Responses {
-    silence: u16,
-    count: i8,
-}
-
-/// Whether a timeout counts as a failure of its target, or may have been caused by the uplink.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Proof {
-    /// The timeout counts, because the uplink worked or the target does not depend on the uplink.
-    Given,
-    /// The timeout is undecided, because no witness has been tested since the check started.
-    Pending,
-    /// The timeout does not count, because the uplink may have caused it.
-    Missing,
-}
-
-/// The state of the network path to the targets of one [`Location`].
-#[derive(Debug, Default)]
-struct Path {
-    /// Whether the path counts as lost, because the last test of every witness failed or was slow.
-    is_lost: bool,
-    /// Since when no witness has responded, not even slowly.
-    silent_since: Option<Time>,
-    /// Until this time, a lost path may be dropping most packets instead of all.
-    lossy_until: Time,
-    /// The sequence number of the path's current outage, or of the next outage if the path works. The number
-    /// is 0 until a witness has responded.
-    silence: u16,
-    /// When the path was last found to work again after an outage.
-    restored: Option<Time>,
-    /// The start of the latest test that passed, which means that the witness responded promptly.
-    proven: Option<Time>,
-    /// The start of the latest passed test of a witness that is not refusing connections.
-    accepted: Option<Time>,
-    /// Only witnesses of at least this [`Rank`] prove that this path works.
-    needed: Option<Rank>,
-    /// Whether the witnesses are servers instead of nodes. Only tests of servers detect a lossy link.
-    has_servers: bool,
-    /// Whether the witnesses can reveal a router that resets all connections while its uplink is down.
-    shows_resets: bool,
-    /// When a router that resets all connections was last known to have no uplink. A refused check that
-    /// started before this time does not count as a failure.
-    resets_until: Time,
-    /// The start of the first passed test after a round in which no witness passed. Timeouts of checks that
-    /// started before this time do not count. This field catches short outages that `is_lost` misses, because
-    /// a witness is new or its test is still waiting for a timeout.
-    silent_until: Time,
-    hosts: Hosts,
-}
-
-/// What is known of the route to private addresses outside this node's subnet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Route {
-    #[default]
-    Untried,
-    /// Every check of a private address outside the subnet has timed out.
-    Silent,
-    /// As in `Silent`, every check has timed out, but peers reach the targets. The targets must therefore be
-    /// in another site's network.
-    Missing,
-    Works,
-}
-
-/// The state of this node's connection to the outside network, as the witnesses' tests show it.
+/// The state of this node's network paths.
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
     configured: Vec<Arc<str>>,
-    sinks: Vec<Arc<str>>,
-    peers: Vec<(Witness, Rank)>,
-    witnesses: Witnesses,
-    /// One path per [`Location`], indexed by its discriminant.
-    paths: [Path; 4],
+    sinks: Vec<(Arc<str>, Server)>,
+    paths: Paths,
+    /// All servers, some peers of each path, and the targets that are being probed.
+    witnesses: Vec<Witness>,
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
-    route: Route,
-    responded_servers: Option<u64>,
-    is_reported_lost: bool,
-    avoided: Avoided,
+    /// Identifies the current time of total silence; see [`Responses`].
+    silence: u16,
+    /// When a path last began to work again.
+    restored: Option<Time>,
+    retest_at: Time,
+    idle_at: Time,
+    reported: Vec<(Arc<str>, bool)>,
+    holds: Holds,
     deadline: Option<Time>,
     outputs: VecDeque<Output>,
 }
 
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
-        let has_changed = !matches!(input, Input::Suspicion | Input::Urgent | Input::Tick);
-        let has_new_witnesses =
-            has_changed && !matches!(input, Input::Tested(..) | Input::Outvoted { .. });
         match input {
-            Input::Configured(servers) => self.configured = servers,
-            Input::Sinks(servers) => self.sinks = servers,
-            Input::Peers { any, other_zones } => {
-                let peers = [
-                    any.then_some((Witness::Peer, Rank::Peer)),
-                    any.then_some((Witness::Quorum, Rank::Quorum)),
-                    other_zones.then_some((Witness::OtherZone, Rank::OtherZone)),
-                ];
-                self.peers = peers.into_iter().flatten().collect();
+            Input::Subnets(subnets) => self.paths.subnets = subnets,
+            Input::Configured(servers) => {
+                self.configured = servers;
+                self.replace_servers(now);
             }
-            Input::Inherited(servers) => self.responded_servers = Some(servers),
-            Input::Suspicion => self.witnesses.request(),
-            Input::Urgent => self.witnesses.request_urgently(),
-            Input::Outvoted { is_routed } => {
-                self.outvoted = self.outvoted.saturating_add(1);
-                if is_routed && self.route == Route::Silent {
-                    self.route = Route::Missing;
+            Input::Sinks(servers) => {
+                self.sinks = servers;
+                self.replace_servers(now);
+            }
+            Input::Peers(peers) => {
+                self.replace_peers(&peers);
+                self.retest(now);
+            }
+            Input::Suspicion(path) => {
+                let path = path.filter(|it| !self.is_alone(*it));
+                self.paths.request(path, ROUND_EVERY);
+            }
+            Input::Urgent(path) => self.paths.request(path, URGENT_ROUND_EVERY),
+            Input::Glance => {
+                for index in 0..self.witnesses.len() {
+                    if !self.witnesses[index].is_configured() {
+                        self.start(now, index, true);
+                    }
                 }
             }
-            Input::Tested(witness, connection) => self.witnesses.finish(now, &witness, connection),
+            Input::Outvoted(path) => self.count_outvoted(path),
+            Input::Contacted(contact, address, connection) => {
+                self.contacted(now, &contact, address, &connection);
+            }
             Input::Tick => {}
         }
-        if has_new_witnesses {
-            // A sink counts as public until a test has found its address.
-            let sinks = self.sinks.iter().map(|it| (it, Rank::PublicSink));
-            let servers = sinks.chain(self.configured.iter().map(|it| (it, Rank::Configured)));
-            let servers = servers.map(|(it, rank)| (Witness::Server(Arc::clone(it)), rank));
-            self.witnesses
-                .replace(servers.chain(self.peers.clone()).collect());
+        let is_late = |it: &&Witness| it.deadline().is_some_and(|at| at <= now);
+        let late = self.witnesses.iter().filter(is_late);
+        for peer in Vec::from_iter(late.map(|it| it.contact.clone())) {
+            self.contacted(now, &peer, None, &Connection::Failed("".into()));
         }
-        if self.witnesses.expire(now) || has_changed {
-            self.update(now);
+        for id in self.paths.ids() {
+            self.run_round(now, id);
+            self.update(now, id);
         }
-        let started = self.witnesses.start(now);
-        self.outputs.extend(started.into_iter().map(Output::Test));
-        self.deadline = self.witnesses.deadline();
+        self.report(now);
+        let rounds = self.paths.ids().map(|id| self.round_at(id));
+        let pings = self.witnesses.iter().map(Witness::deadline);
+        self.deadline = rounds.chain(pings).flatten().min();
     }
 
     pub(crate) fn poll(&mut self) -> Option<Output> {
@@ -235,317 +158,243 @@ impl Uplink {
         self.deadline
     }
 
-    /// Whether every witness for public targets has failed its last test or was slow.
-    pub(crate) const fn is_lost(&self) -> bool {
-        self.public().is_lost
-    }
-
-    /// When the path to public targets last began to work again; `None` while it is lost.
-    pub(crate) fn restored(&self) -> Option<Time> {
-        self.public().restored.filter(|_| !self.is_lost())
-    }
-
-    /// The latest time at which notifications resume after the path was [restored](Self::restored).
-    pub(crate) fn sends_from(&self) -> Option<Time> {
-        self.restored().map(|at| at + SETTLE)
-    }
-
-    /// Returns the time after an outage of the path to public targets from which timeouts count again. A
-    /// timeout counts only if its check started at or after that time.
-    pub(crate) fn steady_at(&self) -> Option<Time> {
-        Some(self.restored()? + STEADY)
-    }
-
-    /// Whether the path to public targets works again, and was restored after `at`.
-    pub(crate) fn has_returned_since(&self, at: Time) -> bool {
-        self.restored().is_some_and(|restored| at < restored)
-    }
-
-    /// The start of the test of `witness` that is in progress.
-    pub(crate) fn testing_since(&self, witness: &Witness) -> Option<Time> {
-        self.witnesses.running(witness)
-    }
-
-    fn update(&mut self, now: Time) {
-        let was_lost = self.is_lost();
-        for (location, path) in Location::ALL.into_iter().zip(&mut self.paths) {
-            path.needed = self.witnesses.needed(location);
-            let tests = self.witnesses.of(location);
-            path.has_servers =
-                path.needed.is_some_and(Rank::is_server) && tests.clone().any(Tests::is_server);
-            if path.shows_resets && path.is_lost {
-                path.resets_until = now;
-            }
-            path.shows_resets = tests.clone().any(Tests::shows_resets);
-            let mut results = tests.clone().map(|tests| tests.last.as_ref());
-            let is_lost = results.clone().next().is_some()
-                && (results.clone()).all(|it| !matches!(it, None | Some(Connection::Prompt(_))));
-            if results.any(|it| matches!(it, Some(Connection::Prompt(_) | Connection::Slow(_)))) {
-                path.silent_since = None;
-                path.lossy_until = if is_lost { now + AFTER_SLOW } else { now };
-                if path.is_lost && !is_lost || path.silence == 0 {
-                    path.silence = path.silence.wrapping_add(1).max(1);
-                }
-            } else if is_lost && path.silent_since.is_none() {
-                path.silent_since = Some(now);
-                let wait = match path.silence {
-                    _ if !path.has_servers => Duration::ZERO,
-                    0 => AFTER_SLOW,
-                    _ => SILENCE_MIN,
-                };
-                path.lossy_until = path.lossy_until.max(now + wait);
-            }
-            if std::mem::replace(&mut path.is_lost, is_lost) && !is_lost {
-                path.restored = Some(now);
-            }
-            path.accepted = tests.clone().filter_map(Tests::accepted).max();
-            let proven = tests.clone().filter_map(|tests| tests.proven).max();
-            let before = std::mem::replace(&mut path.proven, proven);
-            if let Some(proven) = proven
-                && tests.clone().any(|it| it.missed_between(before, proven))
-            {
-                path.silent_until = proven;
-            }
-        }
-        let servers = self.configured.iter().chain(&self.sinks);
-        let servers = servers.fold(0_u64, |sum, it| sum.wrapping_add(hash64(it.as_bytes())));
-        let public = &mut self.paths[Location::Public as usize];
-        if (self.witnesses.of(Location::Public)).any(|it| it.is_server() && it.is_prompt()) {
-            self.responded_servers = Some(servers);
-        } else if self.responded_servers == Some(servers) {
-            public.silence = public.silence.max(1);
-        }
-        if self.is_lost() && !was_lost && !self.configured.is_empty() {
-            // The servers of `node.uplink` have just stopped responding. Test the sinks now to find the
-            // unreachable ones, because timeouts trigger no tests while the uplink is lost.
-            self.witnesses.request();
-        }
-        self.report();
-        let avoided = self.witnesses.avoided(now);
-        if avoided != self.avoided {
-            self.avoided.clone_from(&avoided);
-            self.outputs.push_back(Output::Avoid(avoided));
-        }
-        self.outputs.push_back(Output::Progress);
-    }
-
-    fn report(&mut self) {
-        let is_lost = self.is_lost() || self.is_contradicted();
-        if std::mem::replace(&mut self.is_reported_lost, is_lost) != is_lost {
-            self.outputs.push_back(Output::Lost(is_lost));
-        }
-    }
-
-    /// Whether the uplink is lost and the witnesses are servers that used to respond. The silence of peers
-    /// does not prove a disconnection, because the peers may be dead.
-    pub(crate) const fn is_disconnected(&self) -> bool {
-        self.is_lost() && self.has_servers()
-    }
-
-    /// Whether the uplink counts as lost, but a recent response suggests that it only drops some packets.
-    pub(crate) fn loses_packets(&self, now: Time) -> bool {
-        self.is_disconnected() && now < self.public().lossy_until
-    }
-
-    /// Whether the uplink loses most packets, but not all. A target may then respond only by chance.
-    pub(crate) fn is_lossy(&self) -> bool {
-        let mut tests = self.witnesses.of(Location::Public);
-        self.is_disconnected() && tests.any(|it| it.is_server() && it.is_lossy())
-    }
-
-    /// Whether the witnesses for public targets are servers, and have responded before.
-    pub(crate) const fn has_servers(&self) -> bool {
-        self.public().silence > 0 && self.public().has_servers
-    }
-
-    /// Whether the witnesses for public targets are nodes. Unlike `has_servers`, this does not require an
-    /// earlier passed test, because every node responded when it joined the cluster.
-    pub(crate) const fn has_nodes(&self) -> bool {
-        matches!(self.public().needed, Some(Rank::OtherZone | Rank::Quorum))
-    }
-
-    /// A hash of the list of witness servers, from the last time that one of them passed a test.
-    pub(crate) const fn responded_servers(&self) -> Option<u64> {
-        self.responded_servers
-    }
-
-    /// Whether peers keep reaching targets that time out here, while no target responds to this node.
-    pub(crate) const fn is_contradicted(&self) -> bool {
-        self.outvoted >= OUTVOTED_MAX
-    }
-
-    /// Whether this node lacks a route to `location`. That is the case only for [`Location::Routed`], if
-    /// peers have reached an address there and this node never has.
-    pub(crate) fn lacks_route(&self, location: Location) -> bool {
-        location == Location::Routed && self.route == Route::Missing
-    }
-
-    const fn public(&self) -> &Path {
-        &self.paths[Location::Public as usize]
-    }
-
-    /// Whether a refused connection at `location` needs a witness, like a timeout. Some routers reset all
-    /// connections while their uplink is down.
-    pub(crate) fn needs_test_for_refusal(&self, location: Location) -> bool {
-        location == Location::Public && self.public().shows_resets
-    }
-
-    /// Records that a public target sent a response other than a refusal. This shows that the local router is
-    /// not resetting every connection, as some do while their uplink is down.
-    pub(crate) fn passed_router(&mut self, now: Time, started: Time) {
-        if self.public().shows_resets && self.witnesses.contradict_refusals(now, started) {
-            self.handle(now, Input::Urgent);
-        }
-    }
-
-    /// Notes that a target on another machine has responded.
-    pub(crate) fn responded(
+    /// The path of a check, which is in use for `interval` from now on; `None` if it stays on this machine.
+    pub(crate) fn path_of(
         &mut self,
         now: Time,
-        location: Location,
-        host: Option<Host>,
-        so_far: &mut Responses,
-    ) {
-        if std::mem::take(&mut self.outvoted) > 0 {
-            self.report();
-        }
-        if location == Location::Routed {
-            self.route = Route::Works;
-        }
-        // A response also proves the paths to the nearer locations, which come first in `Location`.
-        for path in &mut self.paths[..location as usize] {
-            path.hosts.responded(now, None);
-        }
-        let host = host.filter(|_| location == Location::Public);
-        let path = &mut self.paths[location as usize];
-        path.hosts.responded(now, host);
-        // If a target times out and then responds during the same uplink outage, the link is probably lossy.
-        // Extend `lossy_until` by as much as a slow test would.
-        let has_timed_out = (so_far.silence, so_far.count) == (path.silence, -path.penalty());
-        if let Some(since) = path
-            .silent_since
-            .filter(|_| has_timed_out && so_far.count < 0)
-        {
-            path.lossy_until = path.lossy_until.max(since + AFTER_SLOW);
-        }
-        self.count_response(location, so_far);
-    }
-
-    /// Picks a target on another host to probe as a witness for the timeout in `attempt`. The timeout stays
-    /// [`Proof::Pending`] until another host responds.
-    pub(crate) fn take_host_to_probe(&mut self, now: Time, attempt: &Attempt) -> Option<Slot> {
-        let path = &mut self.paths[attempt.location as usize];
-        (!path.has_servers).then(|| path.hosts.take_probe(now, attempt))?
-    }
-
-    /// Records the end of an extra probe, such as one from [`Self::take_host_to_probe`].
-    pub(crate) fn host_probed(&mut self, slot: Slot, is_timeout: bool) {
-        let hosts = &mut self.paths[Location::Public as usize].hosts;
-        if hosts.probed(slot, is_timeout) {
-            self.outputs.push_back(Output::Progress);
-        }
-    }
-
-    /// Counts a target's response in `so_far`, without using it as evidence about the uplink.
-    pub(crate) fn count_response(&self, location: Location, so_far: &mut Responses) {
-        let path = &self.paths[location as usize];
-        let count = match so_far.silence == path.silence {
-            _ if !path.is_lost && path.silence > 0 => 0,
-            true => so_far.count.saturating_add(1),
-            // This is the target's first response to this node in the current uplink outage. The target may
-            // have timed out on another node, so require the same extra responses as after a timeout here.
-            false => 1 - path.penalty(),
+        probed: &model::outcome::Probed,
+        interval: Duration,
+    ) -> Option<(PathId, Host)> {
+        let (id, host) = match &probed.transit.proxy {
+            Some((proxy, host)) => (self.paths.through(proxy)?, *host),
+            None => self
+                .paths
+                .locate(probed.address.filter(|_| !probed.local)?)?,
         };
-        (so_far.silence, so_far.count) = (path.silence, count);
+        if self.paths[id].mark_used(now, interval) {
+            self.replace_servers(now);
+        }
+        Some((id, host))
     }
 
-    /// Whether a timeout counts. After [`Proof::Pending`], pass [`Input::Suspicion`] and call this again at
-    /// each [`Output::Progress`].
-    pub(crate) fn evaluate(
+    /// Whether an extra probe of this target belongs to a test.
+    pub(crate) fn is_probing(&self, slot: Slot) -> bool {
+        let contact = Contact::Target(slot);
+        self.witnesses.iter().any(|it| it.contact == contact)
+    }
+
+    /// Stops using a target as a witness, because it cannot be probed any more.
+    pub(crate) fn forget(&mut self, now: Time, slot: Slot) {
+        self.paths.ids().for_each(|id| self.paths[id].forget(slot));
+        if self.is_probing(slot) {
+            let result = Input::Contacted(Contact::Target(slot), None, Connection::Untestable);
+            self.handle(now, result);
+        }
+    }
+
+    /// Keeps one witness for each server and address family, and for `node.uplink` also for each proxy in
+    /// use. New ones are tested at once, so that a server that is blocked is known before a target fails.
+    fn replace_servers(&mut self, now: Time) {
+        let mut wanted = Vec::new();
+        for address in &self.configured {
+            for proxy in [None].into_iter().chain(self.paths.proxies().map(Some)) {
+                let address = Arc::clone(address);
+                wanted.push((None, Server { address, proxy }));
+            }
+        }
+        let sinks = self.sinks.iter().cloned();
+        wanted.extend(sinks.map(|(name, server)| (Some(name), server)));
+        let is_server = |it: &mut Witness| it.server().is_some();
+        let mut known = Vec::from_iter(self.witnesses.extract_if(.., is_server));
+        for (sink, server) in wanted {
+            let proxy = server.proxy.as_ref().map(|it| self.paths.through(it));
+            for &is_ipv6 in &[false, true][..2 - usize::from(proxy.is_some())] {
+                // A server counts as public until a test has found its address.
+                let path = proxy.unwrap_or((!is_ipv6).then_some(PathId::PUBLIC));
+                let new = Witness::of_server(sink.clone(), server.clone(), is_ipv6, path);
+                if self.witnesses.iter().any(|it| it.contact == new.contact) {
+                    continue;
+                }
+                let same = known.extract_if(.., |it| it.is_same(&new)).next();
+                let is_new = same.is_none();
+                self.witnesses.push(same.unwrap_or(new));
+                if is_new {
+                    self.start(now, self.witnesses.len() - 1, false);
+                }
+            }
+        }
+    }
+
+    fn replace_peers(&mut self, peers: &[(NodeId, Arc<str>, IpAddr)]) {
+        let is_peer = |it: &mut Witness| matches!(it.contact, Contact::Peer(_));
+        let mut known = Vec::from_iter(self.witnesses.extract_if(.., is_peer));
+        let first = self.witnesses.len();
+        for (id, name, address) in peers {
+            let Some((path, host)) = self.paths.locate(*address) else {
+                continue;
+            };
+            let chosen = self.witnesses[first..].iter();
+            if chosen.filter(|it| it.path == Some(path)).count() < PEERS_MAX {
+                let new =
+                    Witness::new(Contact::Peer(*id), Some(Arc::clone(name)), Some(path), host);
+                let is_same = |it: &mut Witness| it.is_same(&new) && it.path == new.path;
+                let same = known.extract_if(.., is_same).next();
+                self.witnesses.push(same.unwrap_or(new));
+            }
+        }
+    }
+
+    /// Starts the tests that no failed check requests.
+    fn retest(&mut self, now: Time) {
+        if self.paths.expire(now) {
+            self.replace_servers(now);
+        }
+        if now >= self.retest_at {
+            self.retest_at = now + RETEST_EVERY;
+            for index in 0..self.witnesses.len() {
+                if self.witnesses[index].is_silent() {
+                    self.start(now, index, false);
+                }
+            }
+            for id in self.paths.ids() {
+                if self.paths[id].is_cut() {
+                    self.paths.request(Some(id), ROUND_EVERY);
+                }
+            }
+        }
+        if now >= self.idle_at {
+            self.idle_at = now + IDLE_EVERY;
+            // A server without a path may have got an address on one.
+            let all = self.witnesses.iter().enumerate();
+            let due = all.filter(|(_, it)| it.is_configured() || it.path.is_none());
+            let (lacking, located) = due.partition::<Vec<_>, _>(|(_, it)| it.path.is_none());
+            let oldest = |all: Vec<(usize, &Witness)>| {
+                let oldest = all.into_iter().min_by_key(|(_, it)| it.contacted);
+                oldest.map(|(index, _)| index)
+            };
+            for index in [oldest(lacking), oldest(located)].into_iter().flatten() {
+                self.start(now, index, true);
+            }
+        }
+    }
+
+    fn round_at(&self, id: PathId) -> Option<Time> {
+        let path = &self.paths[id];
+        let pause = path.requested?;
+        Some(path.last_round.map_or(Time::ZERO, |at| at + pause))
+    }
+
+    /// Tests a path's servers and peers if that is requested. Targets are probed only if those have failed.
+    fn run_round(&mut self, now: Time, id: PathId) {
+        if self.round_at(id).is_some_and(|at| at <= now) {
+            let is_alone = self.on(id).all(Witness::is_target);
+            self.paths[id].begin_round(now, is_alone);
+            for index in 0..self.witnesses.len() {
+                if self.witnesses[index].path == Some(id) {
+                    self.start(now, index, false);
+                }
+            }
+        }
+        if self.is_overridden(id) || self.on(id).any(|it| !it.is_target() && !it.has_failed()) {
+            return;
+        }
+        while self.on(id).filter(|it| it.is_target()).count() < PROBED_MAX
+            && let Some((host, slot)) = self.paths[id].candidates.pop()
+        {
+            if !self.is_probing(slot) {
+                let witness = Witness::new(Contact::Target(slot), None, Some(id), host);
+                self.witnesses.push(witness);
+                self.start(now, self.witnesses.len() - 1, false);
+            }
+        }
+    }
+
+    fn start(&mut self, now: Time, index: usize, is_brief: bool) {
+        let witness = &mut self.witnesses[index];
+        let path = witness.path.map(|id| &self.paths[id]);
+        let is_strict = path.is_some_and(|it| it.level == Level::Lost || it.is_lossy(now));
+        self.outputs.extend(witness.start(now, is_brief, is_strict));
+    }
+
+    fn contacted(
         &mut self,
         now: Time,
-        attempt: &Attempt,
-        responses: &mut Responses,
-    ) -> Proof {
-        if attempt.is_refusal {
-            if attempt.is_up {
-                self.witnesses.suspect_refusals();
+        contact: &Contact,
+        address: Option<IpAddr>,
+        connection: &Connection,
+    ) {
+        let is_awaited = |it: &Witness| it.contact == *contact && it.is_running();
+        let Some(index) = self.witnesses.iter().position(is_awaited) else {
+            return;
+        };
+        if let Some(address) = address {
+            self.witnesses[index].locate(address, self.paths.locate(address));
+        }
+        let (path, is_judge) = (
+            self.witnesses[index].path,
+            self.is_judge(&self.witnesses[index]),
+        );
+        let was_doubted = path.is_some_and(|id| self.is_doubted(id));
+        let has_responded = !matches!(connection, Connection::Failed(_) | Connection::Untestable);
+        if has_responded && is_judge && path.is_some_and(|id| self.paths[id].is_cut()) {
+            self.silence = self.silence.wrapping_add(1);
+        }
+        match self.witnesses[index].record(now, connection) {
+            Step::Again(attempt) => self.outputs.push_back(attempt),
+            Step::Unchanged => {}
+            Step::Finished { has_begun_to_fail } => {
+                if has_begun_to_fail && !self.witnesses[index].is_target() {
+                    // The other hosts show whether this one is at fault, or its path, or the whole uplink.
+                    self.paths.request(None, ROUND_EVERY);
+                }
+                if let Some(id) = path {
+                    self.finish(now, id, index, was_doubted);
+                }
+                self.outputs.push_back(Output::Progress);
             }
-            return self.public().prove_refusal(attempt.started, attempt.since);
         }
-        if attempt.location == Location::Routed && self.route == Route::Untried {
-            self.route = Route::Silent;
-        }
+    }
+
+    fn report(&mut self, now: Time) {
+        let mut paths = self.paths.states();
         if self.is_contradicted() {
-            return Proof::Missing;
+            paths.push((paths::TO_TARGETS.into(), true));
         }
-        let path = &mut self.paths[attempt.location as usize];
-        path.hosts.timed_out(attempt.address);
-        // If the witnesses have never responded (`silence == 0`), a firewall probably blocks them. In that
-        // case, one response from the target shows that the target does not depend on the witnesses' path.
-        let enough = if path.silence == 0 { 1 } else { RESPONSES_MIN };
-        // A target that keeps responding during an uplink outage does not depend on the uplink. Responses
-        // before `lossy_until` are not enough, because a lossy link lets some responses through by chance.
-        let is_independent = responses.silence == path.silence
-            && responses.count >= enough
-            && now >= path.lossy_until;
-        if !is_independent && path.is_lost && path.silence > 0 {
-            (responses.silence, responses.count) = (path.silence, -path.penalty());
+        if paths != self.reported {
+            self.reported.clone_from(&paths);
+            self.outputs.push_back(Output::Paths(paths));
         }
-        // If there are no reliable witnesses, also judge by whether the hosts of other targets respond. For a
-        // public target, nodes are unreliable witnesses, because even other zones may share this node's
-        // uplink.
-        let is_public = attempt.location == Location::Public;
-        let is_weak = path.needed.is_none()
-            || is_public && !path.has_servers
-            || is_independent && path.silent_since.is_some();
-        let hosts = is_weak.then(|| path.hosts.evaluate(now, attempt));
-        match path.prove((attempt.started, attempt.since), is_independent) {
-            _ if hosts == Some(Proof::Missing) => Proof::Missing,
-            Proof::Given if hosts == Some(Proof::Pending) && !path.has_servers => Proof::Pending,
-            proof => proof,
+        let avoided = self.holds.update(now, &self.witnesses, &self.paths);
+        self.outputs.extend(avoided.map(Output::Avoid));
+    }
+
+    /// The witnesses on a path.
+    fn on(&self, id: PathId) -> impl Iterator<Item = &Witness> + Clone {
+        self.witnesses.iter().filter(move |it| it.path == Some(id))
+    }
+
+    /// Why timeouts on a path are inconclusive.
+    pub(crate) fn describe_loss(&self, id: PathId) -> String {
+        let name = &self.paths[id].name;
+        match (self.is_contradicted(), self.is_overridden(id)) {
+            (true, _) => "only other nodes reach the targets".to_owned(),
+            (_, true) => format!("no server of 'node.uplink' responds on the path '{name}'"),
+            (_, false) => format!("no host responds on the path '{name}'"),
         }
     }
 
-    /// Whether the uplink could have delivered a heartbeat that was due at `due`. `previous` is when the last
-    /// heartbeat arrived, if any has since this process started.
-    pub(crate) fn evaluate_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
-        let path = self.public();
-        let is_independent =
-            previous.is_some() && (path.silence == 0 || previous > path.silent_since);
-        path.prove((due, due), is_independent)
-    }
-}
-
-impl Path {
-    const fn penalty(&self) -> i8 {
-        if self.has_servers { RESPONSES_AGAIN } else { 0 }
-    }
-
-    fn prove_refusal(&self, started: Time, since: Time) -> Proof {
-        if !self.shows_resets {
-            Proof::Given
-        } else if self.is_lost || started < self.resets_until {
-            Proof::Missing
-        } else if self.accepted >= Some(since) {
-            Proof::Given
-        } else {
-            Proof::Pending
-        }
-    }
-
-    fn prove(&self, (started, since): (Time, Time), is_independent: bool) -> Proof {
-        if self.needed.is_none() || is_independent && self.silent_since.is_some() {
-            Proof::Given
-        } else if self.is_lost
-            || started < self.silent_until
-            || self.restored.is_some_and(|at| started < at + STEADY)
-        {
-            Proof::Missing
-        } else if self.proven >= Some(since) {
-            Proof::Given
-        } else {
-            Proof::Pending
-        }
+    /// A path's name, whether it is lost, and the last test of each host on it.
+    pub(crate) fn describe(
+        &self,
+        id: PathId,
+    ) -> (
+        Arc<str>,
+        bool,
+        impl Iterator<Item = (&Contact, String, Finding, Time)>,
+    ) {
+        let path = &self.paths[id];
+        let tested = self.on(id).chain(&path.probed);
+        let hosts = tested.filter_map(|it| Some((&it.contact, it.title(), it.finding?, it.tested)));
+        (Arc::clone(&path.name), path.level == Level::Lost, hosts)
     }
 }

@@ -224,7 +224,7 @@ mod tests {
             timeout: Duration::from_secs(1),
             local,
             address: None,
-            is_routed: false,
+            transit: crate::Transit::default(),
             latency: None,
             expiry: None,
             excerpt: None,

@@ -81,6 +81,8 @@ pub(crate) struct Verdicts {
     uplink: Uplink,
     /// Failed checks that would mark their target as down, and wait for an uplink test to pass.
     unproven: BTreeMap<Slot, (Attempt, Probed)>,
+    /// The names of the paths whose loss has been logged.
+    lost_paths: BTreeSet<Arc<str>>,
     /// The running checks of targets that go down at their first failure (`fall: 1`). If a check is still
     /// running at the given time, this node tests its uplink.
     decisive: VecDeque<(Time, Slot, Ticket)>,
@@ -136,6 +138,9 @@ impl Verdicts {
 
     /// Repeats the checks and evaluations that had no result. Call it once a second.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
+        let peers = cx.cluster.peer_addresses();
+        self.uplink
+            .handle(cx.now, crate::uplink::Input::Peers(peers));
         self.update_contact(cx);
         self.overalls.retry();
         self.retry_inconclusive(cx);
@@ -168,6 +173,7 @@ impl Verdicts {
         self.reasons.remove(&slot);
         self.failing_elsewhere.remove(&slot);
         self.confirmation_probes.forget(slot);
+        self.uplink.forget(cx.now, slot);
     }
 
     /// How many times in a row this node was outvoted on a target.

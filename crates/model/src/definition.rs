@@ -44,6 +44,8 @@ pub struct Definition {
     pub confirm: u8,
     /// Whether the target is paused. A paused target is not checked.
     pub paused: bool,
+    /// Whether every failure counts, even if the node's own network may have caused it.
+    pub ignore_uplink: bool,
     /// Up to [`Definition::LABELS_MAX`] labels for filtering. They are sorted by key, and keys are unique.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The group in the web UI and in the summary.
@@ -77,6 +79,7 @@ impl Definition {
             rule: Rule::default(),
             confirm: 2,
             paused: false,
+            ignore_uplink: false,
             labels: Box::default(),
             group: None,
             alerting: None,

@@ -15,6 +15,7 @@ pub mod redact;
 mod scope;
 pub mod section;
 pub mod status;
+mod transit;
 
 pub use calendar::{Calendar, between};
 pub use definition::{
@@ -29,8 +30,9 @@ pub use outcome::{
     Check, CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback,
 };
 pub use private::{Audience, Private};
-pub use scope::{Connection, Scope};
+pub use scope::Scope;
 pub use status::{Event, State, Status, Transition};
+pub use transit::{Connection, Dial, Distance, PROMPT, Proxy, Server, Subnet, Transit, host_id};
 
 /// The newest wire version that this build supports.
 pub const WIRE: u8 = 5;

@@ -541,8 +541,8 @@ pub struct Probed {
     pub local: bool,
     /// The address that was probed, if there was one.
     pub address: Option<IpAddr>,
-    /// Whether `address` is private, but outside this node's subnet, so that it is reached through a router.
-    pub is_routed: bool,
+    /// How the target was reached.
+    pub transit: crate::Transit,
     /// How long the target took to respond, if that is known.
     pub latency: Option<Duration>,
     /// When the certificate or the domain expires, if the probe saw one.

@@ -1,7 +1,6 @@
-//! Types for testing the uplink: the scope of a server's address, and the result of connecting to it.
+//! The classification of an address by its range.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 
 /// Whether an address is on this machine, in a private network or public.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,19 +32,6 @@ impl Scope {
             false => Self::Public,
         }
     }
-}
-
-/// The result of connecting to a server in order to test the uplink.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Connection {
-    /// The server responded promptly: three of up to four connection attempts needed no retransmission.
-    Prompt(Scope),
-    /// The connection attempts were promptly refused, either by the server or by a router on the way.
-    Refused(Scope),
-    /// The server responded, but the path is slow or loses packets.
-    Slow(Scope),
-    /// There was no response. The scope is unknown if the name could not be resolved.
-    Failed(Option<Scope>, Arc<str>),
 }
 
 #[cfg(test)]

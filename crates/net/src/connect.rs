@@ -306,6 +306,7 @@ pub(crate) async fn dial(
 
 /// Records the local address of a new connection.
 pub(crate) fn opened(connector: &Connector<'_>, stream: &TcpStream) {
+    connector.trace.connected();
     // A loopback address is known to be local without a system call.
     if !connector.trace.is_local()
         && let Ok(local) = stream.local_addr()

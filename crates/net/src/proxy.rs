@@ -4,6 +4,7 @@
 //! used because it discards the status line of a rejected CONNECT and accepts only status 200.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use model::{Phase, Reason};
 use percent_encoding::percent_decode_str;
@@ -36,6 +37,8 @@ const HEAD_MAX: usize = 64 << 10;
 pub struct Proxy {
     endpoint: Endpoint,
     protocol: Protocol,
+    name: Arc<str>,
+    url: Arc<str>,
 }
 
 enum Protocol {
@@ -67,7 +70,23 @@ impl Proxy {
         let place = format!("http://{host}:{}", url.port().unwrap_or(usual));
         let endpoint = place.parse().ok().and_then(|place| endpoint_of(&place));
         let endpoint = endpoint.ok_or("the URL has no host")?;
-        Ok(Self { endpoint, protocol })
+        Ok(Self {
+            name: endpoint.to_string().into(),
+            // The proxy resolves the names of targets, whichever SOCKS scheme the URL has.
+            url: url.as_str().replacen("socks5:", "socks5h:", 1).into(),
+            endpoint,
+            protocol,
+        })
+    }
+
+    /// The proxy as the node tests it, and the host behind it.
+    fn transit(&self, connector: &Connector<'_>, target: &Endpoint) -> (Arc<model::Proxy>, u64) {
+        let proxy = model::Proxy {
+            name: Arc::clone(&self.name),
+            url: Arc::clone(&self.url),
+            is_trusted: connector.options.guard.is_none(),
+        };
+        (Arc::new(proxy), model::host_id(&target.to_string()))
     }
 
     /// Opens a connection for requests to `target`.
@@ -77,16 +96,24 @@ impl Proxy {
         target: &Endpoint,
         secure: Option<&TlsTarget>,
     ) -> Result<Socket, ProbeError> {
-        let negotiate = async |socket: &mut Socket| match &self.protocol {
-            Protocol::Http { connect_lines, .. } => {
-                self.tunnel(socket, target, connect_lines).await
+        // The flag is set in advance, because a timeout cancels this function.
+        let set_unreachable = |is| connector.trace.transit.borrow_mut().is_proxy_unreachable = is;
+        connector.trace.transit.borrow_mut().proxy = Some(self.transit(connector, target));
+        set_unreachable(true);
+        let negotiate = async |socket: &mut Socket| {
+            set_unreachable(false);
+            match &self.protocol {
+                Protocol::Http { connect_lines, .. } => {
+                    self.tunnel(socket, target, connect_lines).await
+                }
+                Protocol::Socks(login) => socks::negotiate(socket, target, login.as_ref()).await,
             }
-            Protocol::Socks(login) => socks::negotiate(socket, target, login.as_ref()).await,
         };
         if let Some(secure) = secure {
             return connect_and_upgrade(connector, &self.endpoint, secure, negotiate).await;
         }
         let mut socket = connect_directly(connector, &self.endpoint, None, true).await?;
+        set_unreachable(false);
         if matches!(self.protocol, Protocol::Socks(_)) {
             negotiate(&mut socket).await?;
         }
@@ -113,7 +140,10 @@ impl Proxy {
                 break;
             }
             if count == 0 || response.len() > HEAD_MAX {
-                return Err(refused("the proxy sent no valid response"));
+                return Err(refused(&format!(
+                    "the proxy {} sent no valid response",
+                    self.name
+                )));
             }
         }
         let line = response.split(|&b| b == b'\r').next().unwrap_or_default();
@@ -122,7 +152,8 @@ impl Proxy {
         match status.starts_with('2') {
             true => Ok(()),
             false => Err(refused(&format!(
-                "the proxy cannot connect to {target}: {}",
+                "the proxy {} cannot connect to {target}: {}",
+                self.name,
                 line.chars().take(100).collect::<String>().escape_debug()
             ))),
         }

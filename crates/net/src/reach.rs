@@ -36,7 +36,7 @@ pub(crate) async fn reach(
     let (names, family) = (connector.names(), connector.options.family);
     let found = names.resolve(name, family, connector.until).await?;
     if let Some(note) = &found.note {
-        connector.trace.note(note);
+        connector.trace.use_stale_address(note);
     }
     let mut waiting: VecDeque<SocketAddr> = at(&found.list, port).collect();
     for address in &waiting {
@@ -99,6 +99,9 @@ pub async fn each_address(
     connector.enter(Phase::Resolve);
     let (names, family) = (connector.names(), connector.options.family);
     let found = names.resolve(name, family, connector.until).await?;
+    if let Some(note) = &found.note {
+        connector.trace.use_stale_address(note);
+    }
     let mut waiting: VecDeque<SocketAddr> = at(&found.list, port).collect();
     for address in &waiting {
         allowed(connector, *address)?;

@@ -1,40 +1,26 @@
-//! Finds out whether a private address is outside this machine's subnets, perhaps behind a VPN.
+//! Finds the addresses of this machine, and the subnets that it reaches without a gateway.
 
-use std::collections::HashMap;
-use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, Instant};
+use model::{Distance, Subnet};
 
-use ipnet::IpNet;
-use model::Scope;
-
-use crate::connect::source_towards;
-
-/// How long results are kept. A machine can move to another network.
-const KEPT: Duration = Duration::from_mins(10);
-const SUBNETS_MAX: usize = 65_536;
-
-/// A cache of the routing table's answers.
-#[derive(Debug, Default)]
-pub struct Subnets {
-    is_routed: HashMap<IpNet, bool>,
-    since: Option<Instant>,
-}
-
-impl Subnets {
-    /// Whether `address` is private, and the source address for it is not in the same /24 or /64.
-    pub fn is_routed(&mut self, address: IpAddr) -> bool {
-        if Scope::of(address) != Scope::Private {
-            return false;
-        }
-        if self.since.is_none_or(|it| it.elapsed() > KEPT) || self.is_routed.len() >= SUBNETS_MAX {
-            (self.is_routed, self.since) = (HashMap::new(), Some(Instant::now()));
-        }
-        let address = address.to_canonical();
-        let length = if address.is_ipv4() { 24 } else { 64 };
-        let subnet = IpNet::new_assert(address, length).trunc();
-        *self.is_routed.entry(subnet).or_insert_with(|| {
-            let source = source_towards(SocketAddr::new(address, 9));
-            source.is_none_or(|source| !subnet.contains(&source))
-        })
+/// The machine's own addresses, followed by its subnets; empty if the interfaces cannot be read.
+#[must_use]
+pub fn of_this_machine() -> Vec<Subnet> {
+    let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
+    let (mut own, mut links) = (Vec::new(), Vec::new());
+    for interface in interfaces.iter().filter(|it| !it.is_loopback()) {
+        let (full, length) = match &interface.addr {
+            if_addrs::IfAddr::V4(it) => (32, it.prefixlen),
+            if_addrs::IfAddr::V6(it) => (128, it.prefixlen),
+        };
+        let subnet = |length, distance| Subnet {
+            address: interface.ip(),
+            length,
+            distance,
+        };
+        own.push(subnet(full, Distance::Local));
+        // The subnet of a tunnel, such as WireGuard's, is at the far end of the uplink.
+        links.extend((!interface.is_p2p()).then(|| subnet(length, Distance::Link)));
     }
+    own.append(&mut links);
+    own
 }

@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base::Wall;
-use model::{CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback};
+use model::{
+    CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback, Transit,
+};
 use rustix::io::Errno;
 
 use crate::connect::source_towards;
@@ -167,6 +169,7 @@ pub struct Trace {
     pub(crate) needs_openssl: Cell<bool>,
     /// Whether the peer is this machine.
     own: Cell<bool>,
+    pub(crate) transit: RefCell<Transit>,
     /// Remarks for any outcome, such as addresses that failed.
     notes: RefCell<String>,
     /// Unexpected data that was received, which explains a timeout.
@@ -198,6 +201,7 @@ impl Trace {
             fallback: Cell::new(None),
             needs_openssl: Cell::new(false),
             own: Cell::new(false),
+            transit: RefCell::default(),
             notes: RefCell::default(),
             unexpected: RefCell::default(),
             is_untimed: Cell::new(false),
@@ -333,6 +337,22 @@ impl Trace {
         self.own.set(peer == Some(local.to_canonical()));
     }
 
+    /// Records the end of a TCP handshake, which began with the current phase.
+    pub(crate) fn connected(&self) {
+        self.transit.borrow_mut().handshake = Some(self.since.get().elapsed());
+    }
+
+    /// Records that the name servers have failed, so that the last known addresses are used.
+    pub(crate) fn use_stale_address(&self, note: &str) {
+        self.transit.borrow_mut().is_address_stale = true;
+        self.note(note);
+    }
+
+    /// How the target was reached.
+    pub fn transit(&self) -> Transit {
+        self.transit.borrow().clone()
+    }
+
     /// Records that the result comes from this machine's cache, so that it depends on no uplink and
     /// proves none.
     pub fn record_cached(&self) {
@@ -444,6 +464,17 @@ impl Trace {
         let (result, detail) = match found {
             Ok(()) => (CheckResult::Passed, None),
             Err(error) => (error.result, error.detail),
+        };
+        let detail = match &*self.transit.borrow() {
+            Transit {
+                proxy: Some((proxy, _)),
+                is_proxy_unreachable: true,
+                ..
+            } => {
+                let why = detail.map(|it| format!(": {it}")).unwrap_or_default();
+                Some(format!("cannot connect to the proxy {}{why}", proxy.name).into())
+            }
+            _ => detail,
         };
         let notes = self.notes.borrow();
         let detail = match detail {

@@ -107,9 +107,9 @@ impl Endpoint {
         Some((endpoint, rest))
     }
 
-    /// The `HOST:PORT` that requests connect to.
-    pub(crate) fn server(&self) -> Option<String> {
-        self.route.server_for(&self.url)
+    /// The server that receives the requests.
+    pub(crate) fn server(&self) -> Option<model::Server> {
+        self.route.destination(&self.url)
     }
 
     /// The host of the URL, and that of a configured proxy.

@@ -66,7 +66,7 @@ pub(crate) struct Parser<'a, 'e> {
 impl Parser<'_, '_> {
     /// Notes that the sink is reached through `endpoint`.
     pub(crate) fn connects_to(&mut self, endpoint: &Endpoint) {
-        self.sink.servers.extend(endpoint.server().map(Arc::from));
+        self.sink.servers.extend(endpoint.server());
         self.hosts.extend(endpoint.hosts());
         if endpoint.url.scheme() == "http" && self.route.as_ref().is_some_and(|it| it.tls.is_some())
         {

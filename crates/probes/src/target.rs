@@ -44,6 +44,7 @@ pub fn target_to_json(definition: &Definition) -> Value {
         put(&mut out, "from", locations::export(from));
     }
     put_if(&mut out, "paused", definition.paused, false);
+    put_if(&mut out, "ignore_uplink", definition.ignore_uplink, false);
     if !definition.labels.is_empty() {
         let label = |(key, value): &(Arc<str>, Arc<str>)| pair(key, &escape(value));
         let labels: Object = definition.labels.iter().map(label).collect();
@@ -211,6 +212,15 @@ fn definition_from(
         decoder.error(at, DefinitionError::PushFrom.to_string());
     }
     let paused = paused(decoder, &mut fields);
+    let ignore_uplink = fields.read_at(decoder, "ignore_uplink", Decoder::boolean);
+    if let Some((true, at)) = ignore_uplink
+        && is_push
+    {
+        decoder.error(
+            at,
+            "'ignore_uplink' does not apply to a 'push' target; remove it",
+        );
+    }
     let labels = fields.take("labels").and_then(|n| labels(decoder, n));
     let group = fields.read(decoder, "group", |r, k, n| {
         let group = r.expanded(k, n)?;
@@ -243,6 +253,7 @@ fn definition_from(
         rule,
         confirm,
         paused: paused.unwrap_or(false),
+        ignore_uplink: ignore_uplink.is_some_and(|it| it.0),
         labels: labels.unwrap_or_default(),
         group,
         alerting,

@@ -71,6 +71,8 @@ pub struct Finished {
     pub timeout: Duration,
     /// Whether the probed address belongs to this machine.
     pub local: bool,
+    /// How the target was reached.
+    pub transit: model::Transit,
 }
 
 enum Order {
@@ -371,6 +373,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Pending<'_, S> {
             late: self.late().saturating_sub(self.trace.untimed_total()),
             timeout: self.job.timeout,
             local: self.trace.is_local(),
+            transit: self.trace.transit(),
         });
     }
 }

@@ -15,6 +15,7 @@ mod journal;
 mod machine;
 mod network;
 mod operator;
+mod paths;
 mod process;
 mod services;
 mod transport;

@@ -88,6 +88,35 @@ impl Path {
     pub const CLEAR: Self = Self::Open(0, 0);
 }
 
+/// A kind of path. Everything in a node's own site is on its link. The default site stands for the internet,
+/// so its hosts are public even to each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Route {
+    /// The node's own subnet.
+    Link,
+    /// Private addresses behind the uplink.
+    Vpn,
+    /// Public IPv4 addresses.
+    Ipv4,
+    /// Public IPv6 addresses.
+    Ipv6,
+    /// The proxy of the node's site.
+    Proxy,
+}
+
+impl Route {
+    /// The fault of a site that cuts only this kind of path.
+    #[must_use]
+    pub const fn fault(self) -> Option<Action> {
+        match self {
+            Self::Link | Self::Ipv4 => None,
+            Self::Vpn => Some(Action::NoVpn),
+            Self::Ipv6 => Some(Action::NoIpv6),
+            Self::Proxy => Some(Action::NoProxy),
+        }
+    }
+}
+
 fn numbered(name: &str, count: u32) -> Vec<String> {
     match count {
         0 => vec![name.to_owned()],
@@ -365,9 +394,48 @@ impl Environment {
     /// The network path from a node to a target.
     #[must_use]
     pub fn path_to_target(&self, node: usize, target: usize, at: Time) -> Path {
+        let (from, to) = (self.nodes[node].1, self.targets[target].site);
+        let fault = self.route_to_target(node, target).fault();
         match self.original(target).local {
             true => Path::CLEAR,
-            false => self.path(self.nodes[node].1, self.targets[target].site, at),
+            false if fault.is_some_and(|it| self.is(it, from, at)) => Path::SourceOffline,
+            false => self.path(from, to, at),
+        }
+    }
+
+    /// The kind of path on which a node reaches hosts of this site that have no special address.
+    #[must_use]
+    pub fn route_to_site(&self, node: usize, site: usize) -> Route {
+        match site != 0 && site == self.nodes[node].1 {
+            true => Route::Link,
+            false => Route::Ipv4,
+        }
+    }
+
+    /// The kind of path on which a node reaches a target.
+    #[must_use]
+    pub fn route_to_target(&self, node: usize, target: usize) -> Route {
+        let it = self.original(target);
+        match self.route_to_site(node, self.targets[target].site) {
+            Route::Link => Route::Link,
+            _ if it.proxy => Route::Proxy,
+            _ if it.vpn => Route::Vpn,
+            _ if it.ipv6 => Route::Ipv6,
+            route => route,
+        }
+    }
+
+    /// The kind of path on which a node reaches a sink, or would if the sink were not private.
+    #[must_use]
+    pub fn route_to_sink(&self, node: usize, sink: usize) -> Route {
+        let site = self.sink_sites[sink];
+        match (
+            self.scenario.sinks[sink].private,
+            site == self.nodes[node].1,
+        ) {
+            (true, true) => Route::Link,
+            (true, false) => Route::Vpn,
+            (false, _) => self.route_to_site(node, site),
         }
     }
 

@@ -149,6 +149,8 @@ pub struct Node {
     pub site: String,
     /// The node's `node.zone` setting.
     pub zone: String,
+    /// Whether `node.uplink` names a public server with both address families that never fails.
+    pub uplink: bool,
     /// The targets that the node's config file defines at the start of the run.
     pub file: Names,
     /// The node's `cluster.join` setting: the nodes that it contacts to join the cluster.
@@ -184,6 +186,7 @@ impl Default for Node {
             count: 0,
             site: String::new(),
             zone: String::new(),
+            uplink: false,
             file: "*".into(),
             join: "*".into(),
             disk: Duration::from_millis(4),
@@ -216,6 +219,12 @@ pub struct Target {
     pub by_name: bool,
     /// If true, the target has a private address, which other sites reach through their uplinks.
     pub vpn: bool,
+    /// If true, the target has only an IPv6 address.
+    pub ipv6: bool,
+    /// If true, nodes of other sites reach the target through their own site's proxy.
+    pub proxy: bool,
+    /// The target's `ignore_uplink` setting.
+    pub ignore_uplink: bool,
     /// Whether an external program checks the target. If so, the node sees only an exit status for each
     /// failure, and does not learn the target's address.
     pub plugin: bool,
@@ -285,6 +294,9 @@ impl Default for Target {
             local: false,
             by_name: false,
             vpn: false,
+            ipv6: false,
+            proxy: false,
+            ignore_uplink: false,
             plugin: false,
             domain: false,
             path: 0,

@@ -82,15 +82,17 @@ impl Driver {
         let _ = reply.send(Some(Answer::Refused(error.into())));
     }
 
-    pub(super) fn test_connection(&self, server: Arc<str>) {
-        let (name, queue) = (Arc::clone(&server), self.queue.clone());
-        let done = move |result| drop(queue.send(Message::Connected(name, result)));
-        let alerting = self.dispatcher.alerting();
+    pub(super) fn test_connection(&self, dial: health::Dial) {
+        let (tested, queue) = (Box::new(dial.clone()), self.queue.clone());
+        let done = move |result| drop(queue.send(Message::Connected(tested, result)));
+        let (alerting, server) = (self.dispatcher.alerting(), &dial.server);
         let mut from_files = alerting.sinks.iter().filter(|way| !way.is_restricted);
-        let is_trusted = from_files.any(|way| way.sink.servers.contains(&server))
-            || self.handle.settings.load().uplink.contains(&server);
-        let guard = (!is_trusted).then(|| self.handle.sink_guard());
-        self.dispatcher.test_connection(server, guard, done);
+        let is_from_file = from_files.any(|way| way.sink.servers.contains(server));
+        let is_configured = self.handle.settings.load().uplink.contains(&server.address);
+        let is_proxy_trusted = server.proxy.as_ref().is_none_or(|it| it.is_trusted);
+        let guards = [is_configured, is_proxy_trusted]
+            .map(|is_trusted| (!is_from_file && !is_trusted).then(|| self.handle.sink_guard()));
+        self.dispatcher.test_connection(dial, guards, done);
     }
 
     pub(super) fn alert(&self, alert: Box<Alert>) {

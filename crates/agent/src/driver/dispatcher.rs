@@ -90,16 +90,16 @@ impl Dispatcher {
         self.is_stopping.send_replace(true);
     }
 
-    /// Tests whether a server responds. `done` may block.
+    /// Tests whether a server responds. The guards restrict the server and its proxy. `done` may block.
     pub(crate) fn test_connection(
         &self,
-        server: Arc<str>,
-        guard: Option<Guard>,
-        done: impl FnOnce(Connection) + Send + 'static,
+        dial: health::Dial,
+        [guard, of_proxy]: [Option<Guard>; 2],
+        done: impl FnOnce((Option<std::net::IpAddr>, Connection)) + Send + 'static,
     ) {
         let client = self.client.for_delivery().restricted(guard);
         self.runtime.spawn(async move {
-            let result = client.test(&server).await;
+            let result = client.test(&dial, of_proxy).await;
             tokio::task::spawn_blocking(move || done(result));
         });
     }

@@ -1,5 +1,6 @@
 //! Executes the node's outputs.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot};
@@ -38,7 +39,8 @@ impl Driver {
             }
             Output::Log(log_event) => notices::log(&log_event),
             Output::Alert(message) => self.alert(message),
-            Output::Connect(server) => self.test_connection(server),
+            Output::Connect(dial) => self.test_connection(*dial),
+            Output::Paths(paths) => self.handle.paths.store(Arc::new(paths)),
             Output::Heartbeat(check, outcome) => {
                 self.complete_locally(check, *outcome, Duration::ZERO)
             }

@@ -146,6 +146,7 @@ impl Driver {
             late: Duration::ZERO,
             timeout,
             local: true,
+            transit: health::Transit::default(),
         });
     }
 

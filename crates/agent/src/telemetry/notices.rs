@@ -156,13 +156,24 @@ pub(crate) fn log(log_event: &LogEvent) {
             silent,
             unmet,
         } => lacking(*members, silent, *unmet),
-        LogEvent::Uplink { is_lost: true } => tracing::warn!(
+        LogEvent::Uplink {
+            path,
+            is_lost: true,
+        } => tracing::warn!(
             event = "node_isolated",
-            "timeouts are inconclusive: no sink, peer or 'node.uplink' server responds, \
+            path = &**path,
+            "timeouts on this path are inconclusive: several hosts are silent and none responds, \
              or only other nodes reach the targets"
         ),
-        LogEvent::Uplink { is_lost: false } => {
-            tracing::info!(event = "node_isolation_ended", "the uplink works again");
+        LogEvent::Uplink {
+            path,
+            is_lost: false,
+        } => {
+            tracing::info!(
+                event = "node_isolation_ended",
+                path = &**path,
+                "the path works again"
+            );
         }
         LogEvent::Collapsed { target } => {
             tracing::info!(

@@ -386,6 +386,7 @@ impl Driver {
             results: handle.statistics.results(slot),
             unable: Vec::new(),
             heartbeat_age: None,
+            path: None,
         }))
     }
 }

@@ -31,6 +31,7 @@ mod notices;
 mod outages;
 mod overload;
 mod overview;
+mod paths;
 mod pauses;
 mod private;
 mod proxy;

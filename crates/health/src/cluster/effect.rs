@@ -27,6 +27,8 @@ pub(crate) enum Effect {
     Usable(NodeId),
     /// A peer has sent its streak for a target.
     Streak(Streak),
+    /// This member has responded to a ping.
+    Pong(NodeId),
     /// A peer requested the statistics of a target that this node is thought to own.
     StatsRequest(NodeId, StatsRequest),
     /// An owner responded to a request for its statistics.
@@ -177,9 +179,11 @@ pub enum LogEvent {
         /// The number of join addresses that count as members but have never responded.
         unmet: usize,
     },
-    /// This node's uplink was lost or restored.
+    /// One of this node's network paths was lost or restored.
     Uplink {
-        /// Whether the uplink was lost rather than restored.
+        /// The name of the path.
+        path: Arc<str>,
+        /// Whether the path was lost rather than restored.
         is_lost: bool,
     },
     /// Several nodes wrote a target's status concurrently, and the writes were replaced with the winning one.

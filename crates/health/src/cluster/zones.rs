@@ -1,20 +1,16 @@
 //! The members of each zone, and the quorum of a target that is restricted to zones.
 
 use std::borrow::Cow;
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{NodeId, Time};
+use base::NodeId;
 use membership::{Member, State};
 
-use super::{Cluster, Quorum, Section};
+use super::{Cluster, Quorum};
 use crate::defect::Defect;
 use crate::definition::{Locations, Zones};
-use crate::uplink::Witness;
-
-/// How many members one uplink test pings, in addition to those needed for a quorum.
-const PINGED_MAX: usize = 3;
 
 /// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A zone whose
 /// members have all left stays in the table, empty, until they are forgotten.
@@ -69,33 +65,17 @@ impl Cluster {
         members.filter(|member| member.is_eligible(zones)).count()
     }
 
-    /// The members, including dead ones, whose responses count for this kind of [`Witness`].
-    pub(crate) fn witnesses(&self, kind: &Witness) -> impl Iterator<Item = NodeId> {
-        let (mine, is_any) = (&self.membership.me().meta.zone, *kind != Witness::OtherZone);
-        let others = self
-            .zones
-            .iter()
-            .filter(move |(zone, _)| !is_any && *zone != mine);
-        let others = others.flat_map(|(_, members)| members).copied();
-        others.chain(self.quorum.known().filter(move |_| is_any))
-    }
-
-    /// Whether enough peers have sent a packet since `since` to prove the uplink for this `kind` of witness.
-    pub(crate) fn has_packet_from(&self, kind: &Witness, since: Time) -> bool {
-        if *kind == Witness::Quorum {
-            return self.quorum.is_met(since, 0);
-        }
-        let mut members = self.witnesses(kind);
-        members.any(|id| self.peers.last_packet_from(id) >= Some(since))
-    }
-
-    /// Tests the uplink by pinging peers that count as this `kind` of witness, most recently heard first.
-    pub(crate) fn call(&mut self, kind: &Witness) {
-        let mut members: Vec<NodeId> = self.witnesses(kind).collect();
-        members.sort_by_key(|id| Reverse(self.peers.last_packet_from(*id)));
-        let more = usize::from(*kind == Witness::Quorum) * self.quorum.others() / 2;
-        for id in members.into_iter().take(PINGED_MAX + more) {
-            self.send_section(id, &Section::Ping);
-        }
+    /// The other members with their addresses, live ones first.
+    pub(crate) fn peer_addresses(&self) -> Vec<(NodeId, Arc<str>, IpAddr)> {
+        let members = self
+            .quorum
+            .known()
+            .filter_map(|id| self.membership.member(id));
+        let mut members = Vec::from_iter(members);
+        members.sort_by_key(|it| it.state != State::Alive);
+        let seen = members.into_iter().map(|it| (it.id, &it.name, it.address));
+        let unseen = (self.peers.remembered()).map(|(id, it)| (*id, &it.name, it.address));
+        let all = seen.chain(unseen);
+        Vec::from_iter(all.map(|(id, name, address)| (id, Arc::clone(name), address.ip())))
     }
 }

@@ -13,7 +13,7 @@ use crate::alerts::{self, Absences, Key, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
-use crate::gaps::{Cause, SERVERS_RESPONDED, unseen_member, zone_loss};
+use crate::gaps::{Cause, unseen_member, zone_loss};
 use crate::outcome::{InconclusiveReason, Reason};
 use crate::pause::Pauses;
 use crate::row::OpenRow;
@@ -40,8 +40,6 @@ impl Incidents {
         // majority. In a majority, the other live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
-        let servers = verdicts.uplink().responded_servers();
-        let servers = servers.map(|hash| (SERVERS_RESPONDED.into(), Wall(hash.cast_signed())));
         // Store the time at which each absent zone was lost, so that its nodes can read it when they return.
         let zones =
             (self.absences.starts()).filter(|(id, _)| alerts::node_as_zone(&id[1..]).is_some());
@@ -52,7 +50,7 @@ impl Incidents {
         let zones = (self.zone_losses.iter()).map(|(key, (since, _))| (Arc::clone(key), *since));
         let unseen = (cx.cluster.unseen_members()).filter(|(_, name)| self.is_node_out(name));
         let unseen = unseen.map(|(id, name)| (unseen_member(name), Wall(id.0.cast_signed())));
-        let facts = absences.chain(servers).chain(zones).chain(unseen).collect();
+        let facts = absences.chain(zones).chain(unseen).collect();
         if let Some(value) = self.gaps.take_change(cx.now, facts) {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
@@ -318,7 +316,7 @@ impl Incidents {
         }
         // The target has an open incident but is not down. A gap does not change the status, so no state
         // change will end the incident. Wait for a check result instead.
-        let is_lossy = verdicts.uplink().is_lossy() && self.core.lacks_uplink(row.name());
+        let is_lossy = verdicts.uplink().loses_packets(now) && self.core.lacks_uplink(row.name());
         let steady_at = steady_at.unwrap_or(now + STEADY + row.definition.interval * 2);
         if is_confirmed && (!is_lossy || steady_at <= now) || began < floor {
             return Some(subject);

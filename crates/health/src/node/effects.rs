@@ -105,7 +105,6 @@ impl Node {
                 }
                 self.outputs.push_back(output);
             }
-            Effect::ServersResponded(servers) => self.uplink(uplink::Input::Inherited(servers)),
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
             Effect::Notified(subject) => self.push_targets.notified(&subject),
             Effect::Warnings(target) => {
@@ -198,7 +197,7 @@ impl Node {
                 }
                 Effect::CheckNow(_) => {}
                 Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
-                Effect::TestUplink => self.uplink(uplink::Input::Suspicion),
+                Effect::TestUplink(input) => self.uplink(input),
                 Effect::Unknown(slot, detail) => {
                     self.declare(slot, State::Unknown, Reason::None, detail)
                 }

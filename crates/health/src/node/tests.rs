@@ -152,7 +152,9 @@ impl Harness {
                 let seqs = events.iter().map(|event| event.transition.seq);
                 self.restored = (version.origin, seqs.collect());
             }
-            Output::Connect(server) => panic!("no sink here has a server: {server}"),
+            Output::Connect(server) => panic!("no sink here has a server: {server:?}"),
+            Output::Paths(_) => {}
+            Output::Log(event) if matches!(*event, crate::LogEvent::Uplink { .. }) => {}
             Output::Alert(message) => self.alerts.push(*message),
             Output::Send(..) | Output::Log(_) | Output::Refused { .. } | Output::Left => {
                 panic!("a standalone node has no peers: {output:?}")
@@ -232,7 +234,7 @@ pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> 
         timeout: SECOND,
         local: false,
         address: Some(crate::testing::host(slot, [198, 18])),
-        is_routed: false,
+        transit: crate::Transit::default(),
         latency: None,
         expiry: None,
         excerpt: None,

@@ -201,6 +201,13 @@ impl Node {
                 self.verdicts(|it, cx| it.vote_requested(cx, from, request))
             }
             Effect::Usable(member) => self.scheduler.repeat_streaks(member),
+            Effect::Pong(from) => {
+                let (peer, result) = (
+                    crate::uplink::Contact::Peer(from),
+                    model::Connection::Prompt,
+                );
+                self.uplink(crate::uplink::Input::Contacted(peer, None, result));
+            }
             Effect::Streak(streak) => {
                 self.verdicts.streak_received(cx, &streak);
                 self.scheduler.receive_streak(cx, streak);

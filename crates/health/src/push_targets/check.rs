@@ -12,7 +12,7 @@ use crate::definition::Push;
 use crate::heartbeat::{FIRST_HEARTBEAT, Record};
 use crate::outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use crate::status::{State, Status};
-use crate::uplink::Proof;
+use crate::uplink::{self, Proof};
 use crate::verdicts::Verdicts;
 
 /// The longest time between two tests of the uplink while a heartbeat is due.
@@ -216,7 +216,9 @@ impl PushTargets {
         }
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
         let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
-        let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
+        let proof = verdicts
+            .uplink()
+            .evaluate_heartbeat(cx.now, since, previous);
         // Rate-limit the uplink tests, because a heartbeat can stay due for a long time: throughout the grace
         // period, or until the job's first run.
         let is_overdue = !job.overdue(push, now).is_zero();
@@ -228,7 +230,11 @@ impl PushTargets {
         }
         if is_test_due {
             self.tested_at = cx.now;
-            self.effects.push_back(Effect::TestUplink);
+            self.effects
+                .push_back(Effect::TestUplink(match is_overdue || has_become_late {
+                    true => uplink::Input::Suspicion(None),
+                    false => uplink::Input::Glance,
+                }));
         }
         proof
     }

@@ -1,33 +1,80 @@
 //! Uses the [`Uplink`](crate::uplink::Uplink) to tell a target's failure from a loss of this node's network.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use base::{Duration, Slot, Time};
+use model::{Connection, PROMPT};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
-use crate::cluster::LogEvent;
+use crate::cluster::{LogEvent, Section};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
+use crate::owner_stats::{Consulted, PathReport};
 use crate::status::State;
-use crate::uplink::{self, Attempt, Connection, Host, Location, Proof, Responses, Scope, Witness};
+use crate::uplink::{self, Attempt, Contact, Host, PathId, Proof, Symptom};
 use crate::verdict;
 
-/// A failed check waits at most this long for an uplink test, after which the target is checked again. Only a
-/// stalled process reaches this limit.
+/// A failed check waits at most this long for an uplink test, after which the target is checked again.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 /// For a target that goes down at its first failure, the uplink is tested once a check has run this long.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
 /// A node gets an input every second, so a longer pause than this suggests that the machine was asleep.
 const SLEEP_MIN: Duration = Duration::from_secs(5);
-const NO_ROUTE: &str = "the node has no route to private addresses outside its subnet";
+/// A check that a returning path has outdated is repeated at once if the next one is further away than this.
+const REPEAT_ABOVE: Duration = Duration::from_secs(10);
+const NO_ROUTE: &str = "only other nodes have a route to this network";
+const STALE: &str = "the last known address responds, but the name does not resolve";
 
 fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
     now.since(attempt.started) >= probed.timeout + UNPROVEN_MAX
 }
 
-fn host_of(probed: &Probed) -> Option<Host> {
-    probed.address.map(|address| (address, probed.slot))
+/// How a node's own network could have caused a failure; `None` if the result is the target's response.
+fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option<Symptom> {
+    let CheckResult::Failed(reason) = result else {
+        return None;
+    };
+    let transit = &probed.transit;
+    let is_proxied = transit.proxy.is_some();
+    let has_connected = !is_proxied && transit.handshake.is_some_and(|it| it <= PROMPT);
+    Some(match reason {
+        _ if path.is_none() && (probed.local || probed.address.is_some()) => return None,
+        _ if lacks_proxy(probed) => Symptom::Silence,
+        // The resolver reports this only after its name servers have answered for another name.
+        Reason::NameServer => Symptom::Stall,
+        _ if path.is_none() => Symptom::Unknown,
+        Reason::Timeout(_) if has_connected => Symptom::Stall,
+        _ if reason.is_timeout() => Symptom::Silence,
+        Reason::Status(500 | 502..=504) if is_proxied => Symptom::Unknown,
+        Reason::Refused if path.is_some_and(PathId::is_outward) => Symptom::Refusal,
+        _ => return None,
+    })
+}
+
+/// Whether the check did not get past its proxy, which says nothing about the target.
+fn lacks_proxy(probed: &Probed) -> bool {
+    match probed.result {
+        CheckResult::Failed(Reason::Status(407)) => probed.transit.proxy.is_some(),
+        CheckResult::Failed(reason) => {
+            probed.transit.is_proxy_unreachable && reason != Reason::Denied
+        }
+        CheckResult::Passed | CheckResult::Inconclusive(_) => false,
+    }
+}
+
+const fn request(path: Option<PathId>, is_urgent: bool) -> uplink::Input {
+    match is_urgent {
+        true => uplink::Input::Urgent(path),
+        false => uplink::Input::Suspicion(path),
+    }
+}
+
+fn is_prompt(probed: &Probed) -> bool {
+    probed.transit.handshake.is_none_or(|it| it <= PROMPT)
 }
 
 impl Verdicts {
@@ -38,6 +85,7 @@ impl Verdicts {
         let active = &cx.active[check.slot.index()];
         if active.rule.fall == 1
             && active.counters.state != State::Down
+            && !active.was_slow
             && cx.row(check.slot).pace().1 >= SLOW_CHECK * 2
         {
             let due = cx.now + SLOW_CHECK;
@@ -49,7 +97,7 @@ impl Verdicts {
     /// network may not be back yet.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
-            self.uplink.handle(now, uplink::Input::Suspicion);
+            self.uplink.handle(now, uplink::Input::Suspicion(None));
         }
     }
 
@@ -60,77 +108,125 @@ impl Verdicts {
                 if due > cx.now {
                     return;
                 }
-                self.uplink.handle(cx.now, uplink::Input::Suspicion);
+                (self.uplink).handle(cx.now, uplink::Input::Suspicion(active.path));
             }
             self.decisive.pop_front();
         }
     }
 
-    /// Counts the result of a regular check, or holds it until the uplink has been tested.
+    /// Counts the result of a regular check, or holds it until its path has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
-        let (slot, mut judged) = (probed.slot, verdict::evaluate(&probed));
-        if matches!(judged, CheckResult::Failed(reason) if reason.is_timeout())
-            && self.uplink.lacks_route(self.location(cx, &probed))
-        {
-            (judged, probed.detail) = (
-                CheckResult::Inconclusive(InconclusiveReason::Unable),
-                Some(NO_ROUTE.into()),
-            );
+        let (slot, mut result) = (probed.slot, verdict::evaluate(&probed));
+        let active = &mut cx.active[slot.index()];
+        let path = self.uplink.path_of(cx.now, &probed, active.interval);
+        active.path = path.map(|it| it.0);
+        let mut proof = match symptom(&probed, result, active.path) {
+            Some(symptom) => self.prove(cx, &probed, path, symptom),
+            None => self.note_response(cx, &probed, path, result),
+        };
+        let excuse = self.excuse(cx, &probed, result);
+        let is_unresolved = result == CheckResult::Inconclusive(InconclusiveReason::NameServer);
+        let is_doubted = proof != Proof::Given || excuse.is_some() || is_unresolved;
+        if is_doubted && result != CheckResult::Passed && cx.row(slot).definition().ignore_uplink {
+            proof = Proof::Given;
+            if is_unresolved {
+                result = CheckResult::Failed(Reason::NameServer);
+            }
+        } else if let Some((reason, why)) = excuse {
+            (proof, result) = (Proof::Given, CheckResult::Inconclusive(reason));
+            probed.detail = Some(why);
         }
-        let proof = self.prove(cx, &probed, judged);
-        if judged == CheckResult::Passed
-            && let Some(why) = self.outage_elsewhere(cx, slot)
-        {
-            (judged, probed.detail) = (
-                CheckResult::Inconclusive(InconclusiveReason::Unable),
-                Some(why),
-            );
-        }
-        let (result, detail) = match proof {
-            Proof::Given | Proof::Pending => (judged, probed.detail),
-            Proof::Missing => (
-                CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
-                None,
-            ),
+        let judged = match proof {
+            Proof::Given | Proof::Pending => result,
+            _ => CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
         };
         self.effects
-            .push_back(Effect::Output(Output::Judged(slot, result)));
+            .push_back(Effect::Output(Output::Judged(slot, judged)));
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
-            self.apply_result(cx, slot, result, detail);
+            self.apply_proof(cx, slot, proof, (result, probed.detail));
         }
     }
 
-    /// Decides whether a result can be trusted, or may have been caused by this node's uplink.
-    fn prove(&mut self, cx: &mut Context<'_>, probed: &Probed, result: CheckResult) -> Proof {
-        let location = self.location(cx, probed);
-        let active = &mut cx.active[probed.slot.index()];
-        active.is_routed = location == Location::Routed;
-        let is_refusal = result == CheckResult::Failed(Reason::Refused);
-        let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
-        match result {
-            _ if probed.local => return Proof::Given,
-            CheckResult::Inconclusive(_) => return Proof::Given,
-            _ if is_timeout || is_refusal && self.uplink.needs_test_for_refusal(location) => {}
-            // Plugins and DNS failures report no address. The uplink may be the cause, so go on to test it.
-            CheckResult::Failed(_) if probed.address.is_none() && self.uplink.has_servers() => {}
-            CheckResult::Failed(Reason::Exit(_)) if self.uplink.has_nodes() => {}
-            _ if probed.address.is_none() => {
-                self.uplink.count_response(location, &mut active.responses);
-                return Proof::Given;
+    fn apply_proof(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        proof: Proof,
+        (result, detail): (CheckResult, Option<Arc<str>>),
+    ) {
+        let silence = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
+        match proof {
+            Proof::Given => self.apply_result(cx, slot, result, detail),
+            Proof::Missing => self.apply_result(cx, slot, silence, None),
+            _ if cx.active[slot.index()].interval > REPEAT_ABOVE => {
+                self.effects.push_back(Effect::CheckSoon(slot));
             }
-            CheckResult::Passed | CheckResult::Failed(_) => {
-                if !is_refusal && location == Location::Public {
-                    self.uplink.passed_router(cx.now, active.last_start);
-                }
-                let (host, responses) = (host_of(probed), &mut active.responses);
-                self.uplink.responded(cx.now, location, host, responses);
-                return Proof::Given;
+            Proof::Outdated | Proof::Pending => {}
+        }
+    }
+
+    /// Why a result says nothing about its target, whatever the other hosts on its path do.
+    fn excuse(
+        &self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        result: CheckResult,
+    ) -> Option<(InconclusiveReason, Arc<str>)> {
+        let lacks_route = |id| self.uplink.lacks_route(id);
+        let why = match result {
+            CheckResult::Passed
+                if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() =>
+            {
+                return Some((InconclusiveReason::NameServer, STALE.into()));
+            }
+            CheckResult::Passed => self.outage_elsewhere(cx, probed.slot)?,
+            CheckResult::Failed(Reason::Status(_)) if lacks_proxy(probed) => {
+                let (proxy, _) = probed.transit.proxy.as_ref()?;
+                format!("the proxy {} rejects the credentials", proxy.name).into()
+            }
+            CheckResult::Failed(_) if lacks_proxy(probed) => probed.detail.clone()?,
+            CheckResult::Failed(reason)
+                if reason.is_timeout()
+                    && cx.active[probed.slot.index()].path.is_some_and(lacks_route) =>
+            {
+                NO_ROUTE.into()
+            }
+            CheckResult::Failed(_) | CheckResult::Inconclusive(_) => return None,
+        };
+        Some((InconclusiveReason::Unable, why))
+    }
+
+    fn note_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        path: Option<(PathId, Host)>,
+        result: CheckResult,
+    ) -> Proof {
+        let active = &mut cx.active[probed.slot.index()];
+        if !matches!(result, CheckResult::Inconclusive(_)) {
+            active.was_slow = probed.latency > Some(SLOW_CHECK);
+            self.uplink.count_response(&mut active.responses);
+            if let Some(path) = path {
+                (self.uplink).responded(cx.now, probed.slot, path, active.last_start);
             }
         }
+        Proof::Given
+    }
+
+    /// Decides whether a failure counts, or may have been caused by this node's network.
+    fn prove(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        path: Option<(PathId, Host)>,
+        symptom: Symptom,
+    ) -> Proof {
+        let active = &mut cx.active[probed.slot.index()];
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
-        // Only an uplink test that started at or after `since` can validate this failure. A repeated failure
-        // other than a timeout reuses the previous check's test instead of waiting for a new one.
+        // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
+        let is_timeout = matches!(probed.result, CheckResult::Failed(it) if it.is_timeout());
         let is_repeated = !is_timeout && counters.failures > 0;
         let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
             // The uplink may have failed after the test that ran during this check, so require a new test.
@@ -138,30 +234,19 @@ impl Verdicts {
             false => active.last_start - active.interval * u32::from(is_repeated),
         };
         let attempt = Attempt {
-            is_refusal: is_refusal && probed.address.is_some(),
-            since,
-            failing_since: active.last_start - active.interval * u32::from(counters.failures > 0),
+            slot: probed.slot,
+            path,
+            symptom,
+            state: counters.state,
             started: active.last_start,
-            location,
-            address: probed.address,
-            interval: active.interval,
-            is_up: match result {
-                CheckResult::Failed(Reason::Exit(_)) => false,
-                // Treat a new target as up too, because a router may already be resetting connections when
-                // this node first boots.
-                CheckResult::Failed(Reason::Refused) => counters.state != State::Down,
-                _ => counters.state == State::Up,
-            },
+            since,
         };
-        match self
-            .uplink
-            .evaluate(cx.now, &attempt, &mut active.responses)
-        {
+        match (self.uplink).evaluate(cx.now, &attempt, &mut active.responses) {
             _ if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) => return Proof::Given,
             Proof::Pending => {}
             proof => return proof,
         }
-        // Isolated timeouts are common, so only the last two failures before a `down` trigger an uplink test.
+        // Isolated timeouts are common, so only the last two failures before a `down` trigger a test.
         // Only the last failure (`decides`) waits for the test's result. If the previous check had no result,
         // even the first failure waits (`confirms`) in two cases: the target is already down, or a node has
         // yielded the target. In the second case, this node may have to yield the target promptly too.
@@ -175,110 +260,90 @@ impl Verdicts {
         let confirms = !has_result && (counters.state == State::Down || is_yielded());
         let decides = confirms || counters.step(rule, false) == Some(State::Down);
         if decides || counters.step(rule, false) == Some(State::Down) {
-            self.suspect_uplink(cx);
+            self.uplink.handle(
+                cx.now,
+                request(attempt.path.map(|it| it.0), decides && !is_timeout),
+            );
         }
         if !decides || role == Role::ActiveStandby {
             return Proof::Given;
         }
-        if !is_timeout {
-            self.uplink.handle(cx.now, uplink::Input::Urgent);
-        }
-        self.probe_other_host(cx, &attempt);
-        let timeout = (attempt, probed.clone());
         let waiting = self.unproven.get(&probed.slot);
         if waiting.is_none_or(|it| has_expired(cx.now, it)) {
-            self.unproven.insert(probed.slot, timeout);
+            self.unproven.insert(probed.slot, (attempt, probed.clone()));
         }
         Proof::Pending
     }
 
-    /// Probes another host ahead of its schedule to test the uplink, if this node has no witness servers.
-    fn probe_other_host(&mut self, cx: &mut Context<'_>, attempt: &Attempt) {
-        match self.uplink.take_host_to_probe(cx.now, attempt) {
-            Some(slot) if cx.is_live(slot) && cx.may_probe(slot) => {
-                self.probe_for(cx, cx.cluster.me, 0, slot);
-            }
-            Some(slot) => self.uplink.host_probed(slot, false),
-            None => {}
-        }
-    }
-
-    fn location(&self, cx: &Context<'_>, probed: &Probed) -> Location {
-        // A target whose `from` setting names zones is assumed to be located in those zones. Per-zone checks
-        // (`each`) are an exception, because they check one target from several zones.
-        let is_in_zone = || {
-            let row = cx
-                .zones_of(probed.slot)
-                .and(cx.targets.rows().get(probed.slot));
-            row.is_some_and(|row| row.zone().is_none())
-        };
-        match probed.address.map(Scope::of) {
-            Some(Scope::Public) | None => Location::Public,
-            Some(Scope::Private) if probed.is_routed => Location::Routed,
-            Some(_) if cx.targets.has_zones() && is_in_zone() => Location::Site,
-            Some(Scope::Private | Scope::Local) => Location::Private,
-        }
-    }
-
-    /// Converts the result of a probe that a peer requested into a vote. A timeout needs no uplink test,
-    /// because the requesting peer has a working uplink and has reached this node. After a timeout, this node
-    /// abstains only if peers keep reaching the targets that time out on this node.
+    /// Converts the result of an extra probe into a vote. A timeout needs no test, because the requesting
+    /// peer has proven its own path. This node abstains only if it knows that its result means nothing.
     pub(super) fn prove_vote(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
         result: CheckResult,
     ) -> CheckResult {
-        let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
-        self.uplink.host_probed(probed.slot, is_timeout);
-        match result {
-            _ if probed.local => {}
-            CheckResult::Inconclusive(_) => {}
-            CheckResult::Failed(_) if is_timeout => {
-                if self.uplink.is_contradicted() {
-                    return CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
-                }
-            }
-            CheckResult::Passed | CheckResult::Failed(_) => {
-                let responses = &mut Responses::default();
-                let (location, host) = (self.location(cx, probed), host_of(probed));
-                self.uplink.responded(cx.now, location, host, responses);
-            }
+        let (now, slot) = (cx.now, probed.slot);
+        let path = self.uplink.path_of(now, probed, Duration::ZERO);
+        let symptom = symptom(probed, result, path.map(|it| it.0));
+        let is_known = path.is_some() && !matches!(result, CheckResult::Inconclusive(_));
+        if self.uplink.is_probing(slot) {
+            let connection = match symptom {
+                _ if !is_known => Connection::Untestable,
+                Some(Symptom::Silence) => Connection::Failed("".into()),
+                Some(Symptom::Refusal) => Connection::Refused,
+                Some(Symptom::Stall | Symptom::Unknown) => Connection::Untestable,
+                None if is_prompt(probed) => Connection::Prompt,
+                None => Connection::Slow,
+            };
+            let input = uplink::Input::Contacted(Contact::Target(slot), None, connection);
+            self.uplink.handle(now, input);
+        } else if let Some(path) = path.filter(|_| is_known && symptom.is_none()) {
+            let started = now - probed.latency.unwrap_or(probed.timeout);
+            self.uplink.responded(now, slot, path, started);
         }
-        result
+        let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
+        if lacks_proxy(probed) {
+            CheckResult::Inconclusive(InconclusiveReason::Unable)
+        } else if result == CheckResult::Passed && probed.transit.is_address_stale {
+            CheckResult::Inconclusive(InconclusiveReason::NameServer)
+        } else if is_timeout && symptom.is_some() && self.uplink.is_contradicted() {
+            CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
+        } else {
+            result
+        }
     }
 
     pub(crate) fn update_uplink(&mut self, now: Time, input: uplink::Input) {
         self.uplink.handle(now, input);
     }
 
-    /// Requests a test of the uplink.
-    pub(super) fn suspect_uplink(&mut self, cx: &mut Context<'_>) {
-        self.uplink.handle(cx.now, uplink::Input::Suspicion);
-    }
-
-    /// Handles a packet from a peer: any uplink test that was waiting for such a packet passes.
-    pub(crate) fn packet_received(&mut self, cx: &mut Context<'_>) {
-        for witness in Witness::NODES {
-            let since = self.uplink.testing_since(&witness);
-            if since.is_some_and(|since| cx.cluster.has_packet_from(&witness, since)) {
-                let input = uplink::Input::Tested(witness, Connection::Prompt(Scope::Public));
-                self.uplink.handle(cx.now, input);
-            }
-        }
-    }
-
-    /// Updates the peers that can prove the uplink, after a change of membership.
+    /// Tests the paths if a member is missing. This node's uplink may be the cause, and a later test would
+    /// miss a loss that has ended by then.
     pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
-        let has = |witness| cx.cluster.witnesses(&witness).next().is_some();
-        let (any, other_zones) = (has(Witness::Peer), has(Witness::OtherZone));
-        let input = uplink::Input::Peers { any, other_zones };
-        self.uplink.handle(cx.now, input);
         if cx.cluster.missing().next().is_some() {
-            // A member may be missing because this node's uplink is down. Test the uplink now, because a
-            // later test would miss an uplink outage that has ended by then.
-            self.suspect_uplink(cx);
+            self.uplink.handle(cx.now, uplink::Input::Suspicion(None));
         }
+    }
+
+    /// The path of a target's last check, and the hosts that were tested on it.
+    pub(crate) fn path_report(&self, cx: &Context<'_>, slot: Slot) -> Option<PathReport> {
+        let id = cx.active[slot.index()].path?;
+        let (name, is_lost, hosts) = self.uplink.describe(id);
+        let hosts = hosts.filter_map(|(contact, host, finding, tested)| {
+            let host = match contact {
+                Contact::Target(slot) => format!("target {}", cx.targets.rows().get(*slot)?.name()),
+                Contact::Server(..) | Contact::Peer(_) => host,
+            };
+            let (host, age) = (host.into(), cx.now.since(tested));
+            Some(Consulted { host, finding, age })
+        });
+        let hosts = hosts.collect();
+        Some(PathReport {
+            name,
+            is_lost,
+            hosts,
+        })
     }
 
     /// Runs the uplink's timers and executes its outputs.
@@ -289,28 +354,41 @@ impl Verdicts {
         }
         while let Some(output) = self.uplink.poll() {
             match output {
-                uplink::Output::Test(Witness::Server(server)) => {
-                    self.effects
-                        .push_back(Effect::Output(Output::Connect(server)));
+                uplink::Output::Dial(dial) => {
+                    (self.effects).push_back(Effect::Output(Output::Connect(Box::new(dial))));
                 }
-                uplink::Output::Test(peers) => cx.cluster.call(&peers),
+                uplink::Output::Ping(peer) => cx.cluster.send_section(peer, &Section::Ping),
+                uplink::Output::Probe(slot) if cx.is_live(slot) && cx.may_probe(slot) => {
+                    self.probe_for(cx, cx.cluster.me, 0, slot);
+                }
+                uplink::Output::Probe(slot) => self.uplink.forget(cx.now, slot),
                 uplink::Output::Progress => self.decide_unproven(cx),
-                uplink::Output::Lost(is_lost) => {
-                    let log_event = Box::new(LogEvent::Uplink { is_lost });
-                    self.effects
-                        .push_back(Effect::Output(Output::Log(log_event)));
+                uplink::Output::Cut(is_cut) => {
                     let masked = cx.targets.masked().keys();
                     self.effects
                         .extend(masked.map(|slot| Effect::GapChanged(*slot)));
-                    if !is_lost {
+                    if !is_cut {
                         self.uplink_returned(cx);
                     } else if cx.cluster.living_in(None) > 1 {
                         self.effects.push_back(Effect::CheckFailing);
                     }
                 }
+                uplink::Output::Paths(paths) => self.report_paths(paths),
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),
             }
         }
+    }
+
+    fn report_paths(&mut self, paths: Vec<(Arc<str>, bool)>) {
+        let lost = BTreeSet::from_iter(paths.iter().filter(|it| it.1).map(|it| Arc::clone(&it.0)));
+        for path in lost.symmetric_difference(&self.lost_paths) {
+            let (is_lost, path) = (lost.contains(path), Arc::clone(path));
+            let log_event = Box::new(LogEvent::Uplink { path, is_lost });
+            self.effects
+                .push_back(Effect::Output(Output::Log(log_event)));
+        }
+        self.lost_paths = lost;
+        self.effects.push_back(Effect::Output(Output::Paths(paths)));
     }
 
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {
@@ -322,22 +400,25 @@ impl Verdicts {
                 self.yields.retry_at(cx.now, slot);
             }
         }
+        let mut waiting = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
-            let responses = &mut cx.active[slot.index()].responses;
-            let proof = self
-                .uplink
-                .evaluate(cx.now, &self.unproven[&slot].0, responses);
-            let result = match proof {
-                Proof::Given => self.unproven[&slot].1.result,
-                Proof::Missing => CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
-                Proof::Pending => continue,
-            };
-            let (_, probed) = self.unproven.remove(&slot).expect("it was just read");
-            self.apply_result(cx, slot, result, probed.detail);
+            let (attempt, responses) = (
+                self.unproven[&slot].0,
+                &mut cx.active[slot.index()].responses,
+            );
+            let proof = self.uplink.evaluate(cx.now, &attempt, responses);
+            if proof == Proof::Pending {
+                waiting.insert((
+                    attempt.path.map(|it| it.0),
+                    attempt.symptom == Symptom::Refusal,
+                ));
+            } else if let Some((_, probed)) = self.unproven.remove(&slot) {
+                self.apply_proof(cx, slot, proof, (probed.result, probed.detail));
+            }
         }
-        if !self.unproven.is_empty() {
-            // The checks that still wait may have started after the last uplink test, so request a new test.
-            self.suspect_uplink(cx);
+        // The checks that still wait may have started after the last test, so request a new one.
+        for (path, is_urgent) in waiting {
+            self.uplink.handle(cx.now, request(path, is_urgent));
         }
     }
 }

@@ -214,9 +214,9 @@ impl Verdicts {
         if is_timeout && decision == Decision::Outvoted {
             self.outvoted_at = Some(cx.now);
             if self.times_outvoted(slot) == 0 {
-                let is_routed = cx.active[slot.index()].is_routed;
+                let path = cx.active[slot.index()].path;
                 self.uplink
-                    .handle(cx.now, crate::uplink::Input::Outvoted { is_routed });
+                    .handle(cx.now, crate::uplink::Input::Outvoted(path));
             }
         }
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);

@@ -311,18 +311,11 @@ impl Verdicts {
             self.effects.push_back(Effect::CountersReset(slot));
             cx.cluster.vote_rounds.drop(slot);
         }
-        // If the uplink returned during this check, do not yield: the next check will have a result.
-        let is_outdated = inconclusive == InconclusiveReason::NothingAnswers
-            && self
-                .uplink
-                .has_returned_since(cx.active[slot.index()].last_start);
-        let active = &cx.active[slot.index()];
-        if let Some(at) = self.uplink.steady_at().filter(|at| active.last_start < *at)
-            && inconclusive == InconclusiveReason::NothingAnswers
-            && active.interval > RETRY_AFTER
-        {
-            self.yields.retry_at(at, slot);
+        if cause.is_no_uplink() {
+            let path = cx.active[slot.index()].path;
+            cause.detail = path.map(|it| self.uplink.describe_loss(it).into());
         }
+        let active = &cx.active[slot.index()];
         if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY_SECONDS {
             self.yields.retry_at(registry_retry(now, slot), slot);
         }
@@ -340,7 +333,7 @@ impl Verdicts {
         self.yields.inconclusive.insert(slot, (since, cause));
         self.yields.failed.remove(&slot);
         let is_lasting = self.calls_for_yield(cx, slot, inconclusive, now.since(since));
-        if is_lasting && !is_outdated && is_in_contact(cx) {
+        if is_lasting && is_in_contact(cx) {
             self.yield_target(cx, slot, Unable::CannotProbe);
         }
     }

@@ -43,8 +43,8 @@ pub struct Sink {
     /// Whether the receiving service tracks incidents by [`Item::group`](super::Item::group). If so, all
     /// items of a message must have the same `group`.
     pub is_keyed: bool,
-    /// The `HOST:PORT` of each server or proxy that the sink's requests connect to.
-    pub servers: Vec<Arc<str>>,
+    /// The servers that receive the sink's requests.
+    pub servers: Vec<crate::Server>,
 }
 
 impl Sink {

@@ -46,6 +46,7 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
     if let Some(networks) = &definition.networks {
         w.field_bytes(40, networks.as_bytes());
     }
+    put_flag(&mut w, 43, definition.ignore_uplink);
     w.finish()
 }
 
@@ -61,6 +62,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
         rule: Rule::default(),
         confirm: 0,
         paused: false,
+        ignore_uplink: false,
         labels: Box::default(),
         group: None,
         alerting: None,
@@ -86,6 +88,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             10 => rest.group = Some(field.rest_text()?.into()),
             20 => rest.alerting = Some(Box::new(Alerting::get(field)?)),
             40 => rest.networks = Some(field.rest_text()?.into()),
+            43 => rest.ignore_uplink = true,
             FROM => rest.from = Some(Locations::get(field)?),
             RESTRICTED_PROBE => probe = field.field()?.map(get_probe).transpose()?.flatten(),
             _ if is_probe_tag(tag) => probe = get_probe((tag, field))?,

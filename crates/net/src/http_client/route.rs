@@ -86,6 +86,31 @@ impl Route {
         Some(format!("{}:{port}", url.host_str()?))
     }
 
+    /// The server of `url`, with the proxy through which it is reached.
+    #[must_use]
+    pub fn destination(&self, url: &Url) -> Option<model::Server> {
+        let proxy = self.proxy_for(url).and_then(|proxy| {
+            let mut with_login = Url::parse(&proxy.uri().to_string()).ok()?;
+            let login = self.proxy_login(url);
+            if let Some((user, password)) =
+                login.as_ref().and_then(|it| it.expose().split_once(':'))
+            {
+                // The setters leave a percent sign as it is, but the URL's reader decodes it.
+                with_login.set_username(&user.replace('%', "%25")).ok()?;
+                with_login
+                    .set_password(Some(&password.replace('%', "%25")))
+                    .ok()?;
+            }
+            Some(std::sync::Arc::new(model::Proxy {
+                name: self.server_for(url)?.into(),
+                url: with_login.as_str().into(),
+                is_trusted: self.proxy == Proxy::FromEnvironment,
+            }))
+        });
+        let address = format!("{}:{}", url.host_str()?, url.port_or_known_default()?).into();
+        Some(model::Server { address, proxy })
+    }
+
     /// The credentials that the proxy for `url` receives, which its error pages may repeat.
     #[must_use]
     pub fn proxy_login(&self, url: &Url) -> Option<Secret> {

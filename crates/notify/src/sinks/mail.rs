@@ -124,7 +124,10 @@ impl SinkKind for Mail {
             parser.decoder.error(at, message);
         }
         parser.hosts.push(host.to_owned());
-        parser.sink.servers.push(format!("{host}:{port}").into());
+        parser
+            .sink
+            .servers
+            .push(format!("{host}:{port}").as_str().into());
         Some(Self {
             host: host.to_owned(),
             port,

@@ -469,7 +469,7 @@ fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
         let waits = Spans::after(starts, truth.bound(target)) & &truth.lacks_zone(node, edition);
         none | &truth.lost_support(node, target, edition) | &(waits & &truth.failing(target))
     };
-    let looks_lost = (truth.looks_reset() | &truth.looks_offline()) & &truth.failing(target);
+    let looks_lost = (truth.looks_reset() | &truth.looks_offline(target)) & &truth.failing(target);
     truth.env.editions(target).map(of).collect::<Spans>() | &undelivered | &looks_lost
 }
 

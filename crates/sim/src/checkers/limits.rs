@@ -1,10 +1,11 @@
 //! The situations in which no observer could know a target's state. The manual lists them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
 use super::truth::{SECOND, Truth, verdict_time};
+use crate::environment::Route;
 use crate::record::{Probe, Response};
 use crate::scenario::{Action, Subject};
 use crate::spans::{NEVER, Spans};
@@ -21,25 +22,127 @@ impl Truth<'_> {
         (self.during(|it| it == Action::SinkDown) & &refusals).recently(SECOND * 8)
     }
 
-    /// Returns the times when a standalone node cannot tell an outage from a lost uplink. That happens if the
-    /// node has no remote sink and at least two remote targets, and none of those targets responds.
-    pub(super) fn looks_offline(&self) -> Spans {
+    /// The sinks, peers and the server of `node.uplink` on a route of `node`, each with the times when it
+    /// is reachable from a working network. A sink from the API may not exist, so it is never relied on.
+    fn servers_on(&self, node: usize, route: Route) -> Vec<Spans> {
         let env = self.env;
-        let [(_, home)] = env.nodes[..] else {
-            return Spans::default();
-        };
-        let is_remote = |it: &usize| env.targets[*it].site != home && !env.original(*it).is_job();
-        let remote = Vec::from_iter((0..env.targets.len()).filter(is_remote));
-        let mut sinks = env.scenario.sinks.iter().zip(&env.sink_sites);
-        if remote.len() < 2 || sinks.any(|(sink, site)| !sink.api && *site != home) {
-            return Spans::default();
+        let has_power = |site| self.is_dark(node, site).complement();
+        let sinks = (0..env.sink_sites.len()).filter(|it| env.route_to_sink(node, *it) == route);
+        let sinks = sinks.map(
+            |it| match env.scenario.sinks[it].api || route == Route::Vpn {
+                true => Spans::default(),
+                false => has_power(env.sink_sites[it]) - &self.spans(Action::SinkDown, it),
+            },
+        );
+        let peers = (0..env.nodes.len()).filter(|it| *it != node);
+        let peers = peers.filter(|it| env.route_to_site(node, env.nodes[*it].1) == route);
+        let cuts = self.during(|it| matches!(it, Action::Partition | Action::Cut | Action::Lose));
+        let peers = peers.map(|it| (has_power(env.nodes[it].1) & &self.runs[it]) - &cuts);
+        let is_outward = !matches!(route, Route::Link | Route::Vpn);
+        let anchor = (env.nodes[node].0.uplink && is_outward).then(|| Spans::since(Time::ZERO));
+        sinks.chain(peers).chain(anchor).collect()
+    }
+
+    /// The times when the hosts of `site` do not respond to `node`, through no fault of its own network.
+    fn is_dark(&self, node: usize, site: usize) -> Spans {
+        let dark = self.spans(Action::Blackout, site);
+        match site == self.env.nodes[node].1 {
+            true => dark,
+            false => dark | &self.spans(Action::Offline, site) | &self.spans(Action::Congest, site),
         }
-        let responds = |target| {
-            self.when(Some((Subject::Target, target)), |_, at| {
-                env.meets(&[Action::Drop], target, 0, at).is_none()
-            })
+    }
+
+    /// The targets of each host that `node` probes on a route, other than the host of `target`.
+    fn other_hosts(&self, node: usize, route: Route, target: usize) -> Vec<Vec<usize>> {
+        let env = self.env;
+        let mut hosts: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for other in (0..env.targets.len()).filter(|it| env.route_to_target(node, *it) == route) {
+            let it = env.original(other);
+            let has_address = !it.is_job() && !it.plugin && !it.domain && !it.local;
+            if has_address && it.name != env.original(target).name {
+                hosts.entry(&it.name).or_default().push(other);
+            }
+        }
+        hosts.into_values().collect()
+    }
+
+    /// Returns the times when a node that checks `target` may take its failure for the loss of a path:
+    /// another host on the path is silent too, and none that the node must know responds.
+    pub(super) fn looks_offline(&self, target: usize) -> Spans {
+        let (env, original) = (self.env, self.env.original(target));
+        let of = |node: usize| {
+            let route = match original.plugin || original.is_job() {
+                true => Route::Ipv4,
+                false => env.route_to_target(node, target),
+            };
+            let responds = |other: usize| {
+                self.when(Some((Subject::Target, other)), |_, at| {
+                    env.meets(
+                        &[Action::Drop, Action::Refuse, Action::Hang],
+                        other,
+                        node,
+                        at,
+                    )
+                    .is_none()
+                }) - &self.is_dark(node, env.targets[other].site)
+            };
+            let hosts = self.other_hosts(node, route, target).into_iter();
+            let hosts =
+                Vec::from_iter(hosts.map(|it| Vec::from_iter(it.into_iter().map(responds))));
+            let servers = self.servers_on(node, route);
+            let all = hosts.iter().flatten().chain(&servers);
+            let silent: Spans = all.map(Spans::complement).collect();
+            // In a cluster, the targets that respond may all belong to other nodes.
+            let known = hosts.into_iter().flatten().filter(|_| env.nodes.len() == 1);
+            let proven: Spans = known.chain(servers).collect();
+            silent.recently(self.bound(target)) - &proven.held(SECOND * 5)
         };
-        Spans::from_iter(remote.into_iter().map(responds)).complement()
+        let nodes = (0..env.nodes.len()).filter(|_| !original.local && !original.ignore_uplink);
+        nodes.map(of).collect()
+    }
+
+    /// Whether `node` takes the loss of its path to `target`, which is in effect at `at`, for an outage,
+    /// because it knows no second host that would fall silent.
+    pub(crate) fn lacks_witness(&self, target: usize, node: usize, at: Time) -> bool {
+        let (env, site) = (self.env, self.env.nodes[node].1);
+        let (original, route) = (env.original(target), env.route_to_target(node, target));
+        let offline = self.spans(Action::Offline, site);
+        let cut = route
+            .fault()
+            .map(|it| self.spans(it, site))
+            .unwrap_or_default();
+        let lost = offline.clone() | &cut | &self.spans(Action::Congest, site);
+        let began = lost.around(at).map_or(at, |it| it.0);
+        let servers = |route| {
+            let all = self.servers_on(node, route).into_iter();
+            all.filter(|it| {
+                it.held(SECOND * 5).contains(began) || it.contains(Time::ZERO) && it.contains(began)
+            })
+            .count()
+        };
+        let has_anchor = env.nodes[node].0.uplink;
+        if original.ignore_uplink {
+            true
+        } else if route == Route::Proxy && cut.contains(at) {
+            false
+        } else if env.sites[site].resets && offline.contains(at) && route != Route::Proxy {
+            // Only a public server can expose a router that refuses connections in a host's name.
+            let has_sink = (0..env.sink_sites.len()).any(|it| {
+                let is_public = env.route_to_sink(node, it) == Route::Ipv4;
+                is_public
+                    && !env.scenario.sinks[it].api
+                    && env.effects_on(Subject::Sink, it).next().is_none()
+                    && !self.is_dark(node, env.sink_sites[it]).contains(began)
+            });
+            original.plugin
+                || route == Route::Vpn
+                || !has_anchor && (!has_sink || route == Route::Ipv6)
+        } else if original.plugin {
+            servers(Route::Ipv4) == 0
+        } else {
+            let is_uplink_known = !cut.contains(at) && (has_anchor || servers(Route::Ipv4) > 1);
+            servers(route) == 0 && !is_uplink_known
+        }
     }
 
     /// Returns the times when every target is silent for `node` because of its own routes, while some respond

@@ -299,12 +299,13 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
 
 pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let settled = (truth.unsettled() | &truth.reconnecting()).complement();
-    let looks_lost = truth.looks_reset() | &truth.looks_offline();
+    let looks_lost = truth.looks_reset();
     let nodes = 0..truth.env.nodes.len();
     let looks_lost = Vec::from_iter(nodes.map(|it| truth.looks_isolated(it) | &looks_lost));
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
+        let looks_offline = truth.looks_offline(target);
         // If each zone checks the target, allow extra time: the overall state changes only once every zone
         // has a result or has become stale.
         let extra = if edition.each.is_some() {
@@ -343,7 +344,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             // nodes see it fail. Do not require it to be shown as down then.
             let fails = sees(Verdict::Down)
                 - &truth.lost_support(node, target, edition)
-                - &looks_lost[node];
+                - &looks_lost[node]
+                - &looks_offline;
             let rules: [(Spans, &str, Predicate); 5] = [
                 (overdue(&fails), "fails", |it| it.state.is_outage()),
                 (

@@ -75,7 +75,8 @@ fn follows_thresholds(
         node.boot(it.at)
             .is_some_and(|boot| boot.until > end(it) + SHOWN_WITHIN)
     };
-    let probes = &truth.record.probes[target];
+    let probes = truth.record.probes[target].iter();
+    let probes = Vec::from_iter(probes.filter(|it| !it.is_vote).copied());
     for (count, response, state) in [
         (edition.fall, Response::Bad, State::Down),
         (edition.rise, Response::Good, State::Up),

@@ -71,6 +71,7 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
         },
         confirm: target.confirm,
         paused: target.paused,
+        ignore_uplink: target.ignore_uplink,
         labels: edition.into_iter().chain(team).collect(),
         alerting: (alerting != Alerting::default()).then(|| Box::new(alerting)),
         from: locations(target),

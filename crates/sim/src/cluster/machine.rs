@@ -188,6 +188,8 @@ impl Cluster {
             Input::WallClock(self.wall(node)),
             Input::Restored(stored.filter_map(health::Record::from_bytes).collect()),
             Input::Load(self.read_file(node)),
+            Input::Subnets(self.subnets(node)),
+            Input::Uplink(self.uplink_servers(node)),
             items::replan(),
         ];
         inputs

@@ -336,7 +336,8 @@ impl Cluster {
                 let latency = Duration::from_millis(5) + self.up_to(Duration::from_millis(100));
                 self.send_at(now + latency, node, Message::Deliver(message));
             }
-            Output::Connect(server) => self.test_connection(node, server),
+            Output::Connect(dial) => self.test_connection(node, dial),
+            Output::Paths(_) => {}
             Output::Answer(request, answer) => self.answered(node, request, answer),
             Output::ReadFile => {
                 let (file, cause) = (self.read_file(node), Cause::Wanted);

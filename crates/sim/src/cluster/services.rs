@@ -1,14 +1,13 @@
 //! Simulates the services around the cluster: targets, name servers, jobs and sinks.
 
-use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 use health::alerting::{self, Act, Answer, Item, alert_name};
 use health::{
-    Check, CheckResult, Connection, Expiry, Heartbeat, InconclusiveReason, Input, Outcome, Phase,
-    Probed, Reason, Scope,
+    Check, CheckResult, Expiry, Heartbeat, InconclusiveReason, Input, Outcome, Phase, Probed,
+    Reason, Transit,
 };
 use world::EPOCH_MS;
 
@@ -16,13 +15,13 @@ use super::config::WARN_LATENCY;
 use super::operator::UNTRACKED;
 use super::process::Message;
 use super::{Cluster, Event, api};
-use crate::environment::Path;
+use crate::environment::{Path, Route};
 use crate::record::{Alert, Notification, Probe, Response};
 use crate::scenario::Action;
 
 /// How long the resolver uses the last known address of a name while its name servers fail.
 const STALE_ADDRESS: Duration = Duration::from_mins(10);
-const SINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const SINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a job waits for a response to its heartbeat.
 const JOB_TIMEOUT: Duration = Duration::from_secs(10);
@@ -37,17 +36,12 @@ const fn timed_out(phase: Phase) -> CheckResult {
 
 impl Cluster {
     /// Whether a request gets through. TCP retransmits, so the request fails only if two packets are lost.
-    fn gets_through(&mut self, path: Path) -> bool {
+    pub(super) fn gets_through(&mut self, path: Path) -> bool {
         let Path::Open(out, into) = path else {
             return false;
         };
         let loss = out.max(into);
         loss == 0 || self.rng.below(1_000) >= loss || self.rng.below(1_000) >= loss
-    }
-
-    /// Whether the router of the node's site resets the connection, as some do while their uplink is down.
-    fn is_reset(&self, node: usize, path: Path) -> bool {
-        matches!(path, Path::SourceOffline) && self.env.sites[self.env.nodes[node].1].resets
     }
 
     pub(super) fn start_probe(&mut self, node: usize, check: Check) {
@@ -60,7 +54,9 @@ impl Cluster {
         let response = match result {
             CheckResult::Passed => Some(Response::Good),
             CheckResult::Failed(Reason::Timeout(_)) => Some(Response::Missing),
-            CheckResult::Failed(_) if is_reset => Some(Response::Missing),
+            CheckResult::Failed(_) if is_reset || self.lacks_proxy(node, target) => {
+                Some(Response::Missing)
+            }
             CheckResult::Failed(_) => Some(Response::Bad),
             CheckResult::Inconclusive(_) => None,
         };
@@ -87,13 +83,13 @@ impl Cluster {
             local: env.original(target).local || is_domain,
             address: (!env.original(target).plugin && !is_domain)
                 .then(|| self.address_of_target(node, target)),
-            is_routed: env.original(target).vpn,
+            transit: self.transit(node, target, result),
             latency: Some(took),
             expiry: self
                 .expiry(target)
                 .filter(|_| result == CheckResult::Passed),
             excerpt: None,
-            detail: None,
+            detail: (self.lacks_proxy(node, target)).then(|| "cannot connect to the proxy".into()),
         };
         self.send_at(now + took, node, Message::Probed(now + took, probed));
     }
@@ -127,57 +123,6 @@ impl Cluster {
         })
     }
 
-    /// The IP address of a target as `node` sees it. All targets of one scenario entry share an address. The
-    /// address is private if the target is behind a VPN, or behind the same NAT or firewall as the node.
-    fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
-        let (env, site) = (&self.env, self.env.targets[target].site);
-        let name = &env.original(target).name;
-        let [.., a, b] = base::hash64(name.as_bytes()).to_be_bytes();
-        let is_private = env.original(target).vpn
-            || site == env.nodes[node].1 && !env.sites[site].access.is_dialable();
-        IpAddr::from(if is_private {
-            [10, 0, a, b]
-        } else {
-            [198, 18, a, b]
-        })
-    }
-
-    /// Simulates the connection to a sink with which a node tests its uplink. `server` is the sink's name.
-    pub(super) fn test_connection(&mut self, node: usize, server: Arc<str>) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
-        let sink = env.scenario.sinks.iter().position(|it| *it.name == *server);
-        let sink = sink.expect("it is configured");
-        let is_private = env.scenario.sinks[sink].private;
-        let scope = if is_private {
-            Scope::Private
-        } else {
-            Scope::Public
-        };
-        let path = env.path_to_sink(node, sink, now);
-        let loss = match path {
-            Path::Open(out, into) => out.max(into),
-            Path::SourceOffline | Path::Unreachable => 1_000,
-        };
-        // Simulate four TCP handshakes. A handshake is prompt if neither of its two packets is lost, and the
-        // connection is prompt if at least three handshakes are.
-        let arrived = (0..4).filter(|_| loss == 0 || (0..2).all(|_| self.rng.below(1_000) >= loss));
-        let is_prompt = arrived.count() >= 3;
-        let is_down = env.meets(&[Action::SinkDown], sink, node, now).is_some();
-        let (result, took) = if is_prompt && is_down || self.is_reset(node, path) {
-            (Connection::Refused(scope), Duration::from_millis(20))
-        } else if is_prompt {
-            (Connection::Prompt(scope), Duration::from_millis(20))
-        } else if self.gets_through(path) {
-            (Connection::Slow(scope), SINK_CONNECT_TIMEOUT)
-        } else {
-            let error = "cannot connect".into();
-            (Connection::Failed(Some(scope), error), SINK_CONNECT_TIMEOUT)
-        };
-        self.trace(node, None, || format!("tests {server}: {result:?}"));
-        let input = Message::Input(Input::Connected(server, result));
-        self.send_at(now + took, node, input);
-    }
-
     /// The result of a probe that starts now, and how long it takes.
     fn probe(&mut self, node: usize, target: usize, timeout: Duration) -> (CheckResult, Duration) {
         let (now, env) = (self.now, Rc::clone(&self.env));
@@ -204,7 +149,17 @@ impl Cluster {
                 );
             }
         }
-        if self.is_reset(node, env.path_to_target(node, target, now)) {
+        let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
+        if is_reset
+            && env.route_to_target(node, target) == Route::Proxy
+            && !self.lacks_proxy(node, target)
+        {
+            return (
+                CheckResult::Failed(Reason::Unreachable),
+                Duration::from_millis(1),
+            );
+        }
+        if is_reset || self.lacks_proxy(node, target) {
             return (
                 CheckResult::Failed(Reason::Refused),
                 Duration::from_millis(1),
@@ -255,7 +210,7 @@ impl Cluster {
             timeout: self.process(node).checks[&check.slot].definition.timeout,
             local: true,
             address: None,
-            is_routed: false,
+            transit: Transit::default(),
             latency: None,
             expiry: None,
             excerpt: None,

@@ -12,6 +12,12 @@ pub enum Action {
     Offline,
     /// A site's uplink loses `permille` of all packets.
     Congest,
+    /// A site reaches no outside target that has `ipv6=true`.
+    NoIpv6,
+    /// A site reaches no outside target that has `vpn=true`.
+    NoVpn,
+    /// A site's proxy, which serves the outside targets that have `proxy=true`, refuses connections.
+    NoProxy,
     /// A site's name server does not respond.
     NoDns,
     /// A site's router lets through only what the step's `access` allows.

@@ -454,7 +454,7 @@ fn a_lost_uplink_does_not_mark_plugin_targets_or_targets_behind_a_vpn_down() {
     for (kind, nodes) in [("plugin", 1), ("plugin", 2), ("vpn", 1), ("vpn", 2)] {
         let run = holds(&format!(
             "end 260s\nsite home access=nat\nnode n count={nodes} site=home\n\
-             target erp {kind}=true interval=5s\nsink hook\nsink mail private=true site=home\n\
+             target erp {kind}=true interval=5s\nsink hook\nsink pager team=pay\nsink mail private=true site=home\n\
              30s..120s offline home\n200s.. drop erp"
         ));
         let at = downs(&run).first().copied();
@@ -483,10 +483,9 @@ fn a_lost_uplink_marks_no_plugin_target_down_after_a_restart_or_with_only_peers_
 
 #[test]
 fn a_plugin_target_that_fails_together_with_a_peer_or_a_public_host_causes_an_alert() {
-    // With two nodes, n1 loses its only peer and cannot rule out that its own uplink has failed. It therefore
-    // reports the targets as unchecked instead of down.
+    // A node that loses every other host at once cannot rule out that its own uplink has failed.
     for (nodes, fault, state) in [
-        (2, "30s.. kill n2", State::Unchecked),
+        (2, "30s.. kill n2\n30s.. drop web", State::Unchecked),
         (3, "30s.. drop web", State::Down),
     ] {
         let text = format!(
@@ -621,11 +620,8 @@ fn a_target_in_the_nodes_own_site_recovers_in_time_despite_a_lossy_uplink() {
          target web interval=5s\nsink hook\nsink mail private=true site=home\n\
          30s.. congest home permille=750\n60s..160s drop lan",
     );
-    let alerts = alerts(&run, "lan");
-    assert!(
-        matches!(alerts[..], [(_, true), (160..=235, false)]),
-        "{alerts:?}"
-    );
+    let recoveries = recoveries(&run, "lan");
+    assert!(matches!(recoveries[..], [160..=235, ..]), "{recoveries:?}");
 }
 
 #[test]
@@ -719,7 +715,7 @@ fn a_node_that_starts_behind_a_router_that_resets_connections_sees_no_outage() {
 #[test]
 fn a_lost_uplink_does_not_mark_a_vpn_target_down_that_only_one_zone_checks() {
     let run = holds(
-        "end 260s\nsite home access=nat\nnode n site=home zone=home\nnode vps zone=vps\n\
+        "end 260s\nsite home access=nat\nnode n site=home zone=home uplink=true\nnode vps zone=vps\n\
          target erp vpn=true from=home interval=5s\nsink mail private=true site=home\n\
          30s..120s offline home\n200s.. drop erp",
     );

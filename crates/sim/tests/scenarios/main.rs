@@ -17,6 +17,7 @@ mod links;
 mod listed;
 mod machines;
 mod model;
+mod paths;
 mod recency;
 mod scale;
 mod script;

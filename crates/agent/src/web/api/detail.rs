@@ -144,6 +144,19 @@ pub(crate) fn missing(why: &Missing) -> String {
     }
 }
 
+fn network_path(path: &health::PathReport) -> api::NetworkPath {
+    let hosts = path.hosts.iter().map(|it| api::ConsultedHost {
+        host: it.host.to_string(),
+        result: it.finding.name().into(),
+        age_ms: whole_millis(it.age),
+    });
+    api::NetworkPath {
+        name: path.name.to_string(),
+        lost: path.is_lost,
+        hosts: hosts.collect(),
+    }
+}
+
 fn outcome(record: &CheckRecord) -> api::Outcome {
     api::Outcome {
         at: time(record.at),
@@ -217,6 +230,7 @@ pub(crate) struct TargetDetails {
     unable: Vec<Arc<str>>,
     /// For a `push` target: the time since its last heartbeat.
     pub(crate) heartbeat_age: Option<base::Duration>,
+    pub(crate) path: Option<health::PathReport>,
     /// Why the target is paused, if it is.
     paused_by: String,
     /// Reports of unresponsive members that may affect this target.
@@ -248,6 +262,7 @@ impl TargetDetails {
             counters: owner_stats.map(|owner_stats| owner_stats.explanation),
             unable: owner_stats.map_or_else(Vec::new, |owner_stats| owner_stats.unable.clone()),
             heartbeat_age: owner_stats.and_then(|owner_stats| owner_stats.heartbeat_age),
+            path: owner_stats.and_then(|owner_stats| owner_stats.path.clone()),
             paused_by: super::pauses::cause(&view, row),
             accusations: accusations(handle, row),
             by: match &result {
@@ -296,6 +311,7 @@ impl TargetDetails {
                 .collect(),
             votes: target::votes(&self.row),
             accused: accused.collect(),
+            path: self.path.as_ref().map(network_path),
             provider: provider(self.by.as_deref()),
         }
     }

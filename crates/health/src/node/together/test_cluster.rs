@@ -10,7 +10,7 @@ use crate::section::{Item, Section};
 pub(super) enum Reply {
     Probed(Slot, Ticket, Arc<str>),
     Alerted(u64),
-    Connected(Arc<str>),
+    Connected(Box<crate::Dial>),
     WallClock,
 }
 
@@ -351,6 +351,7 @@ impl TestCluster {
             Output::Journal(id, record) => agent.journal.set(id, record),
             Output::ZoneEvent(_) | Output::Overall(..) => {}
             Output::Connect(server) => self.reply(20 * MS, at, Reply::Connected(server)),
+            Output::Paths(_) => {}
             Output::Left => agent.has_left = true,
             Output::Refused { .. } => panic!("names are unique here"),
             Output::ReadFile => {
@@ -404,7 +405,7 @@ impl TestCluster {
                 self.handle(at, Input::Alerted(id, answer));
             }
             Reply::Connected(server) => {
-                let connection = crate::Connection::Prompt(crate::Scope::Public);
+                let connection = (Some([198, 19, 0, 1].into()), crate::Connection::Prompt);
                 self.handle(at, Input::Connected(server, connection));
             }
             Reply::Probed(slot, ticket, name) => {

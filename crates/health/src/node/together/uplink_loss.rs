@@ -22,9 +22,8 @@ fn owned(cluster: &TestCluster, observer: usize, host: usize) -> usize {
 }
 
 fn has_logged_uplink(cluster: &TestCluster, at: usize, is_lost: bool) -> bool {
-    cluster.hosts[at]
-        .log_events
-        .contains(&LogEvent::Uplink { is_lost })
+    let mut events = cluster.hosts[at].log_events.iter();
+    events.any(|it| matches!(it, LogEvent::Uplink { is_lost: logged, .. } if *logged == is_lost))
 }
 
 fn lose_uplink(cluster: &mut TestCluster, at: usize) {

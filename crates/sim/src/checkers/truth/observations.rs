@@ -100,10 +100,16 @@ impl<'a> Truth<'a> {
         let path = env.path_to_target(node, target, at);
         let is_dark = env.is(Action::Blackout, site, at) || env.is(Action::Offline, site, at);
         let (can_pass, can_fail) = match path {
-            Path::Open(_, loss) => (!is_broken && has_address, is_broken || loss > 0),
+            Path::Open(own, loss) => (
+                !is_broken && has_address,
+                is_broken || loss > 0 || own > 0 && self.lacks_witness(target, node, at),
+            ),
             Path::SourceOffline => (
                 false,
-                is_broken || is_dark || self.is_blip(target, node, at),
+                is_broken
+                    || is_dark
+                    || self.is_blip(target, node, at)
+                    || self.lacks_witness(target, node, at),
             ),
             Path::Unreachable => (false, true),
         };

@@ -217,6 +217,7 @@ pub(super) fn node(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     links(handle, view, out);
     queues(&handle.meters, out);
     alerts(handle, out);
+    paths(handle, out);
     lists(&handle.meters, out);
     config_items(handle, out);
     history(handle, out);
@@ -407,6 +408,15 @@ fn queues(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_api_connections_refused_total";
     let help = "API connections refused because the connection limit was reached.";
     out.single(name, "counter", help, meters.api_refused.get());
+}
+
+fn paths(handle: &NodeHandle, out: &mut Writer) {
+    let help = "0 while several hosts on the network path are silent and none responds.";
+    let paths = handle.paths.load();
+    let states = paths
+        .iter()
+        .map(|(name, is_lost)| (name, u8::from(!is_lost)));
+    out.labelled("roundsman_uplink_path_up", "gauge", help, "path", states);
 }
 
 fn alerts(handle: &NodeHandle, out: &mut Writer) {

@@ -26,9 +26,31 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
             dl {
                 @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
                 @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
+                @if let Some(report) = &details.path { (path(report, details.wall)) }
                 @if let Some(at) = reading.cert_expiry { (expiry("Certificate", at, details.wall)) }
                 @if let Some(at) = reading.domain_expiry { (expiry("Domain", at, details.wall)) }
                 @if let Some(counters) = &details.counters { (progress(details, counters)) }
+            }
+        }
+    }
+}
+
+/// The network path of the check, and the hosts by which the node has judged it.
+fn path(path: &health::PathReport, now: Wall) -> Markup {
+    let tested = |age| {
+        Wall(
+            now.0
+                .saturating_sub_unsigned(config_reader::text::whole_millis(age)),
+        )
+    };
+    html! {
+        dt { "Path" }
+        dd {
+            (path.name)
+            @if path.is_lost { " · " b.unknown { "lost" } ", so timeouts do not count" }
+            @for it in &path.hosts {
+                br;
+                span.quiet { (it.host) ": " (it.finding.name()) ", " (parts::ago(tested(it.age), now)) " ago" }
             }
         }
     }

@@ -1,0 +1,171 @@
+//! A failure counts unless the other hosts on its path show that the node's own network is at fault.
+
+use base::Duration;
+use sim::{Run, State};
+
+use crate::script::{holds, received};
+
+const HOME: &str = "end 200s\nsite home access=nat\nsite region\nsink mail private=true site=home";
+
+fn is_paged_as_down(run: &Run, prefix: &str) -> bool {
+    received(&run.record, prefix).any(|it| it.state == State::Down)
+}
+
+fn downtime(run: &Run, name: &str) -> Duration {
+    let target = run.env.target(name).expect("a target");
+    let uptimes = run
+        .record
+        .nodes
+        .iter()
+        .filter_map(|it| it.uptime.get(&target));
+    uptimes.map(|it| it.down).max().unwrap_or_default()
+}
+
+#[track_caller]
+fn assert_outage(text: &str) {
+    let run = holds(text);
+    assert!(downtime(&run, "shop") > Duration::from_secs(50), "{text}");
+}
+
+#[track_caller]
+fn assert_gap(text: &str) {
+    let run = holds(text);
+    assert!(
+        downtime(&run, "shop").is_zero() && !is_paged_as_down(&run, "shop"),
+        "{text}"
+    );
+    assert!(
+        received(&run.record, "shop").any(|it| it.state == State::Unchecked),
+        "{text}"
+    );
+}
+
+#[test]
+fn an_outage_counts_although_the_only_public_sink_fails_with_it() {
+    for witness in [
+        "node n site=home\ntarget blog",
+        "node n site=home\ntarget blog interval=60s",
+        "node n site=home uplink=true",
+        "node n site=home\nsink pager team=pay",
+        "node n count=3",
+    ] {
+        assert_outage(&format!(
+            "{HOME}\n{witness}\ntarget shop site=region\nsink chat site=region\n70s..140s blackout region"
+        ));
+    }
+}
+
+#[test]
+fn one_silent_host_is_down_whatever_fails_on_other_paths() {
+    for (kind, other) in [
+        ("site=home", "30s.. offline home"),
+        ("site=home", "70s..140s offline home"),
+        ("vpn=true", "70s..140s blackout region"),
+        ("ipv6=true", "70s..140s blackout region"),
+        ("proxy=true", "70s..140s blackout region"),
+    ] {
+        assert_outage(&format!(
+            "{HOME}\nnode n site=home\ntarget shop {kind}\nsink chat site=region\n70s..140s drop shop\n{other}"
+        ));
+    }
+}
+
+#[test]
+fn hosts_that_accept_connections_and_then_hang_are_down() {
+    assert_outage(&format!(
+        "{HOME}\nnode n site=home\ntarget shop\ntarget blog\n70s..140s hang shop,blog"
+    ));
+}
+
+#[test]
+fn a_host_that_refuses_connections_proves_its_path() {
+    assert_outage(&format!(
+        "{HOME}\nnode n site=home\ntarget shop\ntarget wiki\ntarget blog\n\
+         20s.. refuse blog\n70s..140s drop shop,wiki"
+    ));
+}
+
+#[test]
+fn a_host_that_died_earlier_does_not_make_the_next_outage_inconclusive() {
+    for earlier in [
+        "target old\n20s.. drop old",
+        "sink chat site=region\n0s.. blackout region",
+    ] {
+        assert_outage(&format!(
+            "{HOME}\nnode n site=home\ntarget shop\n{earlier}\n70s..140s drop shop"
+        ));
+    }
+}
+
+#[test]
+fn a_host_on_another_path_proves_nothing() {
+    for (kind, fault) in [
+        ("vpn", "no-vpn"),
+        ("ipv6", "no-ipv6"),
+        ("proxy", "no-proxy"),
+    ] {
+        for uplink in [false, true] {
+            assert_gap(&format!(
+                "{HOME}\nnode n site=home uplink={uplink}\ntarget shop {kind}=true\ntarget wiki {kind}=true\n\
+                 target blog\ntarget nas site=home\nsink chat\n70s..140s {fault} home"
+            ));
+        }
+    }
+}
+
+#[test]
+fn node_uplink_is_tested_on_each_path() {
+    for (kind, fault) in [
+        ("ipv6", "no-ipv6"),
+        ("ipv6", "offline"),
+        ("proxy", "offline"),
+        ("vpn", "offline"),
+    ] {
+        let node = format!("{HOME}\nnode n site=home uplink=true\ntarget shop {kind}=true");
+        assert_gap(&format!("{node}\n70s..140s {fault} home"));
+    }
+    for kind in ["ipv6", "proxy"] {
+        assert_outage(&format!(
+            "{HOME}\nnode n site=home uplink=true\ntarget shop {kind}=true site=region\n\
+             target wiki {kind}=true site=region\n70s..140s blackout region"
+        ));
+    }
+}
+
+#[test]
+fn a_target_that_ignores_the_uplink_records_its_loss() {
+    let text = format!(
+        "{HOME}\nnode n site=home uplink=true\ntarget shop ignore_uplink=true\ntarget blog\nsink chat\n\
+         70s..140s offline home"
+    );
+    assert_outage(&text);
+    assert!(downtime(&holds(&text), "blog").is_zero());
+}
+
+#[test]
+fn packet_loss_on_the_nodes_own_link_causes_no_outage() {
+    for (seed, permille) in (0..12).zip([300, 500, 700].into_iter().cycle()) {
+        let witness = ["sink chat", "", "node far"][seed / 4];
+        let text = format!(
+            "{HOME}\nseed {seed}\nnode n site=home\n{witness}\ntarget shop\ntarget web count=9\n\
+             target db\ntarget api\n30s..170s congest home permille={permille}"
+        );
+        let run = holds(&text);
+        let is_paged = |name| is_paged_as_down(&run, name);
+        assert!(
+            !["shop", "web", "db", "api"].into_iter().any(is_paged),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_pass_with_a_stale_address_does_not_end_an_outage() {
+    let run = holds(&format!(
+        "{HOME}\nnode n site=home\ntarget shop by_name=true\n20s..60s refuse shop\n50s..120s no-dns home"
+    ));
+    let ends = run.record.notifications.iter();
+    let mut ends = ends.filter(|it| it.alerts.iter().any(|it| it.end.is_some()));
+    let at = ends.next().map(|it| it.at.0 / 1_000_000);
+    assert!(matches!(at, Some(120..150)), "{at:?}");
+}
