@@ -7,6 +7,7 @@
 mod deployment;
 mod faults;
 mod items;
+mod paths;
 
 use base::{Duration, Rng};
 
@@ -88,6 +89,7 @@ impl Draw {
 
     fn finish(mut self) -> Scenario {
         self.items();
+        self.paths();
         self.scenario.steps.sort_by_key(|step| step.at);
         self.scenario
     }
