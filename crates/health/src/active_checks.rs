@@ -12,7 +12,7 @@ use crate::cluster::Stamp;
 use crate::cluster_view::Carried;
 use crate::definition::Rule;
 use crate::rows::grow_to;
-use crate::uplink::{PathId, Responses};
+use crate::uplink::PathId;
 use crate::verdict::Counters;
 
 /// The per-target state that every check reads or updates.
@@ -44,7 +44,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) has_failed: bool,
     /// At least one check has passed since this node began to check the target.
     pub(crate) has_passed: bool,
-    pub(crate) responses: Responses,
+    /// How often in a row the target has responded while the other hosts on its path were silent.
+    pub(crate) responses: u8,
     /// The path of the last check, if it had an address on another machine.
     pub(crate) path: Option<PathId>,
     /// The last response took more than a second.

@@ -13,6 +13,7 @@
 
 mod able;
 pub(crate) mod absences;
+pub(crate) mod avoided;
 mod batching;
 mod delivery;
 mod dispatch;
@@ -51,7 +52,7 @@ use silences::{Coverage, Silences};
 
 use crate::defect::Defect;
 use crate::status::State;
-use crate::uplink::Avoided;
+use avoided::Avoided;
 pub(crate) use due::AHEAD;
 
 /// After a stall, sending pauses this long so that the node learns what its peers have sent.

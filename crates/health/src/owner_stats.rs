@@ -115,6 +115,17 @@ pub struct Consulted {
     pub age: Duration,
 }
 
+impl Finding {
+    /// All findings, in the order of their numbers in packets.
+    const ALL: [Self; 4] = [Self::Responds, Self::Refuses, Self::Lossy, Self::Silent];
+
+    /// The finding's code in the API.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        ["responded", "refused", "lossy", "silent"][self as usize]
+    }
+}
+
 impl PathReport {
     fn put(&self, w: &mut Writer) {
         w.bytes(self.name.as_bytes());

@@ -1,64 +1,73 @@
 //! Decides whether a failed check is evidence against its target, or against this node's network.
 //!
 //! A check travels a *path*. Any other host that responds on the same path proves it. Timeouts are
-//! inconclusive only while several hosts on a path are silent and none responds. `uplink/rule.rs` is that
-//! rule, and this file schedules its tests. `docs/internals/evidence.md` has the reasons.
+//! inconclusive only while several hosts on a path are silent and none responds. `uplink/path.rs` applies
+//! that rule to one path. This file finds the path that decides, and `uplink/servers.rs` places the sinks,
+//! peers and servers of `node.uplink` on their paths. `docs/internals/evidence.md` has the reasons.
 
-mod paths;
-mod rule;
-mod sinks;
+mod path;
+mod servers;
 #[cfg(test)]
 mod tests;
 mod witness;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Time};
-use model::{Connection, Dial, Server};
+use base::{Duration, NodeId, Slot, Time, hash64};
+use model::outcome::Probed;
+use model::{Connection, Dial, Distance, Proxy, Server, Subnet};
 
-pub(crate) use paths::{Host, PathId};
-use paths::{Level, Paths};
-pub(crate) use rule::{Attempt, Proof, Responses, Symptom};
-pub(crate) use sinks::Avoided;
-use sinks::Holds;
+use path::Path;
+pub(crate) use path::{Attempt, Proof, Symptom};
 pub(crate) use witness::Contact;
 pub use witness::Finding;
-use witness::{Step, Witness};
 
-/// The least time between two rounds of tests on one path.
-const ROUND_EVERY: Duration = Duration::from_secs(1);
-const URGENT_ROUND_EVERY: Duration = Duration::from_millis(100);
-/// How often a lost path or a silent host is tested again.
-const RETEST_EVERY: Duration = Duration::from_secs(5);
-/// While nothing fails, the servers of `node.uplink` take turns to get one connection this often.
-const IDLE_EVERY: Duration = Duration::from_secs(40);
-/// How many peers are tested on each path.
-const PEERS_MAX: usize = 3;
-/// How many targets are probed at once on each path.
-const PROBED_MAX: usize = 2;
+use crate::alerts::avoided::Avoided;
+
+/// A target that responds this often in a row while its path seems silent does not depend on that path.
+const INDEPENDENT: u8 = 4;
+/// Once peers have reached this many targets that timed out here, and no target has responded since, this
+/// node's route to the targets is broken, whoever else responds.
+const OUTVOTED_MAX: u8 = 5;
+/// A path stays in use this long after its next check was due, which outlasts a yield.
+const USED_FOR: Duration = Duration::from_mins(15);
+
+/// Twice the distance beyond the link, plus 1 for IPv6; or [`NOWHERE`]; or a hash of a proxy's name.
+pub(crate) type PathId = u32;
+const PUBLIC: PathId = 4;
+/// Holds the servers that have no usable address. No check travels it.
+const NOWHERE: PathId = 6;
+/// A hash of a host's address, or of its name if it is behind a proxy.
+type Host = u64;
+/// A path, and a host on it.
+pub(crate) type Route = (PathId, Host);
+
+pub(crate) const fn is_outward(id: PathId) -> bool {
+    id >= PUBLIC
+}
 
 /// An input of [`Uplink::handle`].
 #[derive(Debug)]
 pub(crate) enum Input {
-    Subnets(Vec<model::Subnet>),
+    Subnets(Vec<Subnet>),
     /// The servers of `node.uplink`.
     Configured(Vec<Arc<str>>),
     /// The servers of all sinks, each with its sink's name.
     Sinks(Vec<(Arc<str>, Server)>),
     /// The other members, live ones first. Sent once a second, also on a node without peers.
     Peers(Vec<(NodeId, Arc<str>, IpAddr)>),
-    /// Test this path, or all paths.
-    Suspicion(Option<PathId>),
-    /// Like [`Self::Suspicion`], but sooner: a failure other than a timeout is usually the target's.
-    Urgent(Option<PathId>),
+    /// Test this path, or all paths. The flag is set if a verdict waits that is probably right.
+    Suspicion(Option<PathId>, bool),
     /// Contact the sinks and peers once, and test them only if that fails.
     Glance,
     /// A target on this path timed out here, but peers reached it and outvoted this node.
     Outvoted(Option<PathId>),
     /// The result of a dial, ping or probe, with a server's address. A silent peer needs no result.
     Contacted(Contact, Option<IpAddr>, Connection),
+    /// The target is gone, or cannot be probed.
+    Forget(Slot),
     /// The time from [`Uplink::deadline`] has been reached.
     Tick,
 }
@@ -82,21 +91,15 @@ pub(crate) enum Output {
 /// The state of this node's network paths.
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
+    subnets: Vec<Subnet>,
+    paths: BTreeMap<PathId, Path>,
     configured: Vec<Arc<str>>,
     sinks: Vec<(Arc<str>, Server)>,
-    paths: Paths,
-    /// All servers, some peers of each path, and the targets that are being probed.
-    witnesses: Vec<Witness>,
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
-    /// Identifies the current time of total silence; see [`Responses`].
-    silence: u16,
-    /// When a path last began to work again.
-    restored: Option<Time>,
-    retest_at: Time,
     idle_at: Time,
-    reported: Vec<(Arc<str>, bool)>,
-    holds: Holds,
+    is_lost: bool,
+    reported: (Vec<(Arc<str>, bool)>, Avoided),
     deadline: Option<Time>,
     outputs: VecDeque<Output>,
 }
@@ -104,7 +107,7 @@ pub(crate) struct Uplink {
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
         match input {
-            Input::Subnets(subnets) => self.paths.subnets = subnets,
+            Input::Subnets(subnets) => self.subnets = subnets,
             Input::Configured(servers) => {
                 self.configured = servers;
                 self.replace_servers(now);
@@ -113,41 +116,33 @@ impl Uplink {
                 self.sinks = servers;
                 self.replace_servers(now);
             }
-            Input::Peers(peers) => {
-                self.replace_peers(&peers);
-                self.retest(now);
+            Input::Peers(peers) => self.replace_peers(now, &peers),
+            Input::Suspicion(Some(id), is_urgent) if !self.path(id).is_unknown() => {
+                self.path(id).request(is_urgent);
             }
-            Input::Suspicion(path) => {
-                let path = path.filter(|it| !self.is_alone(*it));
-                self.paths.request(path, ROUND_EVERY);
-            }
-            Input::Urgent(path) => self.paths.request(path, URGENT_ROUND_EVERY),
-            Input::Glance => {
-                for index in 0..self.witnesses.len() {
-                    if !self.witnesses[index].is_configured() {
-                        self.start(now, index, true);
-                    }
+            Input::Suspicion(_, is_urgent) => self.request_all(is_urgent),
+            Input::Glance => self.glance(now),
+            Input::Outvoted(path) => {
+                self.outvoted = self.outvoted.saturating_add(1);
+                if self.outvoted == OUTVOTED_MAX {
+                    self.outputs.push_back(Output::Cut(true));
+                }
+                if let Some(id) = path.filter(|id| !is_outward(*id)) {
+                    self.path(id).is_reached_by_peers = true;
                 }
             }
-            Input::Outvoted(path) => self.count_outvoted(path),
-            Input::Contacted(contact, address, connection) => {
-                self.contacted(now, &contact, address, &connection);
-            }
+            Input::Contacted(who, address, result) => self.contacted(now, &who, address, &result),
+            Input::Forget(slot) => self.paths.values_mut().for_each(|it| it.forget(slot)),
             Input::Tick => {}
         }
-        let is_late = |it: &&Witness| it.deadline().is_some_and(|at| at <= now);
-        let late = self.witnesses.iter().filter(is_late);
-        for peer in Vec::from_iter(late.map(|it| it.contact.clone())) {
-            self.contacted(now, &peer, None, &Connection::Failed("".into()));
+        for path in self.paths.values_mut() {
+            path.run(now);
+            self.outputs.extend(path.outputs.drain(..));
         }
-        for id in self.paths.ids() {
-            self.run_round(now, id);
-            self.update(now, id);
-        }
+        self.deadline = self.paths.values().filter_map(Path::deadline).min();
+        let works = |it: &Path| !it.is_cut() && it.may_respond();
+        self.is_lost = self.outermost().any(Path::is_cut) && !self.outermost().any(works);
         self.report(now);
-        let rounds = self.paths.ids().map(|id| self.round_at(id));
-        let pings = self.witnesses.iter().map(Witness::deadline);
-        self.deadline = rounds.chain(pings).flatten().min();
     }
 
     pub(crate) fn poll(&mut self) -> Option<Output> {
@@ -158,243 +153,152 @@ impl Uplink {
         self.deadline
     }
 
-    /// The path of a check, which is in use for `interval` from now on; `None` if it stays on this machine.
-    pub(crate) fn path_of(
-        &mut self,
-        now: Time,
-        probed: &model::outcome::Probed,
-        interval: Duration,
-    ) -> Option<(PathId, Host)> {
+    fn report(&mut self, now: Time) {
+        let shown = self.paths.values().filter(|it| it.is_in_use());
+        let mut paths = Vec::from_iter(shown.map(|it| (Arc::clone(&it.name), it.is_lost())));
+        paths.extend((self.is_contradicted()).then(|| ("route to the targets".into(), true)));
+        let avoided = self.avoided(now);
+        if paths != self.reported.0 {
+            self.outputs.push_back(Output::Paths(paths.clone()));
+        }
+        if avoided != self.reported.1 {
+            self.outputs.push_back(Output::Avoid(avoided.clone()));
+        }
+        self.reported = (paths, avoided);
+    }
+
+    fn request_all(&mut self, is_urgent: bool) {
+        self.paths.values_mut().for_each(|it| it.request(is_urgent));
+    }
+
+    fn path(&mut self, id: PathId) -> &mut Path {
+        self.paths.entry(id).or_insert_with(|| Path::new(id))
+    }
+
+    pub(crate) fn get(&self, id: Option<PathId>) -> Option<&Path> {
+        self.paths.get(&id?)
+    }
+
+    /// The path of a check, which is in use for `span` from now on; `None` if it stays on this machine.
+    pub(crate) fn route(&mut self, now: Time, probed: &Probed, span: Duration) -> Option<Route> {
         let (id, host) = match &probed.transit.proxy {
-            Some((proxy, host)) => (self.paths.through(proxy)?, *host),
-            None => self
-                .paths
-                .locate(probed.address.filter(|_| !probed.local)?)?,
+            Some((proxy, host)) => (self.through(proxy), *host),
+            None => self.locate(probed.address.filter(|_| !probed.local)?)?,
         };
-        if self.paths[id].mark_used(now, interval) {
+        let until = Some(now + span + USED_FOR).max(self.path(id).used_until);
+        if std::mem::replace(&mut self.path(id).used_until, until).is_none() {
             self.replace_servers(now);
         }
         Some((id, host))
     }
 
+    fn locate(&self, address: IpAddr) -> Option<Route> {
+        let address = address.to_canonical();
+        let id = (Distance::of(address, &self.subnets) as PathId).checked_sub(1)? * 2;
+        Some(match address {
+            IpAddr::V4(v4) => (id, v4.to_bits().into()),
+            IpAddr::V6(v6) => (id + 1, hash64(&v6.octets())),
+        })
+    }
+
+    fn through(&mut self, proxy: &Arc<Proxy>) -> PathId {
+        let id = (hash64(proxy.name.as_bytes()) as PathId).max(NOWHERE + 1);
+        let path = self.path(id);
+        // The credentials may have changed.
+        if path.proxy.replace(Arc::clone(proxy)).is_none() {
+            path.name = format!("proxy {}", proxy.name).into();
+        }
+        id
+    }
+
     /// Whether an extra probe of this target belongs to a test.
     pub(crate) fn is_probing(&self, slot: Slot) -> bool {
-        let contact = Contact::Target(slot);
-        self.witnesses.iter().any(|it| it.contact == contact)
+        (self.paths.values()).any(|it| it.awaiting(&Contact::Target(slot)).is_some())
     }
 
-    /// Stops using a target as a witness, because it cannot be probed any more.
-    pub(crate) fn forget(&mut self, now: Time, slot: Slot) {
-        self.paths.ids().for_each(|id| self.paths[id].forget(slot));
-        if self.is_probing(slot) {
-            let result = Input::Contacted(Contact::Target(slot), None, Connection::Untestable);
-            self.handle(now, result);
+    /// Records that a target has responded to a check that began at `started`.
+    pub(crate) fn responded(&mut self, slot: Slot, (id, host): Route, started: Time) {
+        self.path(id).responded(slot, host, started);
+        if std::mem::take(&mut self.outvoted) >= OUTVOTED_MAX {
+            self.outputs.push_back(Output::Cut(false));
         }
     }
 
-    /// Keeps one witness for each server and address family, and for `node.uplink` also for each proxy in
-    /// use. New ones are tested at once, so that a server that is blocked is known before a target fails.
-    fn replace_servers(&mut self, now: Time) {
-        let mut wanted = Vec::new();
-        for address in &self.configured {
-            for proxy in [None].into_iter().chain(self.paths.proxies().map(Some)) {
-                let address = Arc::clone(address);
-                wanted.push((None, Server { address, proxy }));
+    /// Whether a target that responds on this path shows that it does not depend on the silent hosts.
+    pub(crate) fn seems_silent(&self, id: Option<PathId>) -> bool {
+        self.is_lost || self.get(id).is_some_and(Path::is_lost)
+    }
+
+    /// Whether a failure counts. `responses` is how often in a row the target has responded while its path
+    /// [seemed silent](Self::seems_silent).
+    pub(crate) fn evaluate(&mut self, now: Time, attempt: &Attempt, responses: &mut u8) -> Proof {
+        let mut own = attempt.route.map(|it| it.0);
+        if let Some((id, host)) = attempt.route {
+            self.path(id).failed(now, host, attempt);
+            if !self.path(id).outputs.is_empty() {
+                self.handle(now, Input::Tick);
             }
         }
-        let sinks = self.sinks.iter().cloned();
-        wanted.extend(sinks.map(|(name, server)| (Some(name), server)));
-        let is_server = |it: &mut Witness| it.server().is_some();
-        let mut known = Vec::from_iter(self.witnesses.extract_if(.., is_server));
-        for (sink, server) in wanted {
-            let proxy = server.proxy.as_ref().map(|it| self.paths.through(it));
-            for &is_ipv6 in &[false, true][..2 - usize::from(proxy.is_some())] {
-                // A server counts as public until a test has found its address.
-                let path = proxy.unwrap_or((!is_ipv6).then_some(PathId::PUBLIC));
-                let new = Witness::of_server(sink.clone(), server.clone(), is_ipv6, path);
-                if self.witnesses.iter().any(|it| it.contact == new.contact) {
-                    continue;
-                }
-                let same = known.extract_if(.., |it| it.is_same(&new)).next();
-                let is_new = same.is_none();
-                self.witnesses.push(same.unwrap_or(new));
-                if is_new {
-                    self.start(now, self.witnesses.len() - 1, false);
-                }
-            }
+        let is_silence = attempt.symptom == Symptom::Silence;
+        let is_alone = own
+            .take_if(|id| is_silence && self.paths[id].is_unknown())
+            .is_some();
+        let uplink = self
+            .outermost()
+            .filter(|it| own.is_none() && (!is_alone || is_outward(it.id)));
+        let judges = self.get(own).into_iter().chain(uplink);
+        if *responses < INDEPENDENT || judges.clone().any(|it| it.is_lossy(now)) {
+            *responses = 0;
+        }
+        match judges.filter_map(|it| it.prove(now, attempt)).min() {
+            _ if is_silence && self.is_contradicted() => Proof::Missing,
+            Some(Proof::Missing) if *responses > 0 => Proof::Given,
+            proof => proof.unwrap_or(Proof::Given),
         }
     }
 
-    fn replace_peers(&mut self, peers: &[(NodeId, Arc<str>, IpAddr)]) {
-        let is_peer = |it: &mut Witness| matches!(it.contact, Contact::Peer(_));
-        let mut known = Vec::from_iter(self.witnesses.extract_if(.., is_peer));
-        let first = self.witnesses.len();
-        for (id, name, address) in peers {
-            let Some((path, host)) = self.paths.locate(*address) else {
-                continue;
-            };
-            let chosen = self.witnesses[first..].iter();
-            if chosen.filter(|it| it.path == Some(path)).count() < PEERS_MAX {
-                let new =
-                    Witness::new(Contact::Peer(*id), Some(Arc::clone(name)), Some(path), host);
-                let is_same = |it: &mut Witness| it.is_same(&new) && it.path == new.path;
-                let same = known.extract_if(.., is_same).next();
-                self.witnesses.push(same.unwrap_or(new));
-            }
-        }
+    /// Whether a heartbeat that was due at `due` could have arrived. `previous` is when the last one did.
+    pub(crate) fn evaluate_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
+        let proofs = (self.outermost()).filter_map(|it| it.prove_heartbeat(due, previous));
+        proofs.min().unwrap_or(Proof::Given)
     }
 
-    /// Starts the tests that no failed check requests.
-    fn retest(&mut self, now: Time) {
-        if self.paths.expire(now) {
-            self.replace_servers(now);
-        }
-        if now >= self.retest_at {
-            self.retest_at = now + RETEST_EVERY;
-            for index in 0..self.witnesses.len() {
-                if self.witnesses[index].is_silent() {
-                    self.start(now, index, false);
-                }
-            }
-            for id in self.paths.ids() {
-                if self.paths[id].is_cut() {
-                    self.paths.request(Some(id), ROUND_EVERY);
-                }
-            }
-        }
-        if now >= self.idle_at {
-            self.idle_at = now + IDLE_EVERY;
-            // A server without a path may have got an address on one.
-            let all = self.witnesses.iter().enumerate();
-            let due = all.filter(|(_, it)| it.is_configured() || it.path.is_none());
-            let (lacking, located) = due.partition::<Vec<_>, _>(|(_, it)| it.path.is_none());
-            let oldest = |all: Vec<(usize, &Witness)>| {
-                let oldest = all.into_iter().min_by_key(|(_, it)| it.contacted);
-                oldest.map(|(index, _)| index)
-            };
-            for index in [oldest(lacking), oldest(located)].into_iter().flatten() {
-                self.start(now, index, true);
-            }
-        }
+    /// The paths beyond which no host is known. They are "the uplink".
+    fn outermost(&self) -> impl Iterator<Item = &Path> + Clone {
+        let depth = |it: &Path| it.id.min(PUBLIC) / 2;
+        let known = self.paths.values().filter(|it| it.has_hosts());
+        let last = known.clone().next_back().map(depth);
+        known.filter(move |it| Some(depth(it)) == last)
     }
 
-    fn round_at(&self, id: PathId) -> Option<Time> {
-        let path = &self.paths[id];
-        let pause = path.requested?;
-        Some(path.last_round.map_or(Time::ZERO, |at| at + pause))
+    /// Whether one of the outermost paths is silent, and no host responds on the others.
+    pub(crate) const fn is_lost(&self) -> bool {
+        self.is_lost
     }
 
-    /// Tests a path's servers and peers if that is requested. Targets are probed only if those have failed.
-    fn run_round(&mut self, now: Time, id: PathId) {
-        if self.round_at(id).is_some_and(|at| at <= now) {
-            let is_alone = self.on(id).all(Witness::is_target);
-            self.paths[id].begin_round(now, is_alone);
-            for index in 0..self.witnesses.len() {
-                if self.witnesses[index].path == Some(id) {
-                    self.start(now, index, false);
-                }
-            }
-        }
-        if self.is_overridden(id) || self.on(id).any(|it| !it.is_target() && !it.has_failed()) {
-            return;
-        }
-        while self.on(id).filter(|it| it.is_target()).count() < PROBED_MAX
-            && let Some((host, slot)) = self.paths[id].candidates.pop()
-        {
-            if !self.is_probing(slot) {
-                let witness = Witness::new(Contact::Target(slot), None, Some(id), host);
-                self.witnesses.push(witness);
-                self.start(now, self.witnesses.len() - 1, false);
-            }
-        }
+    /// Whether the uplink is lost by the evidence of a server. Silent peers alone may be dead.
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.is_lost && self.outermost().any(Path::has_lost_server)
     }
 
-    fn start(&mut self, now: Time, index: usize, is_brief: bool) {
-        let witness = &mut self.witnesses[index];
-        let path = witness.path.map(|id| &self.paths[id]);
-        let is_strict = path.is_some_and(|it| it.level == Level::Lost || it.is_lossy(now));
-        self.outputs.extend(witness.start(now, is_brief, is_strict));
+    /// Whether the node is disconnected, although some packets get through.
+    pub(crate) fn loses_packets(&self, now: Time) -> bool {
+        self.is_disconnected() && self.outermost().any(|it| it.is_lossy(now))
     }
 
-    fn contacted(
-        &mut self,
-        now: Time,
-        contact: &Contact,
-        address: Option<IpAddr>,
-        connection: &Connection,
-    ) {
-        let is_awaited = |it: &Witness| it.contact == *contact && it.is_running();
-        let Some(index) = self.witnesses.iter().position(is_awaited) else {
-            return;
-        };
-        if let Some(address) = address {
-            self.witnesses[index].locate(address, self.paths.locate(address));
-        }
-        let (path, is_judge) = (
-            self.witnesses[index].path,
-            self.is_judge(&self.witnesses[index]),
-        );
-        let was_doubted = path.is_some_and(|id| self.is_doubted(id));
-        let has_responded = !matches!(connection, Connection::Failed(_) | Connection::Untestable);
-        if has_responded && is_judge && path.is_some_and(|id| self.paths[id].is_cut()) {
-            self.silence = self.silence.wrapping_add(1);
-        }
-        match self.witnesses[index].record(now, connection) {
-            Step::Again(attempt) => self.outputs.push_back(attempt),
-            Step::Unchanged => {}
-            Step::Finished { has_begun_to_fail } => {
-                if has_begun_to_fail && !self.witnesses[index].is_target() {
-                    // The other hosts show whether this one is at fault, or its path, or the whole uplink.
-                    self.paths.request(None, ROUND_EVERY);
-                }
-                if let Some(id) = path {
-                    self.finish(now, id, index, was_doubted);
-                }
-                self.outputs.push_back(Output::Progress);
-            }
-        }
+    /// When a path last began to work again; `None` while the uplink is lost.
+    pub(crate) fn restored(&self) -> Option<Time> {
+        let restored = self.paths.values().filter_map(|it| it.restored).max();
+        restored.filter(|_| !self.is_lost)
     }
 
-    fn report(&mut self, now: Time) {
-        let mut paths = self.paths.states();
-        if self.is_contradicted() {
-            paths.push((paths::TO_TARGETS.into(), true));
-        }
-        if paths != self.reported {
-            self.reported.clone_from(&paths);
-            self.outputs.push_back(Output::Paths(paths));
-        }
-        let avoided = self.holds.update(now, &self.witnesses, &self.paths);
-        self.outputs.extend(avoided.map(Output::Avoid));
+    /// The latest time at which notifications resume after the uplink was [restored](Self::restored).
+    pub(crate) fn sends_from(&self) -> Option<Time> {
+        self.restored().map(|at| at + path::SETTLE)
     }
 
-    /// The witnesses on a path.
-    fn on(&self, id: PathId) -> impl Iterator<Item = &Witness> + Clone {
-        self.witnesses.iter().filter(move |it| it.path == Some(id))
-    }
-
-    /// Why timeouts on a path are inconclusive.
-    pub(crate) fn describe_loss(&self, id: PathId) -> String {
-        let name = &self.paths[id].name;
-        match (self.is_contradicted(), self.is_overridden(id)) {
-            (true, _) => "only other nodes reach the targets".to_owned(),
-            (_, true) => format!("no server of 'node.uplink' responds on the path '{name}'"),
-            (_, false) => format!("no host responds on the path '{name}'"),
-        }
-    }
-
-    /// A path's name, whether it is lost, and the last test of each host on it.
-    pub(crate) fn describe(
-        &self,
-        id: PathId,
-    ) -> (
-        Arc<str>,
-        bool,
-        impl Iterator<Item = (&Contact, String, Finding, Time)>,
-    ) {
-        let path = &self.paths[id];
-        let tested = self.on(id).chain(&path.probed);
-        let hosts = tested.filter_map(|it| Some((&it.contact, it.title(), it.finding?, it.tested)));
-        (Arc::clone(&path.name), path.level == Level::Lost, hosts)
+    /// Whether peers keep reaching targets that time out here, while no target responds to this node.
+    pub(crate) const fn is_contradicted(&self) -> bool {
+        self.outvoted >= OUTVOTED_MAX
     }
 }

@@ -26,12 +26,13 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Ticket, Time};
 
 use crate::alerts::Warning;
+use crate::alerts::avoided::Avoided;
 use crate::cluster::LogEvent;
 use crate::context::Context;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::Reason;
 use crate::status::Status;
-use crate::uplink::{Attempt, Avoided, Uplink};
+use crate::uplink::{self, Attempt, Uplink};
 use amend::Amendments;
 use overall::Overalls;
 use voter::ConfirmationProbes;
@@ -139,8 +140,7 @@ impl Verdicts {
     /// Repeats the checks and evaluations that had no result. Call it once a second.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
         let peers = cx.cluster.peer_addresses();
-        self.uplink
-            .handle(cx.now, crate::uplink::Input::Peers(peers));
+        self.uplink.handle(cx.now, uplink::Input::Peers(peers));
         self.update_contact(cx);
         self.overalls.retry();
         self.retry_inconclusive(cx);
@@ -173,7 +173,7 @@ impl Verdicts {
         self.reasons.remove(&slot);
         self.failing_elsewhere.remove(&slot);
         self.confirmation_probes.forget(slot);
-        self.uplink.forget(cx.now, slot);
+        self.uplink.handle(cx.now, uplink::Input::Forget(slot));
     }
 
     /// How many times in a row this node was outvoted on a target.

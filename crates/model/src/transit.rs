@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use base::{Duration, hash64};
 
+use crate::Scope;
+
 /// A TCP handshake that takes longer has needed a retransmission.
 pub const PROMPT: Duration = Duration::from_millis(950);
 
@@ -110,6 +112,20 @@ impl Subnet {
             _ => return false,
         };
         common >= u32::from(self.length)
+    }
+}
+
+impl Distance {
+    /// Classifies an address by the first of `subnets` that contains it, or else by its range.
+    #[must_use]
+    pub fn of(address: IpAddr, subnets: &[Subnet]) -> Self {
+        let subnet = subnets.iter().find(|it| it.contains(address));
+        match (subnet, Scope::of(address)) {
+            (_, Scope::Local) => Self::Local,
+            (Some(subnet), _) => subnet.distance,
+            (None, Scope::Private) => Self::Private,
+            (None, Scope::Public) => Self::Public,
+        }
     }
 }
 

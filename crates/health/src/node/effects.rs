@@ -58,12 +58,9 @@ impl Node {
         match effect {
             Effect::Output(output) => {
                 if let Output::Log(event) = &output
-                    && let LogEvent::Uplink { is_lost } = **event
+                    && let LogEvent::Uplink { path, is_lost } = &**event
                 {
-                    // The silence of peers alone may mean that they are dead.
-                    let is_lost = is_lost && self.verdicts.uplink().is_disconnected();
-                    self.journal
-                        .path_changed(self.shared.now, "uplink".into(), is_lost);
+                    (self.journal).path_changed(self.shared.now, Arc::clone(path), *is_lost);
                 }
                 self.outputs.push_back(output);
             }

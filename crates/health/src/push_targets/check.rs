@@ -216,9 +216,7 @@ impl PushTargets {
         }
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
         let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
-        let proof = verdicts
-            .uplink()
-            .evaluate_heartbeat(cx.now, since, previous);
+        let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
         // Rate-limit the uplink tests, because a heartbeat can stay due for a long time: throughout the grace
         // period, or until the job's first run.
         let is_overdue = !job.overdue(push, now).is_zero();
@@ -232,7 +230,7 @@ impl PushTargets {
             self.tested_at = cx.now;
             self.effects
                 .push_back(Effect::TestUplink(match is_overdue || has_become_late {
-                    true => uplink::Input::Suspicion(None),
+                    true => uplink::Input::Suspicion(None, false),
                     false => uplink::Input::Glance,
                 }));
         }

@@ -4,7 +4,7 @@ use super::*;
 
 /// Runs for an hour, in which every server accepts connections. Returns the connections to each server.
 fn connections(uplink: &mut Uplink, glances: bool) -> Vec<(Arc<str>, usize)> {
-    let mut counts = std::collections::BTreeMap::new();
+    let mut counts = BTreeMap::new();
     for second in 0..3_600 {
         let now = Time::ZERO + Duration::from_secs(second);
         uplink.handle(now, Input::Peers(Vec::new()));

@@ -15,7 +15,7 @@ use crate::input::{Check, Output, Probed};
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::owner_stats::{Consulted, PathReport};
 use crate::status::State;
-use crate::uplink::{self, Attempt, Contact, Host, PathId, Proof, Symptom};
+use crate::uplink::{self, Attempt, Contact, PathId, Proof, Route, Symptom};
 use crate::verdict;
 
 /// A failed check waits at most this long for an uplink test, after which the target is checked again.
@@ -50,7 +50,7 @@ fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option
         Reason::Timeout(_) if has_connected => Symptom::Stall,
         _ if reason.is_timeout() => Symptom::Silence,
         Reason::Status(500 | 502..=504) if is_proxied => Symptom::Unknown,
-        Reason::Refused if path.is_some_and(PathId::is_outward) => Symptom::Refusal,
+        Reason::Refused if path.is_some_and(uplink::is_outward) => Symptom::Refusal,
         _ => return None,
     })
 }
@@ -63,13 +63,6 @@ fn lacks_proxy(probed: &Probed) -> bool {
             probed.transit.is_proxy_unreachable && reason != Reason::Denied
         }
         CheckResult::Passed | CheckResult::Inconclusive(_) => false,
-    }
-}
-
-const fn request(path: Option<PathId>, is_urgent: bool) -> uplink::Input {
-    match is_urgent {
-        true => uplink::Input::Urgent(path),
-        false => uplink::Input::Suspicion(path),
     }
 }
 
@@ -97,7 +90,8 @@ impl Verdicts {
     /// network may not be back yet.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
-            self.uplink.handle(now, uplink::Input::Suspicion(None));
+            self.uplink
+                .handle(now, uplink::Input::Suspicion(None, false));
         }
     }
 
@@ -108,7 +102,7 @@ impl Verdicts {
                 if due > cx.now {
                     return;
                 }
-                (self.uplink).handle(cx.now, uplink::Input::Suspicion(active.path));
+                (self.uplink).handle(cx.now, uplink::Input::Suspicion(active.path, false));
             }
             self.decisive.pop_front();
         }
@@ -118,7 +112,7 @@ impl Verdicts {
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let (slot, mut result) = (probed.slot, verdict::evaluate(&probed));
         let active = &mut cx.active[slot.index()];
-        let path = self.uplink.path_of(cx.now, &probed, active.interval);
+        let path = self.uplink.route(cx.now, &probed, active.interval);
         active.path = path.map(|it| it.0);
         let mut proof = match symptom(&probed, result, active.path) {
             Some(symptom) => self.prove(cx, &probed, path, symptom),
@@ -173,7 +167,7 @@ impl Verdicts {
         probed: &Probed,
         result: CheckResult,
     ) -> Option<(InconclusiveReason, Arc<str>)> {
-        let lacks_route = |id| self.uplink.lacks_route(id);
+        let path = self.uplink.get(cx.active[probed.slot.index()].path);
         let why = match result {
             CheckResult::Passed
                 if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() =>
@@ -187,8 +181,7 @@ impl Verdicts {
             }
             CheckResult::Failed(_) if lacks_proxy(probed) => probed.detail.clone()?,
             CheckResult::Failed(reason)
-                if reason.is_timeout()
-                    && cx.active[probed.slot.index()].path.is_some_and(lacks_route) =>
+                if reason.is_timeout() && path.is_some_and(|it| it.is_foreign()) =>
             {
                 NO_ROUTE.into()
             }
@@ -201,15 +194,16 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        path: Option<(PathId, Host)>,
+        path: Option<Route>,
         result: CheckResult,
     ) -> Proof {
         let active = &mut cx.active[probed.slot.index()];
         if !matches!(result, CheckResult::Inconclusive(_)) {
             active.was_slow = probed.latency > Some(SLOW_CHECK);
-            self.uplink.count_response(&mut active.responses);
+            let is_silent = self.uplink.seems_silent(active.path);
+            active.responses = active.responses.saturating_add(1) * u8::from(is_silent);
             if let Some(path) = path {
-                (self.uplink).responded(cx.now, probed.slot, path, active.last_start);
+                self.uplink.responded(probed.slot, path, active.last_start);
             }
         }
         Proof::Given
@@ -220,7 +214,7 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        path: Option<(PathId, Host)>,
+        path: Option<Route>,
         symptom: Symptom,
     ) -> Proof {
         let active = &mut cx.active[probed.slot.index()];
@@ -235,7 +229,7 @@ impl Verdicts {
         };
         let attempt = Attempt {
             slot: probed.slot,
-            path,
+            route: path,
             symptom,
             state: counters.state,
             started: active.last_start,
@@ -262,7 +256,7 @@ impl Verdicts {
         if decides || counters.step(rule, false) == Some(State::Down) {
             self.uplink.handle(
                 cx.now,
-                request(attempt.path.map(|it| it.0), decides && !is_timeout),
+                uplink::Input::Suspicion(attempt.route.map(|it| it.0), decides && !is_timeout),
             );
         }
         if !decides || role == Role::ActiveStandby {
@@ -284,7 +278,7 @@ impl Verdicts {
         result: CheckResult,
     ) -> CheckResult {
         let (now, slot) = (cx.now, probed.slot);
-        let path = self.uplink.path_of(now, probed, Duration::ZERO);
+        let path = self.uplink.route(now, probed, Duration::ZERO);
         let symptom = symptom(probed, result, path.map(|it| it.0));
         let is_known = path.is_some() && !matches!(result, CheckResult::Inconclusive(_));
         if self.uplink.is_probing(slot) {
@@ -300,7 +294,7 @@ impl Verdicts {
             self.uplink.handle(now, input);
         } else if let Some(path) = path.filter(|_| is_known && symptom.is_none()) {
             let started = now - probed.latency.unwrap_or(probed.timeout);
-            self.uplink.responded(now, slot, path, started);
+            self.uplink.responded(slot, path, started);
         }
         let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
         if lacks_proxy(probed) {
@@ -322,28 +316,48 @@ impl Verdicts {
     /// miss a loss that has ended by then.
     pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
         if cx.cluster.missing().next().is_some() {
-            self.uplink.handle(cx.now, uplink::Input::Suspicion(None));
+            self.uplink
+                .handle(cx.now, uplink::Input::Suspicion(None, false));
         }
     }
 
     /// The path of a target's last check, and the hosts that were tested on it.
     pub(crate) fn path_report(&self, cx: &Context<'_>, slot: Slot) -> Option<PathReport> {
-        let id = cx.active[slot.index()].path?;
-        let (name, is_lost, hosts) = self.uplink.describe(id);
-        let hosts = hosts.filter_map(|(contact, host, finding, tested)| {
-            let host = match contact {
-                Contact::Target(slot) => format!("target {}", cx.targets.rows().get(*slot)?.name()),
-                Contact::Server(..) | Contact::Peer(_) => host,
+        let path = self.uplink.get(cx.active[slot.index()].path)?;
+        let hosts = path.witnesses.iter().filter_map(|it| {
+            let (finding, tested) = it.finding.zip(it.tested)?;
+            // A sink's address may be secret, so the sink is named instead.
+            let host = match (&it.contact, it.name.as_deref()) {
+                (Contact::Server(server, _), None) => format!("node.uplink {}", server.address),
+                (Contact::Server(..), Some(name)) => format!("sink {name}"),
+                (Contact::Peer(_), name) => format!("node {}", name?),
+                (Contact::Target(slot), _) => {
+                    format!("target {}", cx.targets.rows().get(*slot)?.name())
+                }
             };
             let (host, age) = (host.into(), cx.now.since(tested));
             Some(Consulted { host, finding, age })
         });
-        let hosts = hosts.collect();
         Some(PathReport {
-            name,
-            is_lost,
-            hosts,
+            name: Arc::clone(&path.name),
+            is_lost: path.is_lost(),
+            hosts: hosts.collect(),
         })
+    }
+
+    /// Why timeouts on a path are inconclusive.
+    pub(super) fn describe_loss(&self, id: Option<PathId>) -> Option<String> {
+        let path = self.uplink.get(id)?;
+        Some(
+            match (self.uplink.is_contradicted(), path.is_overridden()) {
+                (true, _) => "only other nodes reach the targets".to_owned(),
+                (_, true) => format!(
+                    "no server of 'node.uplink' responds on the path '{}'",
+                    path.name
+                ),
+                (_, false) => format!("no host responds on the path '{}'", path.name),
+            },
+        )
     }
 
     /// Runs the uplink's timers and executes its outputs.
@@ -361,7 +375,9 @@ impl Verdicts {
                 uplink::Output::Probe(slot) if cx.is_live(slot) && cx.may_probe(slot) => {
                     self.probe_for(cx, cx.cluster.me, 0, slot);
                 }
-                uplink::Output::Probe(slot) => self.uplink.forget(cx.now, slot),
+                uplink::Output::Probe(slot) => {
+                    self.uplink.handle(cx.now, uplink::Input::Forget(slot))
+                }
                 uplink::Output::Progress => self.decide_unproven(cx),
                 uplink::Output::Cut(is_cut) => {
                     let masked = cx.targets.masked().keys();
@@ -409,7 +425,7 @@ impl Verdicts {
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
             if proof == Proof::Pending {
                 waiting.insert((
-                    attempt.path.map(|it| it.0),
+                    attempt.route.map(|it| it.0),
                     attempt.symptom == Symptom::Refusal,
                 ));
             } else if let Some((_, probed)) = self.unproven.remove(&slot) {
@@ -418,7 +434,8 @@ impl Verdicts {
         }
         // The checks that still wait may have started after the last test, so request a new one.
         for (path, is_urgent) in waiting {
-            self.uplink.handle(cx.now, request(path, is_urgent));
+            self.uplink
+                .handle(cx.now, uplink::Input::Suspicion(path, is_urgent));
         }
     }
 }

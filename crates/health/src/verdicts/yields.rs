@@ -313,7 +313,7 @@ impl Verdicts {
         }
         if cause.is_no_uplink() {
             let path = cx.active[slot.index()].path;
-            cause.detail = path.map(|it| self.uplink.describe_loss(it).into());
+            cause.detail = self.describe_loss(path).map(Arc::from);
         }
         let active = &cx.active[slot.index()];
         if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY_SECONDS {

@@ -1,0 +1,391 @@
+//! One network path, and the rule that judges a failed check by the other hosts on it.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+use model::{Connection, Proxy};
+
+use super::witness::Witness;
+use super::{Contact, Finding, Host, NOWHERE, Output, PUBLIC, PathId, Route, is_outward};
+use crate::status::State;
+
+/// The least time between two rounds of tests, normally and if they are urgent.
+const ROUND_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(100)];
+/// How often a silent server or peer, and a lost path, are tested again.
+const RETEST_EVERY: Duration = Duration::from_secs(5);
+/// A path counts as lossy for this long after a test has lost packets.
+const LOSSY_FOR: Duration = Duration::from_mins(1);
+/// The time that a reconnected node needs to find its peers and to check its targets again, unless the path
+/// was silent for less than [`BLIP`].
+pub(super) const SETTLE: Duration = Duration::from_secs(20);
+const BLIP: Duration = Duration::from_secs(3);
+/// How many responding targets are kept as witnesses, and how many silent ones.
+const TARGETS_MAX: usize = 4;
+/// How many targets are probed at once.
+const PROBED_MAX: usize = 2;
+
+/// How a check has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Symptom {
+    /// The host did not respond.
+    Silence,
+    /// The host or the name server responded, so only packet loss could be to blame.
+    Stall,
+    /// A public address refused the connection, as some routers do while they have no uplink.
+    Refusal,
+    /// The failure names no host: a plugin's exit status, or a proxy's error page.
+    Unknown,
+}
+
+/// A failed check that this node's network may have caused.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Attempt {
+    pub(crate) slot: Slot,
+    /// `None` if the check has no address. The node's outermost paths then decide.
+    pub(crate) route: Option<Route>,
+    pub(crate) symptom: Symptom,
+    /// The target's state before this failure.
+    pub(crate) state: State,
+    pub(crate) started: Time,
+    /// Only a response to an attempt that started at or after this time proves the path.
+    pub(crate) since: Time,
+}
+
+/// Whether a failure counts. Of several paths, the first of these decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Proof {
+    /// The failure counts.
+    Given,
+    /// A test must decide. Pass `Input::Suspicion`, and evaluate again at each [`Output::Progress`].
+    Pending,
+    /// The path works, but perhaps did not when the check started. The check must be repeated.
+    Outdated,
+    /// The check is inconclusive.
+    Missing,
+}
+
+/// What the hosts that have failed since a path was last proven say about it. Only a passed test lowers it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    #[default]
+    Works,
+    /// One server or peer is silent, and no host responds. A failure without an address is the second host.
+    Doubtful,
+    /// Several hosts are silent, and none responds.
+    Lost,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Path {
+    pub(super) id: PathId,
+    pub(crate) name: Arc<str>,
+    pub(super) proxy: Option<Arc<Proxy>>,
+    pub(super) used_until: Option<Time>,
+    /// The servers and peers, and the targets that responded or fell silent last, oldest first.
+    pub(crate) witnesses: Vec<Witness>,
+    level: Level,
+    pub(super) cut_at: Time,
+    pub(super) restored: Option<Time>,
+    /// Until when the sinks on this path get no notifications, and the length of that wait.
+    pub(super) hold: (Time, Duration),
+    /// The start of the attempt that completed the latest passed test.
+    proven: Option<Time>,
+    /// The start of the latest check that got a response other than a refusal.
+    responded: Option<Time>,
+    /// A check that started earlier may have run while the path was interrupted.
+    counts_from: Time,
+    lossy_until: Time,
+    pub(super) is_reached_by_peers: bool,
+    /// When the requested round of tests is due.
+    round_at: Option<Time>,
+    last_round: Option<Time>,
+    pub(super) outputs: Vec<Output>,
+}
+
+impl Path {
+    pub(super) fn new(id: PathId) -> Self {
+        let distance = ["on-link", "private", "public"][id.min(PUBLIC) as usize / 2];
+        let mut path = Self::default();
+        (path.id, path.name) = (id, format!("{distance} IPv{}", 4 + id % 2 * 2).into());
+        path
+    }
+
+    /// What this path says about a failure; `None` if no other host is known on it.
+    pub(super) fn prove(&self, now: Time, attempt: &Attempt) -> Option<Proof> {
+        let is_refusal = attempt.symptom == Symptom::Refusal;
+        // A new target may never have worked, so it is not among the silent hosts.
+        let is_new =
+            attempt.state == State::Unknown && attempt.route.is_some_and(|it| it.0 == self.id);
+        let is_explained = match attempt.symptom {
+            Symptom::Refusal => self.is_lost() && self.suspects().any(Witness::refuses),
+            Symptom::Silence if is_new => self.is_cut(),
+            Symptom::Silence | Symptom::Stall if !self.is_lossy(now) => self.is_lost(),
+            _ => self.is_cut(),
+        };
+        let has_server = self.witnesses.iter().any(Witness::is_server);
+        let is_genuine = is_refusal && (!has_server || self.responded >= Some(attempt.since));
+        match () {
+            () if is_explained => Some(Proof::Missing),
+            () if attempt.started < self.counts_from => Some(Proof::Outdated),
+            () if is_genuine => Some(Proof::Given),
+            () => self.prove_since(attempt.since, !is_refusal),
+        }
+    }
+
+    pub(super) fn prove_heartbeat(&self, due: Time, previous: Option<Time>) -> Option<Proof> {
+        match self.is_cut() {
+            true if previous > Some(self.cut_at) => Some(Proof::Given),
+            false if self.restored <= Some(due) => self.prove_since(due, true),
+            _ => Some(Proof::Missing),
+        }
+    }
+
+    fn prove_since(&self, since: Time, accepts_refusal: bool) -> Option<Proof> {
+        let refusing = self.judges().filter(|it| accepts_refusal && it.refuses());
+        let refused = refusing.filter_map(|it| it.tested).max();
+        match self.proven.max(refused) >= Some(since) {
+            true => Some(Proof::Given),
+            false => (refused.is_some() || self.may_respond()).then_some(Proof::Pending),
+        }
+    }
+
+    pub(super) fn responded(&mut self, slot: Slot, host: Host, started: Time) {
+        self.responded = self.responded.max(Some(started));
+        self.add_target(slot, host, None);
+    }
+
+    pub(super) fn failed(&mut self, now: Time, host: Host, attempt: &Attempt) {
+        let (slot, symptom, started) = (attempt.slot, attempt.symptom, Some(attempt.started));
+        let is_silent = symptom == Symptom::Silence || symptom == Symptom::Unknown && self.is_cut();
+        match symptom {
+            Symptom::Refusal if !self.may_reset() => self.add_target(slot, host, None),
+            _ if is_silent && attempt.state == State::Up => self.add_target(slot, host, started),
+            _ => self.forget(slot),
+        }
+        let is_new = symptom == Symptom::Refusal && attempt.state != State::Down;
+        let is_reset = is_new && self.suspects().any(|it| it.refuses() && it.host != host);
+        self.update(now, is_reset);
+    }
+
+    /// Makes a target the witness for its host. `failed` is the start of its check, if that timed out.
+    fn add_target(&mut self, slot: Slot, host: Host, failed: Option<Time>) {
+        let (contact, all) = (Contact::Target(slot), &mut self.witnesses);
+        let is_same = |it: &Witness| it.is_target() && (it.host == host || it.contact == contact);
+        let mut target = match all.iter().position(is_same) {
+            Some(index) if all[index].contact == contact => all.remove(index),
+            // Another service of the host may still respond, or is being tested.
+            Some(index) if failed.is_some() || all[index].is_running() => return,
+            _ => Witness::new(contact.clone(), None, host),
+        };
+        all.retain(|it| !is_same(it));
+        target.checked(host, failed);
+        let is_alike = |it: &Witness| it.is_target() && it.has_failed() == failed.is_some();
+        let idle = (0..all.len()).filter(|at| is_alike(&all[*at]) && !all[*at].is_running());
+        if let Some(oldest) = idle.rev().nth(TARGETS_MAX - 1) {
+            all.remove(oldest);
+        }
+        all.push(target);
+    }
+
+    pub(super) fn forget(&mut self, slot: Slot) {
+        (self.witnesses).retain(|it| it.contact != Contact::Target(slot));
+    }
+
+    /// Counts the result of an attempt. Returns whether a server or a peer has begun to fail.
+    pub(super) fn record(&mut self, now: Time, index: usize, result: &Connection) -> bool {
+        let was_doubted = self.suspects().any(|it| !it.is_target());
+        let (is_overridden, may_reset) = (self.is_overridden(), self.may_reset());
+        let witness = &mut self.witnesses[index];
+        let is_forgeable = is_outward(self.id) && (witness.is_server() || may_reset);
+        let (failed, had_failed) = (witness.failed, witness.has_failed());
+        if !witness.record(now, result, is_forgeable, &mut self.outputs) {
+            return false;
+        }
+        let has_begun_to_fail = witness.failed != failed && !witness.is_target();
+        let is_judge = witness.overrides() || !is_overridden;
+        match witness.finding {
+            Some(Finding::Refuses) if witness.is_target() => _ = self.witnesses.remove(index),
+            Some(Finding::Lossy) if is_judge => self.lossy_until = now + LOSSY_FOR,
+            Some(Finding::Responds) if is_judge => {
+                self.proven = self.proven.max(witness.tested);
+                self.counts_from = if was_doubted { now } else { self.counts_from };
+                self.restore(now);
+            }
+            // A sink may notice the return of the uplink before `node.uplink` does.
+            Some(Finding::Responds) if had_failed => self.settle(now),
+            _ => {}
+        }
+        self.outputs.push(Output::Progress);
+        has_begun_to_fail
+    }
+
+    /// Raises the level by the hosts that have failed, unless some host may still prove the path.
+    fn update(&mut self, now: Time, is_reset: bool) {
+        let first = self.suspects().next().map(|it| it.host);
+        let are_several = self.suspects().any(|it| Some(it.host) != first);
+        let is_doubtful = is_outward(self.id) && self.suspects().any(|it| !it.is_target());
+        let level = match () {
+            () if self.may_respond() || !is_reset && self.judges().any(Witness::refuses) => return,
+            () if is_reset || are_several || self.is_overridden() => Level::Lost,
+            () if is_doubtful => Level::Doubtful,
+            () => return,
+        };
+        if level > self.level {
+            self.cut_at = if self.is_cut() { self.cut_at } else { now };
+            self.level = level;
+            self.outputs.extend([Output::Cut(true), Output::Progress]);
+        }
+    }
+
+    fn restore(&mut self, now: Time) {
+        self.settle(now);
+        let was_cut = std::mem::take(&mut self.level) != Level::Works;
+        // A target that is checked rarely is a witness again, or the next loss would lack one.
+        for target in self.witnesses.iter_mut().filter(|it| it.is_target()) {
+            target.cancel(was_cut);
+        }
+        if was_cut {
+            (self.counts_from, self.restored) = (now, Some(now));
+            self.outputs.push(Output::Cut(false));
+        }
+    }
+
+    /// Holds notifications back at the end of a loss. If the previous hold was interrupted, this one is half
+    /// as long, so that an uplink that keeps failing still lets them through.
+    fn settle(&mut self, now: Time) {
+        let (until, wait) = self.hold;
+        if self.is_cut() && now >= until && now.since(self.cut_at) >= BLIP {
+            let is_interrupted = !wait.is_zero() && self.cut_at <= until + RETEST_EVERY * 2;
+            let wait = if is_interrupted {
+                RETEST_EVERY.max(wait / 2)
+            } else {
+                SETTLE
+            };
+            self.hold = (now + wait, wait);
+        }
+    }
+
+    pub(super) fn request(&mut self, is_urgent: bool) {
+        let pause = ROUND_EVERY[usize::from(is_urgent)];
+        let at = self.last_round.map_or(Time::ZERO, |at| at + pause);
+        self.round_at = Some(self.round_at.map_or(at, |it| it.min(at)));
+    }
+
+    /// Starts the tests that are due. Targets are probed only if the servers and peers have failed.
+    pub(super) fn run(&mut self, now: Time) {
+        if self.id == NOWHERE {
+            self.round_at = None;
+            return;
+        }
+        let is_late = |it: &Witness| it.deadline().is_some_and(|at| at <= now);
+        while let Some(peer) = self.witnesses.iter().position(is_late) {
+            if self.record(now, peer, &Connection::Failed("".into())) {
+                self.request(false);
+            }
+        }
+        let is_old = |at: Option<Time>| at.is_none_or(|at| now >= at + RETEST_EVERY);
+        let is_retest = self.is_cut() && is_old(self.last_round);
+        let is_round = self.round_at.take_if(|at| *at <= now).is_some() || is_retest;
+        self.last_round = if is_round { Some(now) } else { self.last_round };
+        let has_failed = self.judges().all(|it| it.is_target() || it.has_failed());
+        let is_open = has_failed && self.proven < self.last_round && !self.is_overridden();
+        let (is_strict, all) = (self.is_lost() || self.is_lossy(now), &mut self.witnesses);
+        // A node yields the targets of a lost path. Without servers or peers, only they can show its return.
+        let needs_silent = self.level == Level::Lost && all.iter().all(Witness::is_target);
+        let mut running = all
+            .iter()
+            .filter(|it| it.is_target() && it.is_running())
+            .count();
+        for it in all.iter_mut().rev() {
+            let is_next = is_open && running < PROBED_MAX && it.contacted < self.last_round;
+            let is_due = match it.is_target() {
+                true => is_next && !it.is_running() && (needs_silent || !it.has_failed()),
+                false => is_round || it.is_silent() && is_old(it.contacted),
+            };
+            if is_due {
+                running += usize::from(it.is_target());
+                self.outputs.extend(it.start(now, false, is_strict));
+            }
+        }
+        // The hosts that were silent may have been removed from the config.
+        let is_empty = !all.iter().any(|it| it.is_target() || it.has_failed());
+        match is_empty && self.is_cut() {
+            true => self.restore(now),
+            false => self.update(now, false),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let pings = self.witnesses.iter().filter_map(Witness::deadline);
+        pings.chain(self.round_at).min()
+    }
+
+    pub(super) fn awaiting(&self, contact: &Contact) -> Option<usize> {
+        (self.witnesses.iter()).position(|it| it.contact == *contact && it.is_running())
+    }
+
+    /// Whether `node.uplink` alone decides. A server that has never responded on a path is no evidence.
+    pub(crate) fn is_overridden(&self) -> bool {
+        self.witnesses.iter().any(Witness::overrides)
+    }
+
+    /// The witnesses whose results count.
+    fn judges(&self) -> impl Iterator<Item = &Witness> {
+        let is_overridden = self.is_overridden();
+        (self.witnesses.iter()).filter(move |it| !is_overridden || it.overrides())
+    }
+
+    /// The witnesses that have begun to fail since the path was last proven.
+    fn suspects(&self) -> impl Iterator<Item = &Witness> {
+        (self.judges()).filter(|it| it.has_failed() && it.failed > self.proven)
+    }
+
+    pub(super) fn may_respond(&self) -> bool {
+        self.judges().any(|it| !it.has_failed())
+    }
+
+    /// Whether a refusal may come from a router, because a server is refused too.
+    fn may_reset(&self) -> bool {
+        (self.witnesses.iter()).any(|it| it.is_server() && it.refuses())
+    }
+
+    pub(super) fn has_hosts(&self) -> bool {
+        let is_known = |it: &Witness| !it.is_target() || !it.has_failed();
+        self.id != NOWHERE && (self.is_cut() || self.witnesses.iter().any(is_known))
+    }
+
+    /// Whether the path leaves the link, and no other host can speak for it. The uplink then does.
+    pub(super) fn is_unknown(&self) -> bool {
+        self.id > 1 && !self.has_hosts()
+    }
+
+    pub(crate) fn has_lost_server(&self) -> bool {
+        (is_outward(self.id) || self.is_overridden()) && self.suspects().any(Witness::is_server)
+    }
+
+    /// Whether only peers have ever reached a target on this path, which then belongs to another site.
+    pub(crate) const fn is_foreign(&self) -> bool {
+        self.is_reached_by_peers && self.responded.is_none()
+    }
+
+    pub(super) fn is_cut(&self) -> bool {
+        self.level != Level::Works
+    }
+
+    pub(crate) fn is_lost(&self) -> bool {
+        self.level == Level::Lost
+    }
+
+    pub(super) fn is_lossy(&self, now: Time) -> bool {
+        now < self.lossy_until
+    }
+
+    /// Whether a target or a server depends on the path. Silent peers alone may be dead.
+    pub(super) fn is_in_use(&self) -> bool {
+        let has_server = self
+            .witnesses
+            .iter()
+            .any(|it| it.has_passed && it.is_server());
+        self.used_until.is_some() || has_server && self.id != NOWHERE
+    }
+}

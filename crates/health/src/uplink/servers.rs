@@ -1,0 +1,177 @@
+//! Places the sinks, the servers of `node.uplink` and some peers on their paths, as witnesses.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Time};
+use model::{Connection, Server, host_id};
+
+use super::witness::{LOSSES_MAX, Witness};
+use super::{Avoided, Contact, Finding, NOWHERE, PUBLIC, Path, PathId, Uplink};
+
+/// While nothing fails, the servers of `node.uplink` take turns to get one connection this often.
+const IDLE_EVERY: Duration = Duration::from_secs(40);
+/// Sinks behind a lossy link are avoided for at most this long, because there may be no better link.
+const LOSSY_MAX: Duration = Duration::from_mins(5);
+/// How many peers are tested on each path.
+const PEERS_MAX: usize = 3;
+
+/// A witness, and the path on which it belongs.
+type Placed = (PathId, Witness);
+
+impl Uplink {
+    /// Keeps one witness for each server and address family, and for `node.uplink` also for each proxy in
+    /// use. New ones are tested at once, so that a server that is blocked is known before a target fails.
+    pub(super) fn replace_servers(&mut self, now: Time) {
+        let used = self.paths.values().filter(|it| it.used_until.is_some());
+        let mut servers = Vec::new();
+        for proxy in used
+            .filter_map(|it| it.proxy.clone())
+            .map(Some)
+            .chain([None])
+        {
+            for address in self.configured.iter().cloned() {
+                let proxy = proxy.clone();
+                servers.push((None, Server { address, proxy }));
+            }
+        }
+        servers.extend(self.sinks.iter().cloned().map(|it| (Some(it.0), it.1)));
+        let mut wanted: Vec<Placed> = Vec::new();
+        for (name, server) in servers {
+            // A server counts as public until a test has found its address.
+            let through = server.proxy.as_ref().map(|it| vec![self.through(it)]);
+            for id in through.unwrap_or_else(|| vec![PUBLIC, NOWHERE]) {
+                let contact = Contact::Server(server.clone(), id == NOWHERE);
+                if wanted.iter().all(|it| it.1.contact != contact) {
+                    let host = host_id(&server.address);
+                    wanted.push((id, Witness::new(contact, name.clone(), host)));
+                }
+            }
+        }
+        for (id, mut new) in self.keep(wanted, true) {
+            self.outputs.extend(new.start(now, false, false));
+            self.path(id).witnesses.push(new);
+        }
+    }
+
+    pub(super) fn replace_peers(&mut self, now: Time, peers: &[(NodeId, Arc<str>, IpAddr)]) {
+        let mut wanted: Vec<Placed> = Vec::new();
+        for (peer, name, address) in peers {
+            if let Some((id, host)) = self.locate(*address)
+                && wanted.iter().filter(|it| it.0 == id).count() < PEERS_MAX
+            {
+                let name = Some(Arc::clone(name));
+                wanted.push((id, Witness::new(Contact::Peer(*peer), name, host)));
+            }
+        }
+        for (id, new) in self.keep(wanted, false) {
+            self.path(id).witnesses.push(new);
+        }
+        if now >= self.idle_at {
+            self.test_idle(now);
+        }
+    }
+
+    /// Removes the servers or the peers that are not wanted, and returns the wanted ones that are missing.
+    fn keep(&mut self, mut wanted: Vec<Placed>, are_servers: bool) -> Vec<Placed> {
+        for (id, path) in &mut self.paths {
+            path.witnesses.retain(|it| {
+                let is_same = |(on, new): &mut Placed| {
+                    new.contact == it.contact && new.name == it.name && (are_servers || on == id)
+                };
+                let is_other_kind = it.is_target() || it.is_server() != are_servers;
+                is_other_kind || wanted.extract_if(.., is_same).next().is_some()
+            });
+        }
+        wanted
+    }
+
+    /// Contacts one server of `node.uplink`, and one that may have got a usable address.
+    fn test_idle(&mut self, now: Time) {
+        self.idle_at = now + IDLE_EVERY;
+        self.paths.retain(|_, it| {
+            it.used_until.take_if(|at| *at <= now);
+            it.used_until.is_some() || !it.witnesses.iter().all(Witness::is_target)
+        });
+        self.replace_servers(now);
+        for is_located in [true, false] {
+            let due = witnesses(&mut self.paths, is_located);
+            let due = due.filter(|it| !is_located || it.is_configured());
+            let oldest = due.min_by_key(|it| it.contacted);
+            (self.outputs).extend(oldest.and_then(|it| it.start(now, true, false)));
+        }
+    }
+
+    pub(super) fn glance(&mut self, now: Time) {
+        let named = witnesses(&mut self.paths, true).filter(|it| it.name.is_some());
+        (self.outputs).extend(named.filter_map(|it| it.start(now, true, false)));
+    }
+
+    /// Passes the result of an attempt to its witness, after moving a server to the path of its address.
+    pub(super) fn contacted(
+        &mut self,
+        now: Time,
+        who: &Contact,
+        address: Option<IpAddr>,
+        result: &Connection,
+    ) {
+        let mut all = self.paths.values();
+        let Some((from, index)) = all.find_map(|it| Some((it.id, it.awaiting(who)?))) else {
+            return;
+        };
+        let mut witness = self.path(from).witnesses.remove(index);
+        let (id, host) = match (address, who) {
+            (_, Contact::Target(_)) if *result == Connection::Untestable => return,
+            _ if *result == Connection::Untestable => (NOWHERE, witness.host),
+            (Some(address), _) => self.locate(address).unwrap_or((NOWHERE, 0)),
+            (None, Contact::Server(server, _)) => {
+                let proxy = server.proxy.as_ref();
+                (proxy.map_or(from, |it| self.through(it)), witness.host)
+            }
+            (None, _) => (from, witness.host),
+        };
+        witness.place(host, address, id != from);
+        let path = self.path(id);
+        let index = index.min(path.witnesses.len());
+        path.witnesses.insert(index, witness);
+        if path.record(now, index, result) && id != NOWHERE {
+            // The other hosts show whether this one is at fault, or its path, or the whole uplink.
+            self.request_all(false);
+        }
+    }
+
+    /// The servers that are unreachable in every address family, or behind a link that loses most packets.
+    pub(super) fn avoided(&self, now: Time) -> Avoided {
+        let (mut avoided, mut reachable) = (Avoided::default(), Vec::new());
+        let paths = self.paths.values().filter(|it| it.id != NOWHERE);
+        for (path, it) in paths.flat_map(|path| path.witnesses.iter().map(move |it| (path, it))) {
+            let Contact::Server(server, _) = &it.contact else {
+                continue;
+            };
+            // A proxy may forward a sink's requests although it opens no tunnel to its port.
+            let is_certain = it.has_passed || server.proxy.is_none();
+            let is_silent = is_certain && it.finding == Some(Finding::Silent);
+            if is_silent || it.refuses() && path.is_lost() || now < path.hold.0 {
+                let error = it.error.clone().unwrap_or_else(|| "no uplink".into());
+                avoided.unreachable.insert(server.clone(), error);
+            } else {
+                reachable.push(server);
+            }
+            let is_lossy = path.is_cut() && path.is_lossy(now) && it.losses > LOSSES_MAX / 2;
+            if is_lossy && now.since(path.cut_at) < LOSSY_MAX {
+                avoided.lossy.insert(server.clone());
+            }
+        }
+        avoided.unreachable.retain(|it, _| !reachable.contains(&it));
+        avoided
+    }
+}
+
+/// The witnesses that are on a path, or those that are on none.
+fn witnesses(paths: &mut BTreeMap<PathId, Path>, on: bool) -> impl Iterator<Item = &mut Witness> {
+    let paths = paths
+        .values_mut()
+        .filter(move |it| (it.id != NOWHERE) == on);
+    paths.flat_map(|it| &mut it.witnesses)
+}
