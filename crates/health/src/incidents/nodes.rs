@@ -86,11 +86,13 @@ impl Incidents {
             };
             let is_recent = |at| now.since(at) < absences::GRACE;
             let has_just_started = is_recent(cx.cluster.began());
-            let lacks_watermark = |id| id != cx.cluster.me && !cx.cluster.watermarks.holds_any(id);
+            let is_judged =
+                |id| cx.cluster.watermarks.holds_any(id) && verdicts.is_lateness_current(now);
+            let lacks_watermark = |id| id != cx.cluster.me && !is_judged(id);
             let subject = match is_back {
                 true if self.woke_at.is_some_and(is_recent) => continue,
                 // The member is back but has sent no watermark, so its checks may be overdue. Keep the
-                // incident open until a watermark arrives.
+                // incident open until a watermark has arrived and has been reviewed.
                 true if has_just_started
                     && cx.cluster.living(&name).is_some_and(lacks_watermark) =>
                 {

@@ -1,6 +1,6 @@
 //! Finds the owners whose watermarks are late.
 
-use base::{Duration, NodeId};
+use base::{Duration, NodeId, Time};
 
 use super::Verdicts;
 use crate::cluster::LogEvent;
@@ -13,6 +13,11 @@ const SLEEP: Duration = Duration::from_secs(10);
 impl Verdicts {
     pub(crate) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
         self.late_watermarks.iter().map(|(owner, _)| *owner)
+    }
+
+    /// Whether [`Self::late_owners`] is current. A watermark may have arrived since an earlier review.
+    pub(crate) fn is_lateness_current(&self, now: Time) -> bool {
+        self.watermarks_reviewed == now
     }
 
     /// Updates the set of late watermarks, and returns the events to log. `is_out` returns whether the named
