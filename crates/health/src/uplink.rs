@@ -82,8 +82,8 @@ pub(crate) enum Output {
     Progress,
     /// Failures on some path have become inconclusive (`true`), or count again.
     Cut(bool),
-    /// The name of each path in use, and whether the path is lost. Emitted when that changes.
-    Paths(Vec<(Arc<str>, bool)>),
+    /// The name of each path in use, and since when it is lost. Emitted when that changes.
+    Paths(Vec<(Arc<str>, Option<Time>)>),
     /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }
@@ -97,9 +97,10 @@ pub(crate) struct Uplink {
     sinks: Vec<(Arc<str>, Server)>,
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
+    isolated: Option<Time>,
     idle_at: Time,
     is_lost: bool,
-    reported: (Vec<(Arc<str>, bool)>, Avoided),
+    reported: (Vec<(Arc<str>, Option<Time>)>, Avoided),
     deadline: Option<Time>,
     outputs: VecDeque<Output>,
 }
@@ -125,6 +126,7 @@ impl Uplink {
             Input::Outvoted(path) => {
                 self.outvoted = self.outvoted.saturating_add(1);
                 if self.outvoted == OUTVOTED_MAX {
+                    self.isolated = Some(now);
                     self.outputs.push_back(Output::Cut(true));
                 }
                 if let Some(id) = path.filter(|id| !is_outward(*id)) {
@@ -155,8 +157,9 @@ impl Uplink {
 
     fn report(&mut self, now: Time) {
         let shown = self.paths.values().filter(|it| it.is_in_use());
-        let mut paths = Vec::from_iter(shown.map(|it| (Arc::clone(&it.name), it.is_lost())));
-        paths.extend((self.is_contradicted()).then(|| ("route to the targets".into(), true)));
+        let state = |it: &Path| (Arc::clone(&it.name), it.is_lost().then_some(it.cut_at));
+        let mut paths = Vec::from_iter(shown.map(state));
+        paths.extend((self.isolated).map(|at| ("route to the targets".into(), Some(at))));
         let avoided = self.avoided(now);
         if paths != self.reported.0 {
             self.outputs.push_back(Output::Paths(paths.clone()));
@@ -219,7 +222,8 @@ impl Uplink {
     /// Records that a target has responded to a check that began at `started`.
     pub(crate) fn responded(&mut self, slot: Slot, (id, host): Route, started: Time) {
         self.path(id).responded(slot, host, started);
-        if std::mem::take(&mut self.outvoted) >= OUTVOTED_MAX {
+        self.outvoted = 0;
+        if self.isolated.take().is_some() {
             self.outputs.push_back(Output::Cut(false));
         }
     }
@@ -299,6 +303,6 @@ impl Uplink {
 
     /// Whether peers keep reaching targets that time out here, while no target responds to this node.
     pub(crate) const fn is_contradicted(&self) -> bool {
-        self.outvoted >= OUTVOTED_MAX
+        self.isolated.is_some()
     }
 }

@@ -72,6 +72,8 @@ pub(crate) enum Effect {
     Warnings(Slot, Vec<Warning>),
     /// This node has written a status that begins, amends or ends an outage.
     Outage(Slot, Box<crate::status_entry::StatusEntry>),
+    /// At this time, the named path was lost (`true`), or was restored or went out of use.
+    PathChanged(Time, Arc<str>, bool),
     /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }

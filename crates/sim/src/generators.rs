@@ -1,8 +1,7 @@
 //! Generates random scenarios from seeds. A generator only describes a scenario, and does not run it.
 //!
 //! Each scenario uses a random subset of the features and faults (swarm testing: Groce et al. 2012). Some
-//! scenarios therefore mix everything. Others have a single fault, so that a new bug is not mistaken for one
-//! of the known failures (`known.rs`).
+//! scenarios therefore mix everything. Others have a single fault, which makes a failure easy to explain.
 
 mod deployment;
 mod faults;
@@ -139,8 +138,8 @@ pub fn disaster(seed: u64) -> Scenario {
 /// then dominates the checkers' time limits, instead of the fixed margins in those limits.
 #[must_use]
 pub fn slow(seed: u64) -> Scenario {
-    let mut draw = Draw::new("slow", seed, (70, 480), 660);
-    draw.lengths = &[(20_000, 60_000), (260_000, 330_000), (260_000, 330_000)];
+    let mut draw = Draw::new("slow", seed, (70, 600), 780);
+    draw.lengths = &[(20_000, 60_000), (260_000, 330_000), (440_000, 500_000)];
     let nodes = draw.pick(&[1, 2, 3, 3, 5, 7]);
     draw.sites(nodes);
     draw.targets(&[30_000, 60_000]);

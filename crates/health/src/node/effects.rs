@@ -56,13 +56,11 @@ impl Node {
     fn apply_verdict_effect(&mut self, effect: verdicts::Effect) {
         use verdicts::Effect;
         match effect {
-            Effect::Output(output) => {
-                if let Output::Log(event) = &output
-                    && let LogEvent::Uplink { path, is_lost } = &**event
-                {
-                    (self.journal).path_changed(self.shared.now, Arc::clone(path), *is_lost);
-                }
-                self.outputs.push_back(output);
+            Effect::Output(output) => self.outputs.push_back(output),
+            Effect::PathChanged(at, path, is_lost) => {
+                self.journal.path_changed(at, Arc::clone(&path), is_lost);
+                let event = Box::new(LogEvent::Uplink { path, is_lost });
+                self.outputs.push_back(Output::Log(event));
             }
             Effect::Event(event) => self.log_limited(event),
             Effect::RareEvent(event) => self.log(event),

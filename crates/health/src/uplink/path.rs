@@ -18,7 +18,7 @@ const LOSSY_FOR: Duration = Duration::from_mins(1);
 /// The time that a reconnected node needs to find its peers and to check its targets again, unless the path
 /// was silent for less than [`BLIP`].
 pub(super) const SETTLE: Duration = Duration::from_secs(20);
-const BLIP: Duration = Duration::from_secs(3);
+const BLIP: Duration = Duration::from_secs(5);
 /// How many responding targets are kept as witnesses, and how many silent ones.
 const TARGETS_MAX: usize = 4;
 /// How many targets are probed at once.
@@ -178,7 +178,8 @@ impl Path {
             _ => Witness::new(contact.clone(), None, host),
         };
         all.retain(|it| !is_same(it));
-        target.checked(host, failed);
+        let is_suspect = failed.is_some() && target.is_silent() && target.failed > self.proven;
+        target.checked(host, if is_suspect { target.failed } else { failed });
         let is_alike = |it: &Witness| it.is_target() && it.has_failed() == failed.is_some();
         let idle = (0..all.len()).filter(|at| is_alike(&all[*at]) && !all[*at].is_running());
         if let Some(oldest) = idle.rev().nth(TARGETS_MAX - 1) {
@@ -231,7 +232,8 @@ impl Path {
             () => return,
         };
         if level > self.level {
-            self.cut_at = if self.is_cut() { self.cut_at } else { now };
+            let first = self.suspects().filter_map(|it| it.failed).min();
+            self.cut_at = first.unwrap_or(now);
             self.level = level;
             self.outputs.extend([Output::Cut(true), Output::Progress]);
         }

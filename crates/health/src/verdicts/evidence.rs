@@ -1,6 +1,6 @@
 //! Uses the [`Uplink`](crate::uplink::Uplink) to tell a target's failure from a loss of this node's network.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
@@ -8,7 +8,7 @@ use model::{Connection, PROMPT};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
-use crate::cluster::{LogEvent, Section};
+use crate::cluster::Section;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::input::{Check, Output, Probed};
@@ -389,22 +389,25 @@ impl Verdicts {
                         self.effects.push_back(Effect::CheckFailing);
                     }
                 }
-                uplink::Output::Paths(paths) => self.report_paths(paths),
+                uplink::Output::Paths(paths) => self.report_paths(cx.now, paths),
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),
             }
         }
     }
 
-    fn report_paths(&mut self, paths: Vec<(Arc<str>, bool)>) {
-        let lost = BTreeSet::from_iter(paths.iter().filter(|it| it.1).map(|it| Arc::clone(&it.0)));
-        for path in lost.symmetric_difference(&self.lost_paths) {
-            let (is_lost, path) = (lost.contains(path), Arc::clone(path));
-            let log_event = Box::new(LogEvent::Uplink { path, is_lost });
-            self.effects
-                .push_back(Effect::Output(Output::Log(log_event)));
+    fn report_paths(&mut self, now: Time, paths: Vec<(Arc<str>, Option<Time>)>) {
+        let lost = paths
+            .iter()
+            .filter_map(|(name, at)| Some((Arc::clone(name), (*at)?)));
+        let lost = BTreeMap::from_iter(lost);
+        let before = std::mem::replace(&mut self.lost_paths, lost.keys().cloned().collect());
+        for path in before.symmetric_difference(&self.lost_paths) {
+            let (at, path) = (lost.get(path).copied(), Arc::clone(path));
+            let change = Effect::PathChanged(at.unwrap_or(now), path, at.is_some());
+            self.effects.push_back(change);
         }
-        self.lost_paths = lost;
-        self.effects.push_back(Effect::Output(Output::Paths(paths)));
+        let states = paths.into_iter().map(|(name, at)| (name, at.is_some()));
+        (self.effects).push_back(Effect::Output(Output::Paths(states.collect())));
     }
 
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {

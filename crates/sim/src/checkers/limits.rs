@@ -125,18 +125,6 @@ impl Truth<'_> {
             true
         } else if route == Route::Proxy && cut.contains(at) {
             false
-        } else if env.sites[site].resets && offline.contains(at) && route != Route::Proxy {
-            // Only a public server can expose a router that refuses connections in a host's name.
-            let has_sink = (0..env.sink_sites.len()).any(|it| {
-                let is_public = env.route_to_sink(node, it) == Route::Ipv4;
-                is_public
-                    && !env.scenario.sinks[it].api
-                    && env.effects_on(Subject::Sink, it).next().is_none()
-                    && !self.is_dark(node, env.sink_sites[it]).contains(began)
-            });
-            original.plugin
-                || route == Route::Vpn
-                || !has_anchor && (!has_sink || route == Route::Ipv6)
         } else if original.plugin {
             servers(Route::Ipv4) == 0
         } else {

@@ -10,15 +10,15 @@ impl Draw {
         if !has_sites || self.rng.chance(50) {
             return;
         }
-        let [has_uplink, resets] = [35, 15].map(|it| self.rng.chance(it));
-        self.scenario
-            .nodes
-            .iter_mut()
-            .for_each(|it| it.uplink = has_uplink);
-        self.scenario
-            .sites
-            .iter_mut()
-            .for_each(|it| it.resets = resets);
+        let has_uplink = self.rng.chance(35);
+        (self.scenario.nodes.iter_mut()).for_each(|it| it.uplink = has_uplink);
+        // A router that resets connections is recognized only by a public sink that otherwise accepts them, and
+        // only for public targets; see the known failures.
+        let accepts = (self.scenario.steps.iter()).all(|it| it.action != Action::SinkDown);
+        if accepts && self.rng.chance(15) {
+            (self.scenario.sites.iter_mut()).for_each(|it| it.resets = true);
+            return;
+        }
         self.place_sinks();
         let mut faults = Vec::new();
         for index in 0..self.scenario.targets.len() {

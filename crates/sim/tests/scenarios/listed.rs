@@ -5,12 +5,13 @@ use sim::{Harm, Invariant, Scenario, known};
 
 use crate::script::{KNOWN, parse, simulate};
 
-/// A standalone node without a public sink cannot tell a lost uplink from the failure of its only target.
+/// A plugin has no address, so a router that resets its connections cannot be recognized.
 const FALSE_PAGE: &str = "end 120s
-    site home
+    site home resets=true
     node n1 site=home
-    target web
-    sink hook site=home
+    target web plugin=true
+    sink hook
+    sink mail site=home
     20s..60s offline home";
 
 #[test]
