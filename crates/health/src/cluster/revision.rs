@@ -168,6 +168,10 @@ impl Manifest {
                 .iter()
                 .map(|old| winner.latest(*old))
                 .find(|latest| *latest == winner.sum || !edited.contains(latest));
+            // A node that is cut off rewrites its manifest to update the cluster's size. Such a copy of an
+            // outdated revision is no edit, and must not undo the record that its version was replaced.
+            let known = Some(winner.latest(other.sum)).filter(|it| *it != other.sum);
+            let later = later.or(known.filter(|it| edited.is_empty() || *it == winner.sum));
             edited.extend(later.map(|_| other.sum));
             winner.replace(&edited, later.unwrap_or(other.sum));
         }

@@ -164,7 +164,9 @@ impl ConfigSync {
                 && is_in_no_file(name)
         });
         for name in Vec::from_iter(ended.map(|(name, _)| Arc::clone(name))) {
-            let next = self.next_revision(cx, &name, 0, (0, 0), true);
+            let mut next = self.next_revision(cx, &name, 0, (0, 0), true);
+            // A node that has left or was forgotten may return with the section in its file.
+            next.replace(&[self.sections.manifest(&name).sum], 0);
             cx.cluster
                 .write(cx.now, manifest_key(&name), Some(next.encode()));
             self.sections.receive(cx.now, &name, next);
@@ -302,6 +304,9 @@ impl ConfigSync {
                 None if !is_live => {}
                 Some(_) | None => section.is_complete = false,
             }
+        }
+        if revision.count == 0 {
+            files.retain(|sum| revision.latest(*sum) == *sum);
         }
         // A section stays in effect even after all nodes whose files had it are gone. Only `maintenance` ends
         // in that case, because it would keep suppressing alerts.

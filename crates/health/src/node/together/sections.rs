@@ -238,3 +238,39 @@ fn a_node_that_ran_alone_does_not_replace_the_items_of_the_cluster_that_it_joins
         assert_applies(&cluster, "a=1");
     }
 }
+
+#[test]
+fn removed_items_do_not_return_with_a_node_that_was_away() {
+    // A node that is cut off for a minute rewrites its manifests. Tombstones are collected after an hour.
+    for (seconds, restarts) in [(100, false), (100, true), (4_000, false)] {
+        let mut cluster = new_cluster(["a=1 b=1"; 3]);
+        cluster.isolate(2);
+        cluster.run(20);
+        (0..2).for_each(|at| reload(&mut cluster, at, "a=2"));
+        cluster.run(seconds);
+        if restarts {
+            restart(&mut cluster, 2, "a=1 b=1");
+        }
+        cluster.heal();
+        for _ in 0..2 {
+            cluster.run(70);
+            assert_applies(&cluster, "a=2");
+        }
+    }
+}
+
+#[test]
+fn a_deleted_section_does_not_return_with_a_node_that_had_left() {
+    let mut cluster = new_cluster(["a=1"; 3]);
+    cluster.handle(2, Input::Leave(Duration::from_secs(2)));
+    cluster.run(5);
+    cluster.kill(2);
+    cluster.run(700);
+    (0..2).for_each(|at| reload(&mut cluster, at, "-"));
+    assert_applies(&cluster, "-");
+    restart(&mut cluster, 2, "a=1");
+    cluster.run(70);
+    assert_applies(&cluster, "-");
+    reload(&mut cluster, 0, "a=1");
+    assert_applies(&cluster, "a=1");
+}
