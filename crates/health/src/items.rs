@@ -93,8 +93,10 @@ impl Items {
 
     /// Reads an item that has changed in the store.
     pub(crate) fn item_stored(&mut self, cx: &Context<'_>, id: ItemId) -> Output {
-        let bytes = cx.cluster.store.get(&item_key(&id));
-        let item = bytes.and_then(|bytes| ApiItem::decode(bytes).ok());
+        let held = cx.cluster.store.entries(&item_key(&id));
+        let items = held.iter().filter_map(|it| ApiItem::decode(it.value?).ok());
+        // The store's versions do not order concurrent writes in time, and change when an entry is copied.
+        let item = items.max_by(|a, b| (a.at, &a.content, &a.by).cmp(&(b.at, &b.content, &b.by)));
         self.set_exists(&id, item.is_some());
         Output::Item(id, item.map(Arc::new))
     }

@@ -82,7 +82,8 @@ impl Targets {
 pub(crate) fn encode(cluster: &mut Cluster, winner: &Winner) -> Arc<[u8]> {
     let key = definition_key(winner.source, &winner.definition.name);
     let content = definition::encode(&winner.definition);
-    let is_stored = cluster.store.get(&key) == Some(&content);
+    let stored = cluster.store.get(&key);
+    let is_stored = stored.is_some_and(|it| definition::is_stored_as(&content, it));
     let shared = is_stored.then(|| cluster.store.share(&key)).flatten();
     // A row needs the value at offset 0, so it cannot share a buffer that begins with the store key. Such
     // buffers are rare, because the store omits the key if the value contains the key.

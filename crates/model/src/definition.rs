@@ -17,7 +17,7 @@ use base::Duration;
 use thiserror::Error;
 
 pub use alerting::Alerting;
-pub use codec::{decode, encode};
+pub use codec::{date_in, decode, encode, encode_dated, is_stored_as};
 pub use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in};
 pub use codec::{is_overall_in, locations_in};
 pub use locations::is_zone_check;

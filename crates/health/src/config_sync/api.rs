@@ -22,7 +22,7 @@ impl ConfigSync {
             return self.answer(request, Answer::Full);
         }
         let key = definition_key(Source::Api, &definition.name);
-        let content = definition::encode(definition);
+        let content = definition::encode_dated(definition, cx.wall());
         let version = cx.cluster.write(now, key, Some(content));
         let answer = if is_new {
             Answer::Created(version)

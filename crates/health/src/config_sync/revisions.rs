@@ -289,7 +289,14 @@ impl ConfigSync {
         source: Source,
         name: &Arc<str>,
     ) -> Option<Arc<Definition>> {
-        let content = cx.cluster.store.get(&definition_key(source, name))?;
+        let (key, store) = (definition_key(source, name), &cx.cluster.store);
+        let content = match source {
+            Source::File => store.get(&key)?,
+            // Of concurrent writes, the latest wins. Without dates, this agrees with the store's choice.
+            Source::Api => (store.entries(&key).iter())
+                .filter_map(|held| held.value)
+                .max_by_key(|value| definition::date_in(value).map(|at| (at, *value)))?,
+        };
         match definition::decode(content) {
             // A peer on another release may have written the definition, so validate it again.
             Ok(definition) if self.is_valid(name, &definition) => Some(Arc::new(definition)),

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
+use base::{Duration, Wall};
 
 use super::probe::is_probe_tag;
 use super::{Alerting, Definition, Locations, ProbeSpec, Rule};
@@ -48,6 +48,29 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
     }
     put_flag(&mut w, 43, definition.ignore_uplink);
     w.finish()
+}
+
+/// Encodes a definition from the API with the time of its write, which decides between concurrent writes.
+#[must_use]
+pub fn encode_dated(definition: &Definition, at: Wall) -> Vec<u8> {
+    let mut w = Writer::new();
+    w.raw(&encode(definition));
+    w.field(WRITTEN_AT, |w| w.signed(at.0));
+    w.finish()
+}
+
+/// Reads the time that [`encode_dated`] has added; `None` for a definition from an older release.
+#[must_use]
+pub fn date_in(bytes: &[u8]) -> Option<Wall> {
+    let (_, mut field) = fields_in(bytes).find(|(tag, _)| *tag == WRITTEN_AT)?;
+    field.signed().ok().map(Wall)
+}
+
+/// Whether `stored` is the encoded definition `content`, with or without a date.
+#[must_use]
+pub fn is_stored_as(content: &[u8], stored: &[u8]) -> bool {
+    let rest = stored.strip_prefix(content);
+    rest.is_some_and(|rest| fields_in(rest).all(|(tag, _)| tag == WRITTEN_AT))
 }
 
 /// Decodes a definition.
@@ -181,6 +204,7 @@ const FROM: u64 = 41;
 /// If a target is limited to some zones (`from`), its probe is nested under this tag. An older node would
 /// ignore the zones. The nesting hides the probe from such a node, so it never checks or votes on the target.
 const RESTRICTED_PROBE: u64 = 42;
+const WRITTEN_AT: u64 = 60;
 
 /// The defaults that apply if an encoded definition has no interval or no timeout.
 const INTERVAL: Duration = Duration::from_secs(10);

@@ -11,6 +11,11 @@ fn write(cluster: &mut TestCluster, at: usize, name: &str, content: Option<&str>
     };
     let item = content.map(|content| ApiItem {
         content: content.as_bytes().into(),
+        at: cluster
+            .node(at)
+            .shared
+            .clock
+            .wall(cluster.node(at).shared.now),
         ..ApiItem::default()
     });
     cluster.handle(at, Input::Item(Request(1), id, item.map(Arc::new)));
@@ -91,4 +96,25 @@ fn a_full_section_accepts_only_replacements() {
         write(&mut cluster, 0, "7", Some("2")),
         Answer::Replaced(_)
     ));
+}
+
+#[test]
+fn of_two_concurrent_writes_of_an_item_or_a_target_the_later_one_applies() {
+    for order in [[0, 1], [1, 0]] {
+        let mut cluster = TestCluster::new(2, 0);
+        cluster.run(8);
+        cluster.isolate(0);
+        for (at, (content, confirm)) in order.into_iter().zip([("old", 1), ("new", 0)]) {
+            write(&mut cluster, at, "a", Some(content));
+            cluster.handle(at, Input::Put(Request(2), target("web", confirm)));
+            cluster.run(5);
+            cluster.hosts[at].replies.clear();
+        }
+        cluster.heal();
+        cluster.run(30);
+        for at in 0..2 {
+            assert_eq!(shown(&cluster, at), "a=new");
+            assert_eq!(cluster.view(at).get("web").unwrap().definition().confirm, 0);
+        }
+    }
 }
