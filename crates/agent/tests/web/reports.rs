@@ -144,6 +144,49 @@ impl Timeline {
     }
 }
 
+#[test]
+fn an_incident_adds_no_downtime_while_nothing_checks_its_target() {
+    let now = 6_000_000 / DAY * DAY;
+    // The periods are hours, days and weeks.
+    for age in [5, 40, 200].map(|days| days * DAY) {
+        let (failed, length) = (now - age + 7, age / 2);
+        // The window covers the start of the outage, all of it, or a time in which the node is off.
+        for window in [-2..2, -2..length, DAY..DAY + 9] {
+            let timeline = Timeline {
+                born: now - 300 * DAY,
+                now,
+                range: now - age - 7 * DAY..now,
+                outages: Vec::from_iter(Some(failed..failed + length)),
+                windows: Vec::from_iter(Some(failed + window.start..failed + window.end)),
+                gap: failed + 3..failed + length,
+                pause: 0..0,
+                evicted: 0,
+            };
+            let report = timeline.report();
+            assert!(report.with.down <= 3 * TICK, "{timeline:?}: {report:?}");
+            assert!(report.caveats.contains(&Caveat::Unchecked));
+        }
+    }
+}
+
+#[test]
+fn a_month_without_checks_gains_no_uptime_from_the_weeks_at_its_ends() {
+    for shift in 0..7 {
+        let from = (6_000_000 / DAY + shift) * DAY;
+        let timeline = Timeline {
+            born: from - 60 * DAY,
+            now: from + 150 * DAY,
+            range: from..from + 30 * DAY,
+            outages: Vec::new(),
+            windows: Vec::new(),
+            gap: 0..0,
+            pause: from - DAY..from + 31 * DAY,
+            evicted: 0,
+        };
+        assert_eq!(timeline.report().without.observed, 0);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 128, max_shrink_iters: 200, ..ProptestConfig::default() })]
 

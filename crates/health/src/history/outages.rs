@@ -3,10 +3,11 @@
 //! A status is synced to disk before it becomes visible, and every node has a copy. It may therefore still
 //! list an outage that the history has lost.
 
-use base::Wall;
+use base::{Duration, Wall};
 
 use super::clock::TOLERANCE;
 use super::{Slice, TargetHistory};
+use crate::alerts::after;
 use crate::outcome::Reason;
 use crate::status::{State, Transition};
 
@@ -14,7 +15,15 @@ use crate::status::{State, Transition};
 const SLACK: i64 = 5_000;
 
 /// Compares `history` with `transitions`: marks incomplete outages as partial, and adds missing outages.
-pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Transition], now: Wall) {
+///
+/// A transition proves only the result that caused it, because no node may have run until the next one. An
+/// added outage therefore lasts at most `good_for`, the validity of that result.
+pub fn reconcile(
+    history: &mut TargetHistory,
+    slice: Slice,
+    (transitions, good_for): (&[Transition], Duration),
+    now: Wall,
+) {
     let (ring, first, last) = slice;
     for (index, begin) in transitions.iter().enumerate() {
         if begin.to != State::Down && begin.reason != Reason::Unconfirmed {
@@ -30,7 +39,7 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
         let (from, until) = (begin.at.0, end.0.max(begin.at.0.saturating_add(1)));
         let periods =
             ring.period_at(begin.at).max(first)..=ring.period_at(Wall(until - 1)).min(last);
-        let overlap = |period| {
+        let overlap = |period, until: i64| {
             until.min(ring.start(period).0 + ring.period_ms()) - from.max(ring.start(period).0)
         };
         let cells = periods
@@ -40,15 +49,19 @@ pub fn reconcile(history: &mut TargetHistory, slice: Slice, transitions: &[Trans
             continue;
         }
         let recorded: i64 = cells.map(|cell| i64::from(cell.down_ms)).sum();
-        if recorded > 0 && recorded + SLACK >= periods.clone().map(overlap).sum() {
+        let length: i64 = periods.clone().map(|it| overlap(it, until)).sum();
+        if recorded > 0 && recorded + SLACK >= length {
             continue;
         }
+        // If the outage began before the slice, all of its observed time may be recorded there.
+        let is_missing = recorded == 0 && ring.period_at(begin.at) >= first;
+        let proven = until.min(after(begin.at, good_for).0);
         for period in periods {
             let cell = history.entry((ring, period)).or_default();
             cell.is_partial = true;
-            if recorded == 0 {
+            if is_missing && overlap(period, proven) > 0 {
                 let unseen = ring.period_ms() - i64::from(cell.up_ms);
-                cell.down_ms = overlap(period).min(unseen).max(1) as u32;
+                cell.down_ms = overlap(period, proven).min(unseen).max(1) as u32;
             }
         }
     }

@@ -9,6 +9,7 @@ use base::Wall;
 use ownership::{Member, Standing, TOP, order};
 
 use super::{Layout, Slice, TargetHistory, mark_partial, name_of, reconcile};
+use crate::cluster_view::recent_for;
 use crate::{Locations, Row, View};
 
 /// The replicas of the targets in one view.
@@ -117,9 +118,9 @@ impl<'a> Replicas<'a> {
         // Add the outages from the target's status only if its history could be read. With outages but no
         // recorded uptime, the target would show 0 % uptime.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
-            let status = row.status();
+            let (status, good_for) = (row.status(), recent_for(row.pace()));
             for slice in slices {
-                reconcile(history, *slice, &status.recent, now);
+                reconcile(history, *slice, (&status.recent, good_for), now);
             }
         }
     }

@@ -574,11 +574,31 @@ fn reconcile_adds_an_outage_that_the_history_lacks_unless_maintenance_excluded_i
         reconcile(
             &mut read_history,
             (Ring::Hours, first, hour + 24),
-            &status.recent,
+            (&status.recent, Duration::from_mins(1)),
             Wall(BEGIN + DAY),
         );
         let sum = Sum::of(read_history.into_values());
         assert_eq!((sum.down_ms, sum.is_partial), expected, "{stored:?}");
+    }
+}
+
+#[test]
+fn reconcile_adds_no_downtime_beyond_the_validity_of_the_failed_result() {
+    let (began, ended) = (Wall(BEGIN + 10_000), Wall(BEGIN + 17 * DAY));
+    let down = Status::new(Wall(0)).changed(State::Down, began, Reason::Refused, None, 1);
+    let up = down.changed(State::Up, ended, Reason::None, None, 2);
+    for status in [down, up] {
+        for ring in [Ring::Minutes, Ring::Hours, Ring::Days, Ring::Weeks] {
+            let (first, last) = (ring.period_at(began), ring.period_at(ended));
+            // The history has lost the outage, or has it in a period that is not read.
+            for (from, expected) in [(first, 25_000), (first + 1, 0)] {
+                let mut history = TargetHistory::new();
+                let evidence = (&*status.recent, Duration::from_secs(25));
+                reconcile(&mut history, (ring, from, last), evidence, ended);
+                let sum = Sum::of(history.into_values());
+                assert_eq!((sum.down_ms, sum.is_partial), (expected, true), "{ring:?}");
+            }
+        }
     }
 }
 

@@ -154,6 +154,8 @@ struct Period {
     inside: Span,
     /// Whether its unobserved time may be a gap, rather than a pause.
     is_suspect: bool,
+    /// The adjacent periods in which nothing was checked, as far as they were read.
+    unchecked: [Option<Span>; 2],
 }
 
 /// Returns a target's figures, and for each of its incidents whether it counts only with maintenance.
@@ -206,7 +208,12 @@ fn first_check(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> Option<i64> {
 fn periods(plan: &Plan, history: &TargetHistory, life: Span) -> Vec<Period> {
     let (is_doubtful, mut is_gap_open) = (plan.is_doubtful(history), false);
     let mut periods = Vec::new();
-    for period in plan.periods.iter().rev() {
+    let unchecked = |index: Option<usize>| {
+        let period = plan.periods.get(index?)?;
+        let cell = history.get(period).copied().unwrap_or_default();
+        (cell.is_empty() && !cell.has_exclusion).then(|| span_of(*period).within(life))
+    };
+    for (index, period) in plan.periods.iter().enumerate().rev() {
         let cell = history.get(period).copied().unwrap_or_default();
         let span = span_of(*period).within(life);
         let inside = span.within(plan.range);
@@ -216,6 +223,7 @@ fn periods(plan: &Plan, history: &TargetHistory, life: Span) -> Vec<Period> {
                 span,
                 inside,
                 is_suspect: is_doubtful || is_gap_open,
+                unchecked: [index.checked_sub(1), Some(index + 1)].map(unchecked),
             });
         }
         // Only the end of a gap is marked. The gap may reach back to the last period with observations.
@@ -249,25 +257,27 @@ impl Period {
     fn measure(&self, outages: &Spans, evidence: &Evidence<'_>, is_paused: bool) -> Tally {
         let (cell, span, inside) = (self.cell, self.span, self.inside);
         let (seen, down) = (cell.seen_ms().cast_signed(), i64::from(cell.down_ms));
-        let (unseen, failing) = ((span.length() - seen).max(0), outages.overlap(span));
+        let unseen = (span.length() - seen).max(0);
         let (down_inside, is_exact) = self.down_inside(outages, evidence);
 
+        let (excluded, unproven) = self.downtime_in_maintenance(outages, evidence);
         // A window may be newer than the period, so it counts only as far as time was left out.
         let scheduled = evidence.maintenance.overlap(span);
-        let planned = if is_paused { 0 } else { scheduled.min(unseen) };
-        let planned_inside = share(planned, evidence.maintenance.overlap(inside), scheduled);
-        // The history's own flag also reveals the outages in windows that have since been deleted.
-        let not_excluded = match cell.has_exclusion {
-            true => down,
-            false => down.max(unplanned(span, outages, evidence.maintenance)),
+        let planned = if is_paused {
+            0
+        } else {
+            (scheduled - unproven).min(unseen)
         };
-        let excluded = (failing - not_excluded).clamp(0, unseen);
+        let planned_inside = share(planned, evidence.maintenance.overlap(inside), scheduled);
         let excluded_inside = (outages.overlap(inside) - down_inside).clamp(0, excluded);
         let (skipped, skipped_inside) =
             (planned.max(excluded), planned_inside.max(excluded_inside));
         let rest = (span.length() - skipped - down).max(0);
         let rest_inside = (inside.length() - skipped_inside - down_inside).max(0);
-        let up_inside = share(seen - down, rest_inside, rest);
+        let up_inside = match self.borders_unchecked_time() {
+            true => (seen - down - (rest - rest_inside)).clamp(0, rest_inside),
+            false => share(seen - down, rest_inside, rest),
+        };
         let seen_inside = up_inside + down_inside;
 
         let mut sum = Tally::default();
@@ -275,12 +285,45 @@ impl Period {
         sum.with.observed = (seen_inside + skipped_inside).min(inside.length().max(seen_inside));
         sum.with.down = down_inside + excluded_inside;
         let has_gap = cell.is_partial || self.is_suspect && unseen - planned > SLACK;
-        sum.mark(Caveat::Unchecked, has_gap);
+        sum.mark(Caveat::Unchecked, has_gap || unproven > SLACK && !is_paused);
         sum.mark(Caveat::MissingIncidents, self.lacks_incidents(outages));
         let lacks_window = self.lacks_window(down_inside, outages, evidence);
         sum.mark(Caveat::MissingWindow, lacks_window);
         sum.mark(Caveat::Estimated, !is_exact);
         sum
+    }
+
+    /// Whether the range cuts this period, and nothing was checked in the range's adjacent period. The
+    /// unobserved time then lies on that side, so prorating would add uptime to a range without checks.
+    fn borders_unchecked_time(&self) -> bool {
+        let [earlier, later] = self.unchecked.map(|it| it.is_some_and(|it| !it.is_empty()));
+        earlier && self.inside.until < self.span.until || later && self.inside.from > self.span.from
+    }
+
+    /// Returns the downtime that the history has left out, and the time of incidents in windows for which no
+    /// result is known. An incident stays open while nothing checks its target, so it proves no downtime.
+    fn downtime_in_maintenance(&self, outages: &Spans, evidence: &Evidence<'_>) -> (i64, i64) {
+        let (cell, span) = (self.cell, self.span);
+        let (down, failing) = (i64::from(cell.down_ms), outages.overlap(span));
+        let unseen = (span.length() - cell.seen_ms().cast_signed()).max(0);
+        let outside = unplanned(span, outages, evidence.maintenance);
+        // The history's own flag also reveals the outages in windows that have since been deleted.
+        let not_excluded = if cell.has_exclusion {
+            down
+        } else {
+            down.max(outside)
+        };
+        let left_out = (failing - not_excluded).clamp(0, unseen);
+        let slack = evidence.lag_ms + SLACK;
+        let mut adjacent = self.unchecked.iter().flatten();
+        let is_interrupted = !cell.has_exclusion
+            || (cell.is_partial || self.is_suspect) && outside > down + slack
+            || adjacent.any(|it| outages.overlap(*it) == it.length() && it.length() > slack);
+        let proven = match is_interrupted {
+            true => left_out.min(evidence.lag_ms * i64::from(cell.has_exclusion)),
+            false => left_out,
+        };
+        (proven, (left_out - proven).min(failing - outside))
     }
 
     /// Whether the history has left out downtime in the range that no window explains.
