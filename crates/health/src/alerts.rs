@@ -247,6 +247,10 @@ impl Alerts {
             .any(|delivery| delivery.sink.is_some())
     }
 
+    pub(crate) const fn quiet(&self) -> &Arc<Quiet> {
+        &self.quiet
+    }
+
     /// Whether any message is in flight.
     pub(crate) fn is_sending(&self) -> bool {
         self.deliveries.values().any(|it| !it.attempts.is_empty())
@@ -610,7 +614,6 @@ impl Alerts {
 
     fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
         let before = self.subjects.get(&id);
-        let had_outage = before.is_some_and(|before| before.incident(Kind::Outage).is_some());
         let has_record = self
             .deliveries
             .values()
@@ -620,8 +623,6 @@ impl Alerts {
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
         };
-        let is_out = |subject: &Arc<Subject>| subject.incident(Kind::Outage).is_some();
-        let has_returned = had_outage && !subject.as_ref().is_some_and(is_out);
         let mut flaps = subject
             .as_ref()
             .is_some_and(|s| s.incident(Kind::Flapping).is_some());
@@ -635,12 +636,6 @@ impl Alerts {
             }
             let records = delivery.records(&id);
             flaps |= records.iter().any(|record| record.kind == Kind::Flapping);
-            let was_notified = records
-                .iter()
-                .any(|record| record.kind == Kind::Outage && record.is_delivered);
-            if has_returned && (was_notified || delivery.explained.contains(&id)) {
-                delivery.returned.insert(Arc::clone(&id), now);
-            }
         }
         match subject
             .as_ref()

@@ -7,6 +7,7 @@
 
 mod faults;
 mod findings;
+pub(crate) mod holds;
 mod nodes;
 mod targets;
 mod warnings;
@@ -27,9 +28,11 @@ use crate::gaps::{Gaps, zone_loss};
 use crate::input::Output;
 use crate::pause::Pauses;
 use crate::pending::PendingWrites;
+use crate::push_targets::PushTargets;
 use crate::status::State;
 use crate::verdicts::Verdicts;
 use findings::Findings;
+use holds::{Holds, Sources};
 pub(crate) use nodes::Presence;
 use warnings::Thresholds;
 
@@ -71,6 +74,7 @@ pub(crate) struct Incidents {
     backlog_at: Option<Time>,
     gaps: Gaps,
     findings: Findings,
+    pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
     relocated: BTreeSet<Slot>,
     /// Targets whose incident is on hold until a check result arrives, each with an optional deadline.
@@ -136,6 +140,7 @@ impl Incidents {
             gone: Vec::new(),
             gaps: Gaps::default(),
             findings: Findings::default(),
+            holds: Holds::default(),
             relocated: BTreeSet::new(),
             pending: BTreeMap::new(),
             recovering: BTreeSet::new(),
@@ -177,7 +182,8 @@ impl Incidents {
     }
 
     /// Forgets a target that has been removed.
-    pub(crate) fn remove(&mut self, slot: Slot, name: &str) {
+    pub(crate) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
+        self.holds.remove(slot, name, wall);
         self.gaps.close(slot);
         self.findings.remove(slot);
         self.pending.remove(&slot);
@@ -226,7 +232,7 @@ impl Incidents {
             return at <= now;
         }
         let has_changes = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
-        has_changes || self.core.deadline().is_some_and(|due| due <= now)
+        has_changes || self.holds.is_busy() || self.core.deadline().is_some_and(|due| due <= now)
     }
 }
 
@@ -339,7 +345,8 @@ impl Incidents {
         self.update_subjects(cx, verdicts, pauses);
         // Run the alerts state machine only once it has received every changed target. It would mistake a
         // missing target for a recovery.
-        self.backlog_at = (!self.touched.is_empty()).then(|| cx.now + alerts::SLICE_EVERY);
+        let is_behind = !self.touched.is_empty() || self.holds.is_busy();
+        self.backlog_at = is_behind.then(|| cx.now + alerts::SLICE_EVERY);
         if self.backlog_at.is_some() {
             return;
         }
@@ -361,6 +368,24 @@ impl Incidents {
                     .effects
                     .push_back(Effect::Output(Output::AlertStatus(status))),
             }
+        }
+    }
+
+    /// Finds the alerts that must wait for a new result. `is_review` is set once a second.
+    pub(crate) fn update_holds(
+        &mut self,
+        cx: &Context<'_>,
+        (verdicts, jobs): (&Verdicts, &PushTargets),
+        is_review: bool,
+    ) {
+        let sources = Sources {
+            verdicts,
+            jobs,
+            alerts: &self.core,
+        };
+        self.holds.advance(cx, self.probes, &sources, self.slice);
+        if is_review {
+            self.holds.review(cx, &sources);
         }
     }
 

@@ -498,6 +498,23 @@ impl Node {
         self.is_yielded(row) && is_stale()
     }
 
+    /// Whether the target's maintenance is over, but no result has confirmed its failure since. `has_failed`
+    /// reports a failure that may still be waiting for a test of the uplink.
+    pub(crate) fn is_excused(&self, slot: Slot, has_failed: bool) -> bool {
+        let holds = &self.incidents.holds;
+        let is_confirmed = || {
+            has_failed
+                && !self.verdicts.overalls().contains(slot)
+                && holds.is_awaited(slot, self.shared.active[slot.index()].last_start)
+        };
+        holds.is_excused(slot) && !is_confirmed()
+    }
+
+    /// Whether this node's checks show the target as up, even if that status is not stored yet.
+    pub(crate) fn has_risen(&self, slot: Slot) -> bool {
+        self.shared.active[slot.index()].counters.state == crate::State::Up
+    }
+
     pub(crate) fn is_yielded(&self, row: &Row) -> bool {
         self.verdicts.yields().nodes(row.name()).next().is_some()
     }

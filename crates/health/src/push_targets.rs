@@ -8,6 +8,7 @@
 mod check;
 mod contact;
 mod records;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::heartbeat::{Calendar, Job, Now};
 use crate::pending::PendingWrites;
 use crate::status::Status;
 use contact::Missing;
+pub(crate) use waits::{AFTER_MAINTENANCE, Runs, is_waiting};
 
 /// For this long after a peer becomes reachable again, heartbeats replicated from that peer may be old.
 const REJOIN: Duration = Duration::from_secs(10);

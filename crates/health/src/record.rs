@@ -97,6 +97,9 @@ pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     for transition in &status.recent {
         w.field(6, |w| put_transition(w, transition));
     }
+    if let Some(at) = status.resumed {
+        w.field(12, |w| w.signed(at.0));
+    }
 }
 
 pub(crate) fn encode_status(status: &Status, counters: &Counters) -> Vec<u8> {
@@ -140,6 +143,7 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
                 counters.successes = field.small("successes")?;
                 counters.window = field.number()?;
             }
+            12 => status.resumed = Some(Wall(field.signed()?)),
             _ => {}
         }
     }

@@ -97,10 +97,16 @@ impl Recorder {
         let Some(row) = node.view().row(slot).filter(is_same) else {
             return;
         };
-        let is_excused = is_maintained(row) || row.awaits_first_heartbeat();
+        let mut state = counted(row.state(), row.is_outage());
+        let mut is_excused = node.is_excused(slot, matches!(result, CheckResult::Failed(_)));
+        if is_excused && node.has_risen(slot) {
+            // This result ends the outage, so the time until the next check counts as up.
+            (state, is_excused) = (State::Up, false);
+        }
+        let is_excused = is_excused || is_maintained(row) || row.awaits_first_heartbeat();
         let seen = Seen {
             at,
-            state: counted(row.state(), row.is_outage()),
+            state,
             passed: (result == CheckResult::Passed).then_some(took),
             counts: !matches!(result, CheckResult::Inconclusive(_)) && !is_excused,
             is_excused,
@@ -137,6 +143,7 @@ impl Recorder {
             return;
         };
         let is_owner = node.owns(slot);
+        let is_maintained = |row: &Row| node.is_excused(slot, false) || is_maintained(row);
         if let Some((was, span)) = self.owned.get_mut(&slot) {
             if std::mem::replace(was, is_owner) == is_owner {
                 return;

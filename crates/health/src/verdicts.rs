@@ -64,6 +64,8 @@ pub(crate) enum Effect {
     CountersReset(Slot),
     /// This node may have to start or stop retrying a target that it has yielded.
     RoleChanged(Slot),
+    /// A check has failed while the target has an outage.
+    StillFailing(Slot),
     /// The target's gap may have begun or ended.
     GapChanged(Slot),
     /// The gap of any target may have begun or ended.

@@ -78,6 +78,9 @@ pub struct Status {
     pub detail: Option<Private>,
     /// The last transitions, oldest first, at most [`Status::RECENT_MAX`].
     pub recent: Box<[Transition]>,
+    /// The end of a maintenance window, a silence or a dependency's outage that the owner has acted on. For a
+    /// probe, a check has failed since. A job has until its next run after this time.
+    pub resumed: Option<Wall>,
 }
 
 impl Status {
@@ -142,6 +145,7 @@ impl Status {
             reason,
             detail: detail.map(Private::from),
             recent,
+            resumed: (self.resumed).filter(|_| matches!(to, State::Down | State::Unknown)),
         }
     }
 }

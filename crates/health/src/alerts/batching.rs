@@ -30,8 +30,8 @@ const OVERDUE: Duration = Duration::from_secs(20);
 const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
 /// The polling interval while a message is delayed.
 const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How long a target's recovery is remembered, so that its dependents get time to recover without alerting.
-const RECOVERY_KEPT: Duration = Duration::from_mins(5);
+/// How long an outage alert waits for other targets that are being checked again after a silence.
+const RECHECK_WAIT: Duration = Duration::from_secs(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
 /// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
@@ -84,9 +84,6 @@ impl Alerts {
         if delivery.settled_at > now {
             self.wake(delivery.settled_at);
         }
-        delivery
-            .returned
-            .retain(|_, at| now.since(*at) < RECOVERY_KEPT);
         delivery.held.retain(|id, _| self.subjects.contains_key(id));
         if !self.is_complete || now < self.hold_until {
             // This node may not know all incidents yet. Try again later, because a missing incident would be
@@ -135,7 +132,6 @@ impl Alerts {
             subjects: &self.subjects,
             stable_at: &self.stable_at,
             silences: &mut self.silences,
-            now,
             wall,
             awaits_targets: self.awaits_targets,
             defect: self.defect,
@@ -321,6 +317,7 @@ impl Alerts {
                         .is_some_and(|it| !it.is_unchecked && !it.is_node)
             };
             due.is_incomplete
+                || due.awaits_checks && waited < RECHECK_WAIT
                 || due.next.is_some_and(is_soon)
                 || !(self.members.is_some() && begins.iter().any(is_overdue))
                     && self.expects_more(&begins, waited, (now, wall), fails)

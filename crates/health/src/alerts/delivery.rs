@@ -61,8 +61,6 @@ pub(super) struct Delivery {
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
     /// Targets and nodes whose outage alert is suppressed because something they depend on is down.
     pub(super) explained: BTreeSet<Arc<str>>,
-    /// When each recent outage ended, if this sink was notified of it or a dependency's outage suppressed it.
-    pub(super) returned: BTreeMap<Arc<str>, Time>,
     /// Since when new alerts have waited for others to be batched with them.
     pub(super) begins_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.

@@ -33,7 +33,6 @@ pub(super) struct Evaluation<'a> {
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
     pub(super) stable_at: &'a BTreeMap<Arc<str>, Time>,
     pub(super) silences: &'a mut Silences,
-    pub(super) now: Time,
     pub(super) wall: Wall,
     pub(super) awaits_targets: bool,
     pub(super) defect: Option<Defect>,
@@ -52,6 +51,8 @@ pub(super) struct Due {
     pub(super) are_silences_old: bool,
     /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
+    /// Some target is being checked again, because a silence has ended or a dependency has recovered.
+    pub(super) awaits_checks: bool,
     /// The last ids that the search has visited: `subject` in `Evaluation::subjects`, and `record` in
     /// `Delivery::records`. The next slice of the search continues after these ids.
     subject: Option<Arc<str>>,
@@ -73,6 +74,7 @@ impl Evaluation<'_> {
                     }
                 }
                 self.due.has_dependents |= !subject.depends_on.is_empty();
+                self.due.awaits_checks |= subject.awaits_check;
                 self.due.subject = Some(Arc::clone(id));
             }
             if subjects.next().is_some() {
@@ -258,8 +260,10 @@ impl Evaluation<'_> {
             .filter_map(|(id, s)| Some((id, s, s.incident(Kind::Outage)?)));
         let down: Vec<_> = down.collect();
         let is_notified = |&node: &usize| {
-            let (id, _, outage) = down[node];
-            sending.contains(id)
+            let (id, subject, outage) = down[node];
+            // The result of a dependency's check decides whether its dependents need an alert.
+            subject.awaits_check
+                || sending.contains(id)
                 || delivery
                     .records(id)
                     .iter()
@@ -270,34 +274,22 @@ impl Evaluation<'_> {
         // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
         // alerts of dependents that no node can check either.
         graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // `causes` has one pair for each outage in `down`. The flag is whether the sink knows of that outage
-        // or of a dependency's outage. The time is when a dependency last recovered.
-        let mut causes = vec![(false, None); down.len()];
-        let mut explained = Vec::new();
+        // For each outage in `down`, whether the sink knows of that outage or of a dependency's outage.
+        let mut causes = vec![false; down.len()];
+        let mut explained = BTreeSet::new();
         for members in graph.components() {
             // `members` is one target, or all targets of a dependency cycle. Read `causes` for all members
             // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
-            let parents = members.iter().flat_map(|node| graph.parents(*node));
-            let parents = parents.map(|parent| causes[*parent]);
-            let has_cause = parents.clone().any(|(is_known, _)| is_known)
+            let mut parents = members.iter().flat_map(|node| graph.parents(*node));
+            let has_cause = parents.any(|parent| causes[*parent])
                 || members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect);
-            let names = members.iter().flat_map(|node| &down[*node].1.depends_on);
-            let ended = names.map(|name| delivery.returned.get(name).copied());
-            let ended = ended.chain(parents.map(|(_, at)| at)).max().flatten();
             let is_known = has_cause || members.iter().any(is_notified);
             for node in members {
-                causes[node] = (is_known, ended);
-                let (id, subject, _) = down[node];
-                // After a dependency recovers, its dependents get time to recover before they alert.
-                let left = ended.map(|at| (at + subject.rises_in).since(self.now));
-                explained.push((id, has_cause, left));
+                causes[node] = is_known;
+                explained.extend(has_cause.then(|| Arc::clone(down[node].0)));
             }
         }
-        for (id, has_cause, left) in explained {
-            if has_cause || left.is_some_and(|left| !self.is_due(after(self.wall, left))) {
-                delivery.explained.insert(Arc::clone(id));
-            }
-        }
+        delivery.explained = explained;
         self.due
             .alerts
             .retain(|a| a.record.kind != Kind::Outage || !delivery.explained.contains(&a.id));

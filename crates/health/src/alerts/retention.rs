@@ -10,6 +10,7 @@ use base::{Duration, Time, Wall};
 use super::after;
 use super::{Alerts, Key, Silence};
 use crate::defect::Defect;
+use crate::heartbeat::between;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
@@ -36,6 +37,13 @@ impl Alerts {
         if let Some(millis) = active.filter_map(|s| remaining(s)).filter(|n| *n > 0).min() {
             self.wake_at(now, wall, Wall(wall.0.saturating_add(millis)));
         }
+    }
+
+    /// When a silence ends on the monotonic clock, unless the wall clock has ended it before.
+    pub(crate) fn elapses_at(&self, silence: &Silence) -> Option<Time> {
+        let span = crate::clock::micros(between(silence.updated, silence.until));
+        let received = self.silences_received.get(&silence.id)?;
+        Some(Time(received.0.saturating_add(span)))
     }
 
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {

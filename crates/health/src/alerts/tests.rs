@@ -157,6 +157,15 @@ impl Harness {
         self.handle(Input::Subject(name.into(), Some(subject)));
     }
 
+    /// Puts a target's alert on hold, as the node does when a dependency has recovered.
+    fn check_again(&mut self, name: &str) {
+        let subject = Subject {
+            awaits_check: true,
+            ..Subject::clone(&self.subjects[name]).pending()
+        };
+        self.handle(Input::Subject(name.into(), Some(Arc::new(subject))));
+    }
+
     fn silence(&mut self, target: &str, minutes: i64, kind: Quieting) {
         let now = self.wall();
         let silence = Silence {
@@ -301,9 +310,12 @@ fn an_outage_is_suppressed_while_its_dependency_is_down() {
     harness.run_minutes(30);
     assert_eq!(harness.received(), ["Begins 0 switch"]);
     harness.set_state_with("db", State::Down, behind);
+    harness.check_again("web");
+    harness.check_again("db");
     harness.set_state("switch", State::Up);
-    harness.now += Duration::from_secs(2);
+    harness.seconds(2);
     harness.set_state_with("web", State::Up, behind);
+    harness.set_state_with("db", State::Down, behind);
     harness.run_minutes(1);
     assert_eq!(harness.received(), ["Ends 1 switch", "Begins 0 db"]);
 }

@@ -17,7 +17,7 @@ const TOLERANCE: Duration = Duration::from_secs(3);
 /// A wall clock step up to this size does not cause the due time to be recomputed.
 const STEP_MIN: Duration = Duration::from_millis(100);
 /// The longest extension of a deadline, granted when a heartbeat was due while no node could receive it.
-const EXTENSION_MAX: Duration = Duration::from_hours(1);
+pub(crate) const EXTENSION_MAX: Duration = Duration::from_hours(1);
 /// A job may send its heartbeat up to this long before the due time.
 const JITTER: Duration = Duration::from_secs(1);
 
@@ -145,7 +145,7 @@ impl Job {
         self.anchor.1 + now.time.since(self.anchor.0)
     }
 
-    fn arrival(&self, now: Now) -> Wall {
+    pub(crate) fn arrival(&self, now: Now) -> Wall {
         let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
         Wall(now.wall.0.saturating_sub(age))
     }

@@ -156,6 +156,7 @@ impl Incidents {
             }
             let subject = self.subject_of(cx, verdicts, pauses, slot);
             self.note_gap(slot, subject.as_ref());
+            let subject = subject.map(|it| self.holds.apply(cx, verdicts, slot, it));
             if let Some(subject) = subject.filter(|_| self.is_watching) {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));

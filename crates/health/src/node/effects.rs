@@ -74,6 +74,9 @@ impl Node {
             Effect::CountersReset(slot) => self.scheduler(|it, cx| it.streak_reset(cx, slot)),
             Effect::CountersChanged(slot) => self.scheduler(|it, cx| it.streak_changed(cx, slot)),
             Effect::RoleChanged(slot) => self.update_role(slot, None),
+            Effect::StillFailing(slot) => {
+                (self.incidents.holds).check_failed(&self.shared.context(), slot);
+            }
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
@@ -107,6 +110,26 @@ impl Node {
                     self.verdicts(|it, cx| it.touch_overall_of(cx, entry.slot));
                 }
                 self.track_orphans(&target);
+            }
+        }
+    }
+
+    /// Updates the alerts that are on hold, and does what the holds request.
+    pub(super) fn update_holds(&mut self, is_review: bool) {
+        use incidents::holds::Effect;
+        let sources = (&self.verdicts, &self.push_targets);
+        (self.incidents).update_holds(&self.shared.context(), sources, is_review);
+        while let Some(effect) = self.incidents.holds.poll() {
+            match effect {
+                Effect::Changed(slot) => self.incidents.touch(slot),
+                Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
+                // The target may have been deleted or handed over since its check failed.
+                Effect::Resume(slot, _) if !self.owns(slot) => {}
+                Effect::Resume(slot, at) => self.verdicts(|it, cx| it.set_resumed(cx, slot, at)),
+                Effect::Excuse(slot, end) => {
+                    self.push_targets(|it, cx| it.excuse_failure(cx, slot));
+                    self.verdicts(|it, cx| it.excuse_job(cx, slot, end));
+                }
             }
         }
     }

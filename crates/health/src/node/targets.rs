@@ -90,6 +90,7 @@ impl Node {
 
     fn put(&mut self, row: Row) {
         let slot = row.slot;
+        self.incidents.holds.row_changed(&row);
         self.shared.targets.put(&mut self.shared.staging, row);
         self.incidents.touch(slot);
         self.verdicts(|it, cx| it.touch_overall_of(cx, slot));
@@ -207,7 +208,8 @@ impl Node {
             self.events.mark_emitted(Arc::clone(&name), &status);
         }
         self.scheduler(|it, cx| it.remove(cx, &row));
-        self.incidents.remove(slot, &name);
+        let wall = self.shared.context().wall();
+        self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
         self.verdicts(|it, cx| it.take_back_target(cx, &name));
         if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {

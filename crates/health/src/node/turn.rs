@@ -67,6 +67,7 @@ impl Node {
         self.update_zones();
         // Run the uplink logic again, because the steps above may have requested a test of the uplink.
         self.verdicts(Verdicts::turn_uplink);
+        self.update_holds(is_housekeeping_due);
         self.update_incidents();
         // The steps above write to the store, which produces further effects.
         self.apply_cluster_effects();

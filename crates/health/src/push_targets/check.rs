@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
-use super::{Effect, PushTargets, REJOIN};
+use super::{AFTER_MAINTENANCE, Effect, PushTargets, REJOIN};
 use crate::active_checks::Role;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -82,6 +82,11 @@ impl PushTargets {
             job.record.is_missed = false;
         }
         let (result, detail) = job.evaluate(push, &status, now);
+        if self.is_excused(cx, slot, &status, result) {
+            let detail = Some(AFTER_MAINTENANCE.into());
+            return Outcome { detail, ..waiting };
+        }
+        let job = self.jobs.get_mut(&name).expect("it was just evaluated");
         let mut outcome = Outcome::new(result);
         outcome.detail = (!detail.is_empty()).then(|| detail.into());
         if let Some(took) = job.record.last.as_ref().and_then(|last| last.took) {

@@ -1,21 +1,24 @@
-//! Amends a stored status: adds late votes, and clears `contested`, the flag for an outvoted owner.
+//! Amends a stored status: adds late votes, sets `resumed`, and clears the flag for an outvoted owner.
 //!
 //! An amendment rewrites the status with the same transition number, so it causes no event and
 //! loses against any concurrent transition.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
 
-use super::Verdicts;
 use super::status::age_of;
+use super::{Effect, Verdicts};
 use crate::active_checks::Role;
-use crate::cluster::{VoteReply, VoteRound};
+use crate::cluster::{VoteReply, VoteRound, status_key};
 use crate::cluster_view::{Vote, Votes};
 use crate::context::Context;
-use crate::outcome::CheckResult;
-use crate::status::State;
+use crate::outcome::{CheckResult, Reason};
+use crate::push_targets::AFTER_MAINTENANCE;
+use crate::status::{State, Status};
 use crate::status_entry::StatusEntry;
+use crate::verdict::Counters;
 
 /// How many vote rounds may keep accepting votes after their decision. Beyond this limit, the oldest round is
 /// dropped. The value equals the number of requests that a voter can queue.
@@ -76,6 +79,35 @@ impl Verdicts {
         if let Some(entry) = self.amendable(cx, slot).filter(is_contested) {
             self.write_entry(cx, slot, entry.status, None);
         }
+    }
+
+    /// Sets [`Status::resumed`], unless another write of the status is pending.
+    pub(crate) fn set_resumed(&mut self, cx: &mut Context<'_>, slot: Slot, resumed: Option<Wall>) {
+        let entry = self.amendable(cx, slot);
+        if let Some(mut entry) = entry.filter(|it| it.status.resumed != resumed) {
+            // `write_entry` would add the outage to the journal again.
+            (entry.status.resumed, entry.by) = (resumed, Arc::clone(&cx.cluster.name));
+            self.ahead.insert(slot, entry.status.clone());
+            let key = status_key(cx.row(slot).name());
+            cx.cluster.write(cx.now, key, Some(entry.encode()));
+        }
+    }
+
+    /// Makes a job `unknown` until its first run after the maintenance window that closed at `end`.
+    pub(crate) fn excuse_job(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
+        self.drop_vote_round(cx, slot);
+        cx.active[slot.index()].counters = Counters::new(State::Unknown);
+        self.effects.push_back(Effect::CountersReset(slot));
+        let (mut status, detail) = (self.newest(cx, slot), Some(AFTER_MAINTENANCE.into()));
+        if status.state != State::Unknown || status.is_outage() {
+            status = status.changed(State::Unknown, cx.wall(), Reason::None, None, 0);
+        }
+        let status = Status {
+            detail,
+            resumed: Some(end),
+            ..status
+        };
+        self.write_entry(cx, slot, status, None);
     }
 
     /// Remembers a decided vote round if some of its votes are missing, so that they can be added later.

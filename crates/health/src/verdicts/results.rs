@@ -69,6 +69,9 @@ impl Verdicts {
         } else if passed || is_overdue {
             self.end_yield_if_able(cx, slot);
         }
+        if !passed && cx.row(slot).is_outage() {
+            self.effects.push_back(Effect::StillFailing(slot));
+        }
         if !passed && next.is_none() && self.has_new_reason(cx, slot, reason) {
             return self.declare_new_reason(cx, slot, reason, detail);
         }

@@ -27,6 +27,8 @@ pub struct Subject {
     pub is_overall: bool,
     /// Whether no node can check the target. If so, `reason` and `detail` give the cause.
     pub is_unchecked: bool,
+    /// Whether the target is being checked again, because a silence has ended or a dependency has recovered.
+    pub awaits_check: bool,
     /// The target's group.
     pub group: Option<Arc<str>>,
     /// The target's labels.
@@ -125,6 +127,7 @@ impl Subject {
             is_zone: false,
             is_overall: definition.is_overall(),
             is_unchecked: status.reason == Reason::NoLiveNode,
+            awaits_check: false,
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
@@ -244,6 +247,7 @@ impl Subject {
             is_zone: zone.is_some(),
             is_overall: false,
             is_unchecked: false,
+            awaits_check: false,
             group: None,
             labels: Box::default(),
             depends_on: Box::default(),

@@ -306,6 +306,8 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
         let looks_offline = truth.looks_offline(target);
+        let excused = edition.is_job().then(|| truth.windows(target));
+        let excused = truth.until_next_run(target, &excused.unwrap_or_default());
         // If each zone checks the target, allow extra time: the overall state changes only once every zone
         // has a result or has become stale.
         let extra = if edition.each.is_some() {
@@ -328,7 +330,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
             Spans::from_iter(boots.map(|it| (it[0].until - down, it[1].from + JOB_HOLD)));
         let held = Spans::after(failures.map(|it| it.at), JOB_HOLD).extended_by(&restarts);
         let wrong = truth.nodes_with_capacity().flat_map(|(node, record)| {
-            let steady = (truth.lists(node, target, edition) & &settled) - &edits;
+            let steady = (truth.lists(node, target, edition) & &settled) - &edits - &excused;
             let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
             // `lasts` holds the times at which an outage may still be shown although the target passes. For
             // example, an outage does not end merely because the zone that saw it is unreachable.

@@ -21,7 +21,9 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         // A job whose heartbeat is overdue must not stay up, so such a job may return to the state `New`.
         let job = truth.env.original(event.target);
         // During a partition, the job's heartbeat may have gone to a node that this node cannot reach.
-        let apart = truth.united.complement() | &truth.broken_links();
+        // A maintenance window excuses the runs that were due in it.
+        let apart =
+            truth.united.complement() | &truth.broken_links() | &truth.windows(event.target);
         let apart = apart.recently(job.every + Target::GRACE);
         let reported = || match job.is_job() {
             true => truth.has_reported(event.target, job) - &apart,

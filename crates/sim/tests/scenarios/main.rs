@@ -8,6 +8,7 @@ mod domains;
 mod files;
 mod forecast;
 mod generated;
+mod holds;
 mod incident_kinds;
 mod incidents;
 mod items;

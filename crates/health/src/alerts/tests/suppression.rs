@@ -103,7 +103,10 @@ fn an_acknowledged_outage_keeps_suppressing_the_alerts_of_indirect_dependents() 
     harness.silence("router", 60, Quieting::Acknowledgement(harness.wall()));
     harness.boot();
     harness.run_minutes(1);
-    for name in ["router", "host", "shop"] {
+    for (name, next) in [("router", "host"), ("host", "shop"), ("shop", "")] {
+        if !next.is_empty() {
+            harness.check_again(next);
+        }
         harness.set_state(name, State::Up);
         harness.seconds(3);
     }

@@ -7,7 +7,7 @@ use base::Time;
 
 use super::{SECOND, Truth};
 use crate::environment::Effect;
-use crate::scenario::{Action, Subject};
+use crate::scenario::{Action, Subject, Target};
 use crate::spans::Spans;
 
 impl Truth<'_> {
@@ -74,6 +74,12 @@ impl Truth<'_> {
             .flat_map(|(node, _)| self.windows_on(node, target));
         all.map(|(shown, open)| shown & &(open | &self.wrong_clocks()))
             .collect()
+    }
+
+    /// Extends `covered` by the time for which a job may then wait for its next run. A restart adds a run.
+    pub(crate) fn until_next_run(&self, target: usize, covered: &Spans) -> Spans {
+        let job = self.env.original(target);
+        covered.recently((job.every * 2 + Target::GRACE) * u32::from(job.is_job()))
     }
 
     /// Returns the times when a silence, a window or a version of the sink may suppress the target's alerts.

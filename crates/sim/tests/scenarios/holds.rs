@@ -1,0 +1,253 @@
+//! After a window, a silence or a dependency's outage, only a new failure releases an alert.
+
+use base::Duration;
+use sim::{Record, Run};
+
+use crate::script::simulate;
+
+/// One node, and a cluster in which most targets have an owner that is not the sender.
+const CLUSTERS: [&str; 2] = ["node n1", "node n count=3"];
+const HOURLY: &str = "interval=3600s fall=1";
+
+/// The ways to cover all targets from 8 to `end` seconds.
+fn covers(end: u64) -> [String; 4] {
+    let forever = "8s..9000s put-window work targets=*";
+    [
+        format!("8s..{end}s put-window work targets=*"),
+        format!("8s..{end}s silence *"),
+        format!("{forever}\n{end}s delete-window work"),
+        format!("{forever}\n{}s..{end}s put-window work targets=*", end - 5),
+    ]
+}
+
+/// Runs a scenario with one sink.
+fn run(parts: &[&str]) -> Run {
+    simulate(&format!("seed 1\nsink hook\n{}", parts.join("\n")))
+}
+
+/// The seconds at which the sink was notified of an outage of the targets whose names start with `prefix`.
+fn pages(record: &Record, prefix: &str) -> Vec<u64> {
+    let all = record.notifications.iter();
+    let all = all.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
+    let problems = all.filter(|(_, it)| it.name.starts_with(prefix) && it.end.is_none());
+    problems.map(|(at, _)| at.0 / 1_000_000).collect()
+}
+
+#[track_caller]
+fn assert_paged(run: &Run, prefix: &str, count: usize, seconds: std::ops::Range<u64>) {
+    let pages = pages(&run.record, prefix);
+    assert!(
+        pages.len() == count && pages.iter().all(|at| seconds.contains(at)),
+        "{prefix} at {pages:?} in\n{}",
+        run.env.scenario
+    );
+}
+
+fn downtime(run: &Run, name: &str) -> Duration {
+    let target = run.env.target(name).unwrap();
+    run.record.nodes[0].uptime[&target].down
+}
+
+/// Targets that fail their first check at 15 s. Those named `back` work again from 60 s on.
+fn services(settings: &str) -> String {
+    format!(
+        "target back count=4 api=true {settings}\ntarget broken count=4 api=true {settings}
+        15s put back*,broken*\n0s..60s refuse back*\n0s.. refuse broken*"
+    )
+}
+
+#[test]
+fn only_services_that_still_fail_are_notified_when_a_cover_ends() {
+    for nodes in CLUSTERS {
+        for (nth, cover) in covers(100).iter().enumerate() {
+            let rise = format!("{HOURLY} rise={}", 1 + nth % 2 * 2);
+            let run = run(&["end 200s", nodes, &services(&rise), cover]);
+            assert_paged(&run, "back", 0, 0..0);
+            assert_paged(&run, "broken", 4, 100..110);
+            assert_eq!(run.record.notifications.len(), 1, "{cover}");
+        }
+    }
+}
+
+#[test]
+fn a_service_that_is_back_has_no_downtime_after_its_window() {
+    for nodes in CLUSTERS {
+        let services = services(&format!("{HOURLY} rise=4"));
+        let run = run(&["end 200s", nodes, &services, &covers(100)[0]]);
+        // The simulator counts the time inside a window, from 15 s to 100 s.
+        let [back, broken] = ["back1", "broken1"].map(|it| downtime(&run, it).as_secs());
+        assert!(back <= 85 && broken >= 95, "{nodes}: {back}, {broken}");
+    }
+}
+
+#[test]
+fn a_failure_after_a_passed_check_releases_the_alert() {
+    for nodes in CLUSTERS {
+        let services = services(&format!("{HOURLY} rise=5"));
+        let run = run(&[
+            "end 200s",
+            nodes,
+            &services,
+            &covers(100)[0],
+            "108s.. refuse back*",
+        ]);
+        assert_paged(&run, "back", 4, 108..122);
+    }
+}
+
+#[test]
+fn a_restart_or_takeover_around_the_end_changes_only_the_delay() {
+    let faults = [
+        (0, "95s..105s kill n1"),
+        (0, "100.2s..103s kill n1"),
+        (1, "95s..105s kill *"),
+        (1, "98s.. kill n1"),
+        (1, "98s.. kill n2"),
+        (1, "98s.. kill n3"),
+        (1, "100.02s..104s kill n2"),
+    ];
+    for (nodes, fault) in faults {
+        let services = services(&format!("{HOURLY} rise=2"));
+        let run = run(&[
+            "end 200s",
+            CLUSTERS[nodes],
+            &services,
+            &covers(100)[0],
+            fault,
+        ]);
+        assert_paged(&run, "back", 0, 0..0);
+        assert_paged(&run, "broken", 4, 100..140);
+    }
+}
+
+#[test]
+fn an_owner_on_an_older_release_is_given_the_time_of_its_regular_checks() {
+    let services = services("interval=60s fall=1 rise=2");
+    let older = "0s.. older n2,n3 edition=5";
+    let cover = "8s..70s put-window work targets=* by=n1";
+    let run = run(&["end 300s", CLUSTERS[1], &services, cover, older]);
+    assert_paged(&run, "back", 0, 0..0);
+    assert_paged(&run, "broken", 4, 70..225);
+}
+
+#[test]
+fn a_target_that_cannot_be_checked_after_the_end_is_notified() {
+    for nodes in CLUSTERS {
+        let services = services(HOURLY);
+        let run = run(&[
+            "end 250s",
+            nodes,
+            &services,
+            &covers(100)[0],
+            "90s.. no-descriptors *",
+        ]);
+        assert_paged(&run, "broken", 4, 100..160);
+    }
+}
+
+#[test]
+fn a_target_with_checks_from_each_zone_waits_for_its_zones() {
+    let nodes = "node a zone=a\nnode b zone=b\nnode c zone=c";
+    for down_if in ["any", "all"] {
+        let services = services(&format!("{HOURLY} rise=2 each={down_if}"));
+        let run = run(&["end 200s", nodes, &services, &covers(100)[0]]);
+        assert_paged(&run, "back", 0, 0..0);
+        assert_paged(&run, "broken", 4, 100..115);
+    }
+}
+
+#[test]
+fn an_alert_from_before_the_window_gets_its_recovery() {
+    for nodes in CLUSTERS {
+        let cover = "50s..100s put-window work targets=*";
+        let run = run(&["end 200s", nodes, &services(HOURLY), cover]);
+        let ends = crate::script::received(&run.record, "").filter(|it| it.end.is_some());
+        assert_eq!(ends.count(), 4);
+    }
+}
+
+#[test]
+fn dependents_are_checked_at_once_when_their_dependency_recovers() {
+    for nodes in CLUSTERS {
+        let gateway = "target gateway interval=2s\n5s..60s refuse gateway";
+        let services = services(&format!("{HOURLY} rise=2 depends_on=gateway"));
+        let leaf = format!("target leaf api=true {HOURLY} depends_on=back1");
+        let steps = "15s put leaf\n0s..60s refuse leaf";
+        let run = run(&["end 200s", nodes, gateway, &services, &leaf, steps]);
+        assert_paged(&run, "back", 0, 0..0);
+        assert_paged(&run, "leaf", 0, 0..0);
+        assert_paged(&run, "broken", 4, 60..75);
+    }
+}
+
+/// Jobs that report at 10 s, and are due every 60 s with a grace of 6 s.
+fn jobs(settings: &str) -> String {
+    let settings = format!("every=60s manual=true interval=1s fall=1 rise=1 {settings}");
+    format!(
+        "target back count=3 {settings}\ntarget lost count=3 {settings}\n10s succeed back*,lost*"
+    )
+}
+
+#[test]
+fn a_job_has_until_its_next_run_after_a_cover() {
+    for nodes in CLUSTERS {
+        // The run is due at 70 s, so its grace ends inside the cover or after it.
+        for end in [73, 100] {
+            for cover in &covers(end)[..3] {
+                let steps = format!("end {}s\n{}s succeed back*", end + 100, end + 50);
+                let run = run(&[nodes, &jobs(""), cover, &steps]);
+                assert_paged(&run, "back", 0, 0..0);
+                assert_paged(&run, "lost", 3, end + 65..end + 80);
+                if cover.contains("window") {
+                    let down = downtime(&run, "back1").as_secs();
+                    assert!(down <= end.saturating_sub(76), "{nodes}, {cover}: {down}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_scheduled_job_has_until_its_next_run_even_across_a_restart() {
+    for nodes in CLUSTERS {
+        // Runs are due at 160 s and 220 s. The second restart loses the heartbeat of the first.
+        for (restart, due) in [(145, 160), (159, 220)] {
+            let (end, back) = (due + 40, restart + 3);
+            let steps = format!("end {end}s\n{restart}s..{back}s kill *\n{due}.5s succeed back*");
+            let run = run(&[nodes, &jobs("cron=true"), &covers(140)[2], &steps]);
+            assert_paged(&run, "back", 0, 0..0);
+            assert_paged(&run, "lost", 3, due + 5..due + 25);
+        }
+    }
+}
+
+#[test]
+fn a_job_is_notified_at_once_only_for_a_failure_that_it_reports_after_the_window() {
+    for nodes in CLUSTERS {
+        let steps = "end 160s\n90s fail back*,lost*\n120s succeed back*\n120s fail lost*";
+        let run = run(&[nodes, &jobs(""), &covers(100)[0], steps]);
+        assert_paged(&run, "back", 0, 0..0);
+        assert_paged(&run, "lost", 3, 120..130);
+    }
+}
+
+#[test]
+fn a_job_waits_for_its_next_run_after_its_dependency_recovers() {
+    for nodes in CLUSTERS {
+        let gateway = "target gateway interval=2s\n20s..100s refuse gateway";
+        let steps = "end 200s\n150s succeed back*";
+        let run = run(&[nodes, gateway, &jobs("depends_on=gateway"), steps]);
+        assert_paged(&run, "back", 0, 0..0);
+        assert_paged(&run, "lost", 3, 166..185);
+    }
+}
+
+#[test]
+fn recurring_windows_do_not_hide_a_dead_job() {
+    for nodes in CLUSTERS {
+        let window = |n| format!("{}s..{}s put-window w{n} targets=*\n", n * 60, n * 60 + 40);
+        let windows = String::from_iter((1..5).map(window));
+        let run = run(&["end 300s", nodes, &jobs(""), &windows]);
+        assert_paged(&run, "lost", 3, 166..180);
+    }
+}
