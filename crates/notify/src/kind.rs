@@ -26,6 +26,8 @@ pub(crate) trait SinkKind: Sized {
     const TIMEOUT: Duration = Duration::from_secs(10);
     /// See [`Channel::keeps_open`].
     const KEEPS_OPEN: bool = false;
+    /// Whether the receiver forwards a message to several services, of which some get it although it times out.
+    const FANS_OUT: bool = false;
     /// How the kind presents a message to people. Without a format, it does not accept `message`.
     const FORMAT: Option<Format> = None;
 
@@ -153,6 +155,11 @@ macro_rules! sink_kinds {
             /// Whether the receiver keeps an incident open until it receives the recovery.
             pub const fn keeps_open(&self) -> bool {
                 match self.0 { $(AnyKind::$variant(_) => <$kind>::KEEPS_OPEN,)* }
+            }
+
+            /// Whether a request that times out may have reached some of its recipients.
+            pub const fn fans_out(&self) -> bool {
+                match self.0 { $(AnyKind::$variant(_) => <$kind>::FANS_OUT,)* }
             }
         }
 

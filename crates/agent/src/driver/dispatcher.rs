@@ -193,6 +193,7 @@ impl Worker {
             .find(|way| way.sink.name == message.sink)
             .cloned();
         let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
+        let fans_out = way.as_ref().is_some_and(|way| way.channel.fans_out());
         let is_restricted = way.as_ref().is_some_and(|way| way.is_restricted);
         let guard = is_restricted.then(|| self.handle.sink_guard());
         let client = Arc::new(self.client.for_delivery().restricted(guard));
@@ -212,9 +213,13 @@ impl Worker {
                 answer = way.channel.deliver(&sent, &origin, &client) => answer,
             }
         };
+        let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
             let answer = match answer {
                 Answer::Lost(why) if !progress.may_have_sent() => Answer::Refused(why),
+                Answer::Lost(why) if fans_out && started.elapsed() >= timeout => {
+                    Answer::Doubtful(Vec::new(), why)
+                }
                 other => other,
             };
             worker.record(&message, &answer);

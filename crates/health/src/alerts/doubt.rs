@@ -13,8 +13,8 @@ use super::{Act, Alerts, Sink, after};
 
 /// The seconds until the next attempt, by the number of earlier ones. The last value repeats.
 const DELAYS: [u64; 9] = [20, 40, 60, 80, 100, 180, 300, 600, 900];
-/// A recovery is abandoned after this many doubtful attempts.
-const RECOVERIES_MAX: u8 = 3;
+/// A recovery is abandoned after this many doubtful attempts, which span 13 minutes.
+const RECOVERIES_MAX: u8 = 8;
 /// Takes the place of the level in the [`Doubt`] of a recovery.
 const RECOVERY: u8 = u8::MAX;
 

@@ -46,6 +46,7 @@ pub(crate) struct Apprise {
 }
 
 impl SinkKind for Apprise {
+    const FANS_OUT: bool = true;
     const NAME: &'static str = "apprise";
     /// The server responds once the services have.
     const TIMEOUT: Duration = Duration::from_secs(30);
@@ -109,6 +110,7 @@ async fn post(client: Arc<HttpClient>, request: HttpRequest, secrets: Redactor) 
         specific_answer = match response.status {
             204 => Some(Answer::Refused(NOTHING_SENT.into())),
             424 => Some(Answer::Doubtful(Vec::new(), SOME_FAILED.into())),
+            504 => Some(Answer::Doubtful(Vec::new(), "status 504".into())),
             _ => None,
         };
         // Every message meets the server's requirements, so the cause is in the settings.

@@ -79,6 +79,7 @@ fn only_status_200_is_a_delivery() {
         (406, "", "Refused"),
         (431, "", "Rejected"),
         (500, "", "Lost"),
+        (504, "", "Doubtful"),
         (200, "<html>Sign in", "Lost"),
     ] {
         let address = respond_with(response(status, "", body));

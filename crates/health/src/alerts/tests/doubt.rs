@@ -29,7 +29,7 @@ fn a_doubtful_alert_is_repeated_slowly_while_it_lasts_despite_restarts() {
 }
 
 #[test]
-fn a_doubtful_alert_has_a_recovery_at_once_which_is_sent_three_times_at_most() {
+fn a_doubtful_alert_has_a_recovery_at_once_which_is_sent_eight_times_at_most() {
     let mut harness = doubtful();
     harness.run_minutes(30);
     harness.attempted.clear();
@@ -38,7 +38,7 @@ fn a_doubtful_alert_has_a_recovery_at_once_which_is_sent_three_times_at_most() {
     assert_eq!(harness.attempted.len(), 1);
     harness.run_minutes(60);
     let acts = Vec::from_iter(harness.attempted.iter().map(|it| it.act));
-    assert_eq!(acts, [Act::Ends; 3]);
+    assert_eq!(acts, [Act::Ends; 8]);
     assert!(harness.entries.is_empty() && !is_failing(&harness));
 }
 
