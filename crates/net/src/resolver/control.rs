@@ -75,7 +75,7 @@ impl Control {
         let name = format!("roundsman-{label:016x}.{}.", domain[usize::from(is_com)]);
         let question = Query::query(Name::from_ascii(name).expect("a name"), RecordType::A);
         let (_, result) = last.insert((Instant::now(), None));
-        let found = query_in_order(system, &question, Trust::FirstServer, until).await;
+        let found = query_in_order(system, &question, Trust::FirstWorking, until).await;
         *result.insert(found.is_ok())
     }
 }

@@ -87,6 +87,8 @@ pub(crate) async fn query(
 pub(super) enum Trust {
     /// That of the first server that is not dead.
     FirstServer,
+    /// That of the first server that is not dead and returns no error.
+    FirstWorking,
     /// That of any server, as in the C library.
     AnyServer,
 }
@@ -128,7 +130,8 @@ pub(super) async fn query_in_order(
                 Ok(found) if !may_know_more || trust == Trust::AnyServer => return Ok(found),
                 Ok(_) => "returned no address".to_owned(),
                 Err(ServerFailure::Error(words)) => {
-                    (is_answered, may_know_more) = (true, true);
+                    is_answered = true;
+                    may_know_more |= trust != Trust::FirstWorking;
                     words
                 }
                 Err(ServerFailure::Nothing(words)) => {

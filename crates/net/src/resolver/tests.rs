@@ -179,6 +179,19 @@ fn all_names_of_a_broken_domain_fail_at_once_despite_their_last_known_addresses(
 }
 
 #[test]
+fn a_name_is_blamed_although_the_first_server_returns_errors_for_all_names() {
+    let net = FakeDns::new(2);
+    net.write(
+        "resolv.conf",
+        "nameserver 127.0.0.1\nnameserver 127.0.0.2\n",
+    );
+    net.set(0, "*", Behavior::Fail);
+    net.set(1, "shop.test.", Behavior::Fail);
+    let found = resolve(&net.names(), "shop.test.", Family::OnlyV4);
+    fails(found, FAILED, "returned");
+}
+
+#[test]
 fn a_control_from_before_a_failure_proves_nothing() {
     let net = FakeDns::new(1);
     let names = net.names();
