@@ -65,7 +65,7 @@ pub(crate) fn allow_owner(handle: &NodeHandle) -> bool {
         let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
         others.all(|it| items.get(SECTION, &it.name).is_some())
     });
-    (are_declared || is_inherited(&items)) && allow_generated(handle, &items)
+    are_declared && allow_generated(handle, &items)
 }
 
 /// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
