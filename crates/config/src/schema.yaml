@@ -18,7 +18,7 @@ node:
   zone: text | The node's site or failure domain
   weight: 1..1000 | The node's relative share of the targets. Defaults to 1.
   exec: boolean | Allows this node to run commands. Defaults to false.
-  uplink: some text | Servers beyond the uplink, as HOST or HOST:PORT. On each path where one has responded, they alone decide whether a timeout counts.
+  uplink: some text | Servers beyond the uplink, as HOST or HOST:PORT. They decide whether timeouts count, on each path where one has responded.
 
 api:
   listen: text | The IP address and port. Defaults to 127.0.0.1:7717.

@@ -48,7 +48,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) responses: u8,
     /// The path of the last check, if it had an address on another machine.
     pub(crate) path: Option<PathId>,
-    /// The last response took more than a second.
+    /// A response has taken more than a second, so a slow check is no reason to test the path.
     pub(crate) was_slow: bool,
     pub(crate) role: Role,
     /// The last round in which a check of this target left no verdict pending. A round is one pass over an

@@ -19,12 +19,12 @@ use base::{Duration, NodeId, Slot, Time, hash64};
 use model::outcome::Probed;
 use model::{Connection, Dial, Distance, Proxy, Server, Subnet};
 
-use path::Path;
-pub(crate) use path::{Attempt, Proof, Symptom};
+pub(crate) use path::{Attempt, Path, Proof, SETTLE, Symptom};
 pub(crate) use witness::Contact;
 pub use witness::Finding;
 
 use crate::alerts::avoided::Avoided;
+use crate::status::State;
 
 /// A target that responds this often in a row while its path seems silent does not depend on that path.
 const INDEPENDENT: u8 = 4;
@@ -43,6 +43,9 @@ const NOWHERE: PathId = 6;
 type Host = u64;
 /// A path, and a host on it.
 pub(crate) type Route = (PathId, Host);
+
+/// The name of each path in use, and since when it is lost.
+pub(crate) type States = Vec<(Arc<str>, Option<Time>)>;
 
 pub(crate) const fn is_outward(id: PathId) -> bool {
     id >= PUBLIC
@@ -82,8 +85,8 @@ pub(crate) enum Output {
     Progress,
     /// Failures on some path have become inconclusive (`true`), or count again.
     Cut(bool),
-    /// The name of each path in use, and since when it is lost. Emitted when that changes.
-    Paths(Vec<(Arc<str>, Option<Time>)>),
+    /// Emitted when the states change.
+    Paths(States),
     /// The set of sink servers that must not receive notifications has changed.
     Avoid(Avoided),
 }
@@ -100,7 +103,7 @@ pub(crate) struct Uplink {
     isolated: Option<Time>,
     idle_at: Time,
     is_lost: bool,
-    reported: (Vec<(Arc<str>, Option<Time>)>, Avoided),
+    reported: (States, Avoided),
     deadline: Option<Time>,
     outputs: VecDeque<Output>,
 }
@@ -186,6 +189,7 @@ impl Uplink {
     pub(crate) fn route(&mut self, now: Time, probed: &Probed, span: Duration) -> Option<Route> {
         let (id, host) = match &probed.transit.proxy {
             Some((proxy, host)) => (self.through(proxy), *host),
+            None if probed.transit.is_forwarded => return None,
             None => self.locate(probed.address.filter(|_| !probed.local)?)?,
         };
         let until = Some(now + span + USED_FOR).max(self.path(id).used_until);
@@ -230,35 +234,40 @@ impl Uplink {
 
     /// Whether a target that responds on this path shows that it does not depend on the silent hosts.
     pub(crate) fn seems_silent(&self, id: Option<PathId>) -> bool {
-        self.is_lost || self.get(id).is_some_and(Path::is_lost)
+        self.is_lost || self.get(id).is_some_and(Path::seems_silent)
     }
 
     /// Whether a failure counts. `responses` is how often in a row the target has responded while its path
     /// [seemed silent](Self::seems_silent).
     pub(crate) fn evaluate(&mut self, now: Time, attempt: &Attempt, responses: &mut u8) -> Proof {
-        let mut own = attempt.route.map(|it| it.0);
         if let Some((id, host)) = attempt.route {
             self.path(id).failed(now, host, attempt);
             if !self.path(id).outputs.is_empty() {
                 self.handle(now, Input::Tick);
             }
         }
-        let is_silence = attempt.symptom == Symptom::Silence;
-        let is_alone = own
-            .take_if(|id| is_silence && self.paths[id].is_unknown())
-            .is_some();
-        let uplink = self
-            .outermost()
-            .filter(|it| own.is_none() && (!is_alone || is_outward(it.id)));
-        let judges = self.get(own).into_iter().chain(uplink);
-        if *responses < INDEPENDENT || judges.clone().any(|it| it.is_lossy(now)) {
+        if *responses < INDEPENDENT || self.judges(attempt).any(|it| it.is_lossy(now)) {
             *responses = 0;
         }
-        match judges.filter_map(|it| it.prove(now, attempt)).min() {
-            _ if is_silence && self.is_contradicted() => Proof::Missing,
+        match (self.judges(attempt).filter_map(|it| it.prove(now, attempt))).min() {
+            _ if attempt.symptom == Symptom::Silence && self.is_contradicted() => Proof::Missing,
             Some(Proof::Missing) if *responses > 0 => Proof::Given,
             proof => proof.unwrap_or(Proof::Given),
         }
+    }
+
+    /// The paths that judge a failure: its own, or the uplink if it has none or no other host is on it.
+    pub(crate) fn judges(&self, attempt: &Attempt) -> impl Iterator<Item = &Path> {
+        let mut own = self.get(attempt.route.map(|it| it.0));
+        let is_alone = own.take_if(|it| attempt.symptom == Symptom::Silence && it.is_unknown());
+        // A firewall may always have blocked an uplink that has never worked.
+        let was_up = attempt.state == State::Up;
+        let uplink = self.outermost().filter(move |it| {
+            own.is_none()
+                && (is_alone.is_none() || is_outward(it.id))
+                && (was_up || it.has_worked())
+        });
+        own.into_iter().chain(uplink)
     }
 
     /// Whether a heartbeat that was due at `due` could have arrived. `previous` is when the last one did.
@@ -268,7 +277,7 @@ impl Uplink {
     }
 
     /// The paths beyond which no host is known. They are "the uplink".
-    fn outermost(&self) -> impl Iterator<Item = &Path> + Clone {
+    pub(crate) fn outermost(&self) -> impl Iterator<Item = &Path> + Clone {
         let depth = |it: &Path| it.id.min(PUBLIC) / 2;
         let known = self.paths.values().filter(|it| it.has_hosts());
         let last = known.clone().next_back().map(depth);
@@ -294,11 +303,6 @@ impl Uplink {
     pub(crate) fn restored(&self) -> Option<Time> {
         let restored = self.paths.values().filter_map(|it| it.restored).max();
         restored.filter(|_| !self.is_lost)
-    }
-
-    /// The latest time at which notifications resume after the uplink was [restored](Self::restored).
-    pub(crate) fn sends_from(&self) -> Option<Time> {
-        self.restored().map(|at| at + path::SETTLE)
     }
 
     /// Whether peers keep reaching targets that time out here, while no target responds to this node.

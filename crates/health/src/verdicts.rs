@@ -145,6 +145,7 @@ impl Verdicts {
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
         let peers = cx.cluster.peer_addresses();
         self.uplink.handle(cx.now, uplink::Input::Peers(peers));
+        self.expire_unproven(cx);
         self.update_contact(cx);
         self.overalls.retry();
         self.retry_inconclusive(cx);
@@ -164,6 +165,7 @@ impl Verdicts {
 
     /// Forgets the inconclusive checks of a target that this node no longer checks.
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
+        self.unproven.remove(&slot);
         self.yields.remove(slot);
     }
 

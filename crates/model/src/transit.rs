@@ -37,6 +37,8 @@ pub struct Transit {
     pub is_proxy_unreachable: bool,
     /// How long the check's last TCP handshake took, if it completed one.
     pub handshake: Option<Duration>,
+    /// The check went to the system's name servers, so their address does not show how far the query travels.
+    pub is_forwarded: bool,
     /// The name servers failed, so the check used the last known address.
     pub is_address_stale: bool,
 }

@@ -348,6 +348,11 @@ impl Trace {
         self.note(note);
     }
 
+    /// Records that the check queries the system's name servers, which forward the query.
+    pub fn record_forwarded(&self) {
+        self.transit.borrow_mut().is_forwarded = true;
+    }
+
     /// How the target was reached.
     pub fn transit(&self) -> Transit {
         self.transit.borrow().clone()
@@ -461,20 +466,16 @@ impl Trace {
     /// Builds the outcome of the check. The caller knows the secrets, so it adds the excerpt.
     pub fn outcome(&self, found: Result<(), ProbeError>) -> Outcome {
         self.settle();
-        let (result, detail) = match found {
-            Ok(()) => (CheckResult::Passed, None),
-            Err(error) => (error.result, error.detail),
-        };
-        let detail = match &*self.transit.borrow() {
-            Transit {
-                proxy: Some((proxy, _)),
-                is_proxy_unreachable: true,
-                ..
-            } => {
-                let why = detail.map(|it| format!(": {it}")).unwrap_or_default();
-                Some(format!("cannot connect to the proxy {}{why}", proxy.name).into())
+        let transit = self.transit.borrow();
+        let proxy = (transit.proxy.as_ref()).filter(|_| transit.is_proxy_unreachable);
+        let (result, detail) = match (found, proxy) {
+            (Ok(()), _) => (CheckResult::Passed, None),
+            (Err(error), Some((proxy, _))) => {
+                let (name, why) = (&proxy.name, error.description());
+                let detail = format!("cannot connect to the proxy {name}: {why}");
+                (error.result, Some(detail.into()))
             }
-            _ => detail,
+            (Err(error), None) => (error.result, error.detail),
         };
         let notes = self.notes.borrow();
         let detail = match detail {

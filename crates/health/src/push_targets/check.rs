@@ -285,7 +285,8 @@ impl PushTargets {
         job.down_since = is_outage.then(|| job.down_since.unwrap_or(cx.now));
         job.is_notified &= is_outage;
         // No alert is sent right after a reconnection, so that time does not count towards `HOLD_MAX`.
-        let sends_from = verdicts.uplink().sends_from().unwrap_or(Time::ZERO);
+        let sends_from =
+            (verdicts.uplink().restored()).map_or(Time::ZERO, |at| at + uplink::SETTLE);
         let shown_at = |since: Time| match (has_sinks, job.is_notified) {
             (false, _) => since,
             (true, true) => since + HOLD_MIN,

@@ -17,12 +17,12 @@ const RETEST_EVERY: Duration = Duration::from_secs(5);
 const LOSSY_FOR: Duration = Duration::from_mins(1);
 /// The time that a reconnected node needs to find its peers and to check its targets again, unless the path
 /// was silent for less than [`BLIP`].
-pub(super) const SETTLE: Duration = Duration::from_secs(20);
+pub(crate) const SETTLE: Duration = Duration::from_secs(20);
 const BLIP: Duration = Duration::from_secs(5);
 /// How many responding targets are kept as witnesses, and how many silent ones.
-const TARGETS_MAX: usize = 4;
-/// How many targets are probed at once.
-const PROBED_MAX: usize = 2;
+const TARGETS_MAX: usize = 16;
+/// How many targets are probed at once, unless more hosts than that are silent.
+const PROBED: usize = 2;
 
 /// How a check has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +90,8 @@ pub(crate) struct Path {
     pub(super) hold: (Time, Duration),
     /// The start of the attempt that completed the latest passed test.
     proven: Option<Time>,
+    /// A test has failed since then.
+    is_doubted: bool,
     /// The start of the latest check that got a response other than a refusal.
     responded: Option<Time>,
     /// A check that started earlier may have run while the path was interrupted.
@@ -117,10 +119,9 @@ impl Path {
         let is_new =
             attempt.state == State::Unknown && attempt.route.is_some_and(|it| it.0 == self.id);
         let is_explained = match attempt.symptom {
-            Symptom::Refusal => self.is_lost() && self.suspects().any(Witness::refuses),
             Symptom::Silence if is_new => self.is_cut(),
-            Symptom::Silence | Symptom::Stall if !self.is_lossy(now) => self.is_lost(),
-            _ => self.is_cut(),
+            Symptom::Unknown => self.is_cut(),
+            _ => self.is_lost() || self.is_cut() && self.is_lossy(now),
         };
         let has_server = self.witnesses.iter().any(Witness::is_server);
         let is_genuine = is_refusal && (!has_server || self.responded >= Some(attempt.since));
@@ -194,7 +195,6 @@ impl Path {
 
     /// Counts the result of an attempt. Returns whether a server or a peer has begun to fail.
     pub(super) fn record(&mut self, now: Time, index: usize, result: &Connection) -> bool {
-        let was_doubted = self.suspects().any(|it| !it.is_target());
         let (is_overridden, may_reset) = (self.is_overridden(), self.may_reset());
         let witness = &mut self.witnesses[index];
         let is_forgeable = is_outward(self.id) && (witness.is_server() || may_reset);
@@ -204,12 +204,12 @@ impl Path {
         }
         let has_begun_to_fail = witness.failed != failed && !witness.is_target();
         let is_judge = witness.overrides() || !is_overridden;
+        self.is_doubted |= is_judge && witness.has_failed() && witness.failed > self.proven;
         match witness.finding {
             Some(Finding::Refuses) if witness.is_target() => _ = self.witnesses.remove(index),
             Some(Finding::Lossy) if is_judge => self.lossy_until = now + LOSSY_FOR,
             Some(Finding::Responds) if is_judge => {
                 self.proven = self.proven.max(witness.tested);
-                self.counts_from = if was_doubted { now } else { self.counts_from };
                 self.restore(now);
             }
             // A sink may notice the return of the uplink before `node.uplink` does.
@@ -227,7 +227,7 @@ impl Path {
         let is_doubtful = is_outward(self.id) && self.suspects().any(|it| !it.is_target());
         let level = match () {
             () if self.may_respond() || !is_reset && self.judges().any(Witness::refuses) => return,
-            () if is_reset || are_several || self.is_overridden() => Level::Lost,
+            () if is_reset || are_several || self.seems_silent() => Level::Lost,
             () if is_doubtful => Level::Doubtful,
             () => return,
         };
@@ -246,8 +246,11 @@ impl Path {
         for target in self.witnesses.iter_mut().filter(|it| it.is_target()) {
             target.cancel(was_cut);
         }
+        if std::mem::take(&mut self.is_doubted) || was_cut {
+            self.counts_from = now;
+        }
         if was_cut {
-            (self.counts_from, self.restored) = (now, Some(now));
+            self.restored = Some(now);
             self.outputs.push(Output::Cut(false));
         }
     }
@@ -291,6 +294,7 @@ impl Path {
         self.last_round = if is_round { Some(now) } else { self.last_round };
         let has_failed = self.judges().all(|it| it.is_target() || it.has_failed());
         let is_open = has_failed && self.proven < self.last_round && !self.is_overridden();
+        let most = PROBED.max(self.suspects().count());
         let (is_strict, all) = (self.is_lost() || self.is_lossy(now), &mut self.witnesses);
         // A node yields the targets of a lost path. Without servers or peers, only they can show its return.
         let needs_silent = self.level == Level::Lost && all.iter().all(Witness::is_target);
@@ -299,7 +303,7 @@ impl Path {
             .filter(|it| it.is_target() && it.is_running())
             .count();
         for it in all.iter_mut().rev() {
-            let is_next = is_open && running < PROBED_MAX && it.contacted < self.last_round;
+            let is_next = is_open && running < most && it.contacted < self.last_round;
             let is_due = match it.is_target() {
                 true => is_next && !it.is_running() && (needs_silent || !it.has_failed()),
                 false => is_round || it.is_silent() && is_old(it.contacted),
@@ -326,9 +330,27 @@ impl Path {
         (self.witnesses.iter()).position(|it| it.contact == *contact && it.is_running())
     }
 
-    /// Whether `node.uplink` alone decides. A server that has never responded on a path is no evidence.
+    /// Whether `node.uplink` alone decides. A server that has never responded on a path is no evidence, and
+    /// the silence of one target may be a coincidence.
     pub(crate) fn is_overridden(&self) -> bool {
-        self.witnesses.iter().any(Witness::overrides)
+        let all = self.witnesses.iter();
+        let mut silent = all.clone().filter(|it| it.is_target() && it.is_silent());
+        all.clone().any(Witness::overrides) && silent.nth(1).is_some()
+    }
+
+    /// Whether the servers of `node.uplink` that have responded on this path are all silent.
+    pub(super) fn seems_silent(&self) -> bool {
+        let configured = self.witnesses.iter().filter(|it| it.overrides());
+        configured.map(Witness::is_silent).min() == Some(true)
+    }
+
+    /// Whether a test is under way in which every attempt has had a response.
+    pub(crate) fn is_responding(&self) -> bool {
+        self.judges().any(Witness::is_responding)
+    }
+
+    pub(super) const fn has_worked(&self) -> bool {
+        self.proven.is_some() || self.responded.is_some()
     }
 
     /// The witnesses whose results count.
@@ -362,7 +384,7 @@ impl Path {
     }
 
     pub(crate) fn has_lost_server(&self) -> bool {
-        (is_outward(self.id) || self.is_overridden()) && self.suspects().any(Witness::is_server)
+        (is_outward(self.id) || self.seems_silent()) && self.suspects().any(Witness::is_server)
     }
 
     /// Whether only peers have ever reached a target on this path, which then belongs to another site.
@@ -370,7 +392,7 @@ impl Path {
         self.is_reached_by_peers && self.responded.is_none()
     }
 
-    pub(super) fn is_cut(&self) -> bool {
+    pub(crate) fn is_cut(&self) -> bool {
         self.level != Level::Works
     }
 

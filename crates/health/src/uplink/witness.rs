@@ -105,6 +105,10 @@ impl Witness {
         self.test.is_some()
     }
 
+    pub(super) fn is_responding(&self) -> bool {
+        (self.test.as_ref()).is_some_and(|it| it.has_response && it.misses == 0)
+    }
+
     pub(super) const fn has_failed(&self) -> bool {
         self.refuses() || self.is_silent()
     }

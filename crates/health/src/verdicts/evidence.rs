@@ -11,14 +11,15 @@ use crate::active_checks::Role;
 use crate::cluster::Section;
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::gaps::Cause;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::owner_stats::{Consulted, PathReport};
 use crate::status::State;
-use crate::uplink::{self, Attempt, Contact, PathId, Proof, Route, Symptom};
+use crate::uplink::{self, Attempt, Contact, Path, PathId, Proof, Route, Symptom};
 use crate::verdict;
 
-/// A failed check waits at most this long for an uplink test, after which the target is checked again.
+/// A failed check waits at most this long for a test. It then counts if a witness is only slow to respond.
 const UNPROVEN_MAX: Duration = Duration::from_secs(10);
 /// For a target that goes down at its first failure, the uplink is tested once a check has run this long.
 const SLOW_CHECK: Duration = Duration::from_secs(1);
@@ -42,6 +43,7 @@ fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option
     let is_proxied = transit.proxy.is_some();
     let has_connected = !is_proxied && transit.handshake.is_some_and(|it| it <= PROMPT);
     Some(match reason {
+        _ if transit.is_forwarded => Symptom::Unknown,
         _ if path.is_none() && (probed.local || probed.address.is_some()) => return None,
         _ if lacks_proxy(probed) => Symptom::Silence,
         // The resolver reports this only after its name servers have answered for another name.
@@ -90,6 +92,9 @@ impl Verdicts {
     /// network may not be back yet.
     pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
         if idle > SLEEP_MIN {
+            for slot in std::mem::take(&mut self.unproven).into_keys() {
+                self.yields.retry_at(now, slot);
+            }
             self.uplink
                 .handle(now, uplink::Input::Suspicion(None, false));
         }
@@ -199,7 +204,7 @@ impl Verdicts {
     ) -> Proof {
         let active = &mut cx.active[probed.slot.index()];
         if !matches!(result, CheckResult::Inconclusive(_)) {
-            active.was_slow = probed.latency > Some(SLOW_CHECK);
+            active.was_slow |= probed.latency > Some(SLOW_CHECK);
             let is_silent = self.uplink.seems_silent(active.path);
             active.responses = active.responses.saturating_add(1) * u8::from(is_silent);
             if let Some(path) = path {
@@ -262,10 +267,7 @@ impl Verdicts {
         if !decides || role == Role::ActiveStandby {
             return Proof::Given;
         }
-        let waiting = self.unproven.get(&probed.slot);
-        if waiting.is_none_or(|it| has_expired(cx.now, it)) {
-            self.unproven.insert(probed.slot, (attempt, probed.clone()));
-        }
+        (self.unproven.entry(probed.slot)).or_insert_with(|| (attempt, probed.clone()));
         Proof::Pending
     }
 
@@ -323,7 +325,7 @@ impl Verdicts {
 
     /// The path of a target's last check, and the hosts that were tested on it.
     pub(crate) fn path_report(&self, cx: &Context<'_>, slot: Slot) -> Option<PathReport> {
-        let path = self.uplink.get(cx.active[slot.index()].path)?;
+        let path = self.deciding_path(cx, slot)?;
         let hosts = path.witnesses.iter().filter_map(|it| {
             let (finding, tested) = it.finding.zip(it.tested)?;
             // A sink's address may be secret, so the sink is named instead.
@@ -345,9 +347,22 @@ impl Verdicts {
         })
     }
 
+    /// The path of a target's last check, or the uplink if its loss has made that check inconclusive.
+    fn deciding_path(&self, cx: &Context<'_>, slot: Slot) -> Option<&Path> {
+        let own = self.uplink.get(cx.active[slot.index()].path);
+        let is_excused = self.yields.cause(slot).is_some_and(Cause::is_no_uplink);
+        self.lost_path(own).filter(|_| is_excused).or(own)
+    }
+
+    fn lost_path<'a>(&'a self, own: Option<&'a Path>) -> Option<&'a Path> {
+        let mut paths = own.into_iter().chain(self.uplink.outermost());
+        paths.find(|it| it.is_cut())
+    }
+
     /// Why timeouts on a path are inconclusive.
     pub(super) fn describe_loss(&self, id: Option<PathId>) -> Option<String> {
-        let path = self.uplink.get(id)?;
+        let own = self.uplink.get(id);
+        let path = self.lost_path(own).or(own)?;
         Some(
             match (self.uplink.is_contradicted(), path.is_overridden()) {
                 (true, _) => "only other nodes reach the targets".to_owned(),
@@ -395,7 +410,7 @@ impl Verdicts {
         }
     }
 
-    fn report_paths(&mut self, now: Time, paths: Vec<(Arc<str>, Option<Time>)>) {
+    fn report_paths(&mut self, now: Time, paths: uplink::States) {
         let lost = paths
             .iter()
             .filter_map(|(name, at)| Some((Arc::clone(name), (*at)?)));
@@ -410,15 +425,21 @@ impl Verdicts {
         (self.effects).push_back(Effect::Output(Output::Paths(states.collect())));
     }
 
-    fn decide_unproven(&mut self, cx: &mut Context<'_>) {
-        for (slot, _) in self
+    /// Decides the failures that have waited too long for a test. Call it once a second.
+    pub(super) fn expire_unproven(&mut self, cx: &mut Context<'_>) {
+        let expired = self
             .unproven
-            .extract_if(.., |_, it| has_expired(cx.now, it))
-        {
-            if cx.active[slot.index()].interval > UNPROVEN_MAX * 2 {
-                self.yields.retry_at(cx.now, slot);
-            }
+            .extract_if(.., |_, it| has_expired(cx.now, it));
+        for (slot, (attempt, probed)) in Vec::from_iter(expired) {
+            let proof = match self.uplink.judges(&attempt).any(Path::is_responding) {
+                true => Proof::Given,
+                false => Proof::Missing,
+            };
+            self.apply_proof(cx, slot, proof, (probed.result, probed.detail));
         }
+    }
+
+    fn decide_unproven(&mut self, cx: &mut Context<'_>) {
         let mut waiting = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
             let (attempt, responses) = (

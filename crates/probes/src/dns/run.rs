@@ -42,7 +42,10 @@ pub(crate) async fn run(run: &Run<'_>, dns: &PreparedDns) -> Result<(), ProbeErr
     let response = match (dns.has_server, dns.transport) {
         (true, Transport::Udp) => query_each(run, &servers(run).await?, &request, false).await?,
         (true, _) => over_stream(run, &request).await?,
-        (false, _) => query_each(run, &run.names().servers(), &request, use_tcp).await?,
+        (false, _) => {
+            run.trace.record_forwarded();
+            query_each(run, &run.names().servers(), &request, use_tcp).await?
+        }
     };
     dns.evaluate(run, &response).await
 }

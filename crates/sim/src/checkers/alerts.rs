@@ -13,6 +13,9 @@ use crate::record::{Alert, Notification, Probe, Response, State};
 use crate::scenario::{Action, Subject, Target};
 use crate::spans::{Series, Spans};
 
+/// The times when a problem has outlasted one of the bounds.
+type Past = fn(&Bounds, &Spans) -> Spans;
+
 pub(super) const TARGET_DOWN: &str = "TargetDown";
 pub(super) const NODE_DOWN: &str = "NodeDown";
 pub(super) const ZONE_UNREACHABLE: &str = "ZoneUnreachable";
@@ -246,7 +249,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let warnings = warnings(truth, node, (target, edition));
                 let warnings = warnings.map(|it| (it.1 & &sees(Verdict::Up) & &sends, of(it.0)));
                 let warnings = Vec::from_iter(warnings.chain([(partial, of(PARTIAL) | &covered)]));
-                let rules: [(_, _, fn(&Bounds, &Spans) -> Spans); 2] = [
+                let rules: [(_, _, Past); 2] = [
                     ((Invariant::NoSilence, bounds.b), down, Bounds::past_b),
                     ((Invariant::TimelyAlert, bounds.t), seen, Bounds::past_t),
                 ];

@@ -112,6 +112,7 @@ impl Cluster {
                     RETRANSMITTED
                 }
             }),
+            is_forwarded: false,
             is_address_stale: it.by_name && !env.has_dns(node, now),
         }
     }

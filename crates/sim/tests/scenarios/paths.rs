@@ -160,6 +160,33 @@ fn packet_loss_on_the_nodes_own_link_causes_no_outage() {
 }
 
 #[test]
+fn a_target_that_dies_behind_a_lossy_link_is_notified() {
+    let hosts = String::from_iter((0..30).map(|nth| format!("target host{nth}x\n")));
+    let run = holds(&format!(
+        "{HOME}\nnode n site=home\ntarget shop\n{hosts}30s.. congest home permille=500\n70s.. drop shop"
+    ));
+    assert!(received(&run.record, "shop").next().is_some());
+}
+
+#[test]
+fn a_short_loss_causes_no_outage_although_only_targets_are_witnesses() {
+    let hosts = String::from_iter(
+        (0..8).map(|nth| format!("target host{nth}x fall=1 interval=3s timeout=2s\n")),
+    );
+    let run = holds(&format!(
+        "{HOME}\nnode n site=home\n{hosts}30s..35s offline home\n70s..76s offline home"
+    ));
+    assert!(!is_paged_as_down(&run, "host"));
+}
+
+#[test]
+fn a_sink_that_has_always_been_blocked_does_not_excuse_a_plugin() {
+    assert_outage(&format!(
+        "{HOME}\nnode n site=home\ntarget shop plugin=true\nsink chat site=region\n0s.. blackout region\n0s.. drop shop"
+    ));
+}
+
+#[test]
 fn a_pass_with_a_stale_address_does_not_end_an_outage() {
     let run = holds(&format!(
         "{HOME}\nnode n site=home\ntarget shop by_name=true\n20s..60s refuse shop\n50s..120s no-dns home"
