@@ -417,7 +417,7 @@ fn the_incidents_of_a_node_that_knows_no_kinds_are_outages() {
         false => response(
             200,
             "application/json",
-            &json!({ "items": [{ "target": "shop" }] }),
+            json!({ "items": [{ "target": "shop" }] }),
         ),
     });
     let api = format!("http://{}", old.address);

@@ -44,7 +44,7 @@ fn assert_paged(run: &Run, prefix: &str, count: usize, seconds: std::ops::Range<
 }
 
 fn downtime(run: &Run, name: &str) -> Duration {
-    let target = run.env.target(name).unwrap();
+    let target = run.env.target(name).expect("a target");
     run.record.nodes[0].uptime[&target].down
 }
 
