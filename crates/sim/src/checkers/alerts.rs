@@ -214,7 +214,6 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let t = truth.longest(target, verdict_time) + SECOND * 60;
             let bounds = truth.bounds(t + settings.after, truth.bound(target) + settings.after);
             let suppressed = suppressed(truth, &incidents, sink, target);
-            let suppressed = truth.until_next_run(target, &suppressed);
             let rejected = truth.rejects(Action::RejectProblems, sink, name);
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);

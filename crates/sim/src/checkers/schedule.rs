@@ -176,8 +176,10 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // checks it, and later takes it back.
         let yields = lost.extended_by(&truth.disturbed);
         let unsettled = yields.recently(truth.bound(target) + takeover) | &unsettled;
+        let rechecks = truth.rechecks(target, edition);
         let steady = ((healthy.clone() & &truth.united) - &imperfect - &unsettled)
-            .held(interval * 2 + CATCH_UP);
+            .held(interval * 2 + CATCH_UP)
+            - &rechecks;
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
@@ -186,7 +188,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
             true => cut_off.recently(interval + SECOND * 10),
             false => Spans::default(),
         };
-        let unsure = healthy.complement() | &troubled | &restarts | &may_retry(&lost);
+        let unsure = healthy.complement() | &troubled | &restarts | &may_retry(&lost) | &rechecks;
         let may_retry = Vec::from_iter(cut_off.iter().map(may_retry));
         let mut problems = Vec::new();
         for checks in truth.checks(target, edition).into_values() {
@@ -201,6 +203,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     !is_new
                         && record.boot(at) == record.boot(check.at)
                         && !edits.meets(at, check.at)
+                        && !rechecks.meets(at, check.at)
                         // A node that is cut off from some peers may probe both as owner and as voter.
                         && !split.contains(check.at)
                         && !clocks.recently(SECOND * 2).contains(check.at)

@@ -76,6 +76,20 @@ impl Truth<'_> {
             .collect()
     }
 
+    /// Returns the times when a target may be checked early, because it was down when a window or a silence
+    /// ended, or when a dependency recovered.
+    pub(crate) fn rechecks(&self, target: usize, edition: &Target) -> Spans {
+        let others = (0..self.env.targets.len()).filter(|_| !edition.depends_on.0.is_empty());
+        let failures = others
+            .filter(|it| *it != target)
+            .map(|it| self.healthy(it).complement());
+        let covered = Spans::from_iter(failures)
+            | &self.windows(target)
+            | &self.spans(Action::Silence, target);
+        let span = self.bound(target);
+        covered.recently(span) & &self.healthy(target).complement().recently(span)
+    }
+
     /// Extends `covered` by the time for which a job may then wait for its next run. A restart adds a run.
     pub(crate) fn until_next_run(&self, target: usize, covered: &Spans) -> Spans {
         let job = self.env.original(target);
