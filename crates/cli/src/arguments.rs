@@ -191,8 +191,8 @@ pub(crate) enum Command {
     },
     /// Suppress notifications for a period of time (requires the API token)
     ///
-    /// If an alert was sent before the silence began, its recovery is still sent. Targets that are
-    /// still down when the silence ends trigger an alert at that time.
+    /// If an alert was sent before the silence began, its recovery is still sent. A target that fails
+    /// again after the silence has ended triggers an alert.
     ///
     /// Example: roundsman silence shop --for 2h --why "disk replacement"
     #[command(args_conflicts_with_subcommands = true)]

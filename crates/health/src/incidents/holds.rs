@@ -176,7 +176,11 @@ impl Holds {
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
         (self.recoveries).retain(|_, (end, _)| wall < after(end.at, RECOVERY_KEPT));
-        for slot in Vec::from_iter(self.all.keys().copied()) {
+        // A dead job keeps its hold until it succeeds, which changes its row.
+        let is_idle =
+            |slot, it: &Hold| it.is_for_run() && !it.is_active && cx.row(slot).is_outage();
+        let busy = self.all.iter().filter(|(slot, it)| !is_idle(**slot, it));
+        for slot in Vec::from_iter(busy.map(|(slot, _)| *slot)) {
             self.step(cx, sources, slot);
         }
     }
@@ -198,6 +202,7 @@ impl Holds {
                 at,
                 is_shared,
                 is_window: false,
+                is_recovery: true,
             };
             self.pass_on(name.into(), end, before.outage.is_none());
         }
@@ -275,7 +280,13 @@ impl Holds {
         let ends = self.new_ends(row, subject, watched, began);
         if let Some(end) = ends.iter().max_by_key(|it| it.at) {
             let is_excused = ends.iter().any(|it| it.is_window) || self.is_excused(row.slot);
-            self.begin_hold(row.slot, Hold::for_check(cx, row, end, is_excused));
+            // The owner's report about an earlier end must not be taken for one about this end.
+            let ended = self.covers.ended_after(began).iter().map(|it| it.0.at);
+            let earlier = ended.take_while(|at| *at < end.at).last();
+            let floor = earlier.map(|at| after(at, Duration::from_secs(1)).min(end.at));
+            let from = floor.map_or(end.from, |at| at.max(end.from));
+            let hold = Hold::for_check(cx, row, &End { from, ..*end }, is_excused);
+            self.begin_hold(row.slot, hold);
         }
     }
 
@@ -295,6 +306,8 @@ impl Holds {
         ends.retain(|it| {
             it.from <= missed || watched.outage.is_some_and(|at| at < it.at) || watched.is_excused
         });
+        // A dependency does not explain a failure that the job reported before its outage.
+        ends.retain(|it| !it.is_recovery || !runs.has_failed || it.from <= runs.last);
         let Some(end) = ends.iter().max_by_key(|it| it.at) else {
             return;
         };
@@ -308,12 +321,19 @@ impl Holds {
             (is_window(it) || !watched.is_excused)
                 && it.covers(subject, Kind::Outage, it.from, patterns)
         });
+        let spent = self.all.get(&row.slot).filter(|it| it.is_for_run());
+        let grace = row.definition.probe.push().map(|it| it.grace);
+        let is_renewal = spent
+            .zip(grace)
+            .is_some_and(|(it, grace)| it.was_spoiled_by(end, grace));
         if !is_covered
-            && !self.all.get(&row.slot).is_some_and(Hold::is_for_run)
+            && (spent.is_none() || is_renewal)
             && let Some(deadline) = sources.jobs.deadline_after(cx, row.slot, end.at)
         {
             let is_excused = std::mem::take(&mut watched.is_excused);
-            self.begin_hold(row.slot, Hold::for_run(cx, end.at, deadline, is_excused));
+            let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
+            hold.is_renewal = is_renewal;
+            self.begin_hold(row.slot, hold);
         }
     }
 

@@ -54,6 +54,11 @@ impl PushTargets {
         };
         let running = i64::try_from(cx.now.since(cx.cluster.began()).as_millis()).ok()?;
         let (started, first) = (Wall(cx.wall().0.saturating_sub(running)), due(end)?);
+        let (row, deadline) = (cx.row(slot), after(first, push.grace));
+        if row.is_outage() && row.since() >= deadline {
+            // A node has seen the job miss that run.
+            return Some(deadline);
+        }
         let extended = due(started.max(end))?.min(after(first, EXTENSION_MAX));
         Some(after(extended, push.grace))
     }

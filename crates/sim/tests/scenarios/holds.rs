@@ -251,3 +251,32 @@ fn recurring_windows_do_not_hide_a_dead_job() {
         assert_paged(&run, "lost", 3, 166..180);
     }
 }
+
+#[test]
+fn a_job_waits_again_if_its_dependency_was_down_when_the_awaited_run_was_due() {
+    for nodes in CLUSTERS {
+        let targets =
+            "target gw\ntarget job every=30s interval=1s fall=1 rise=1 manual=true depends_on=gw";
+        let steps = "10s succeed job\n20s..150s refuse gw\n15s..60s silence job\n\
+                     170s succeed job\n195s succeed job";
+        assert_paged(&run(&["end 200s", nodes, targets, steps]), "job", 0, 0..0);
+    }
+}
+
+#[test]
+fn a_dependency_does_not_hold_a_failure_that_the_job_reported_before_its_outage() {
+    let run = simulate(
+        "end 150s\nnode n1\nsink hook after=40s\ntarget gw\n\
+         target job every=3600s interval=1s fall=1 rise=1 manual=true depends_on=gw\n\
+         5s succeed job\n20s fail job\n30s..40s refuse gw",
+    );
+    assert_paged(&run, "job", 1, 60..80);
+}
+
+#[test]
+fn the_end_of_a_silence_inside_a_window_releases_nothing_when_the_window_is_deleted() {
+    let covers = "8s..9000s put-window work targets=*\n8s..50s silence *\n80s delete-window work";
+    let run = run(&["end 200s", CLUSTERS[1], &services(HOURLY), covers]);
+    assert_paged(&run, "back", 0, 0..0);
+    assert_paged(&run, "broken", 4, 80..100);
+}

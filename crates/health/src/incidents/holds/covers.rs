@@ -21,6 +21,8 @@ pub(super) struct End {
     /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of the end.
     pub(super) is_shared: bool,
     pub(super) is_window: bool,
+    /// A dependency has recovered.
+    pub(super) is_recovery: bool,
 }
 
 /// The covers that are active or have recently ended.
@@ -93,6 +95,7 @@ impl Covers {
                 at: if is_shared { cover.until } else { wall },
                 is_shared,
                 is_window: is_window(&cover),
+                is_recovery: false,
             };
             self.ended.push((end, cover));
         }

@@ -33,6 +33,8 @@ pub(super) struct Hold {
     pub(super) is_active: bool,
     /// The cover was a maintenance window.
     pub(super) is_excused: bool,
+    /// This wait for a run replaces an earlier one, whose end the status may still have.
+    pub(super) is_renewal: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -62,6 +64,7 @@ impl Hold {
             wait: Wait::Check { until, accepted },
             is_active: true,
             is_excused,
+            is_renewal: false,
         }
     }
 
@@ -77,7 +80,14 @@ impl Hold {
             wait: Wait::Run(deadline),
             is_active: true,
             is_excused,
+            is_renewal: false,
         }
+    }
+
+    /// Whether the awaited run was due during the outage of a dependency that has now recovered.
+    pub(super) fn was_spoiled_by(&self, end: &End, grace: Duration) -> bool {
+        let during = end.from..=after(end.at, grace);
+        end.is_recovery && matches!(self.wait, Wait::Run(deadline) if during.contains(&deadline))
     }
 
     pub(super) const fn is_for_run(&self) -> bool {
@@ -127,7 +137,7 @@ impl Holds {
             }
         } else if let Some(end) = status
             .resumed
-            .filter(|at| hold.is_none_or(|it| it.end != *at))
+            .filter(|at| hold.is_none_or(|it| it.end < *at || it.end > *at && !it.is_renewal))
             && let Some(deadline) = sources.jobs.deadline_after(cx, slot, end)
         {
             let is_excused = status.state == State::Unknown && !row.is_outage();
@@ -207,7 +217,10 @@ impl Holds {
                 self.end_hold(slot);
             } else if waits
                 && cx.owns(slot)
-                && (status.resumed.is_none() || hold.is_excused && !is_shown)
+                && (status
+                    .resumed
+                    .is_none_or(|at| hold.is_renewal && at < hold.end)
+                    || hold.is_excused && !is_shown)
             {
                 let effect = match hold.is_excused {
                     true => Effect::Excuse(slot, hold.end),

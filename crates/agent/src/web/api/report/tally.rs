@@ -317,7 +317,8 @@ impl Period {
         let slack = evidence.lag_ms + SLACK;
         let mut adjacent = self.unchecked.iter().flatten();
         let is_interrupted = !cell.has_exclusion
-            || (cell.is_partial || self.is_suspect) && outside > down + slack
+            || cell.is_partial
+            || self.is_suspect && outside > down + slack
             || adjacent.any(|it| outages.overlap(*it) == it.length() && it.length() > slack);
         let proven = match is_interrupted {
             true => left_out.min(evidence.lag_ms * i64::from(cell.has_exclusion)),
