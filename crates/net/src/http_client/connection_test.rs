@@ -85,7 +85,10 @@ impl HttpClient {
         let Some((intercept, url)) = url.and_then(|url| Some((route.proxy_for(&url)?, url))) else {
             return Ok(Connection::Untestable);
         };
-        if self.check_proxied(&url).await.is_err() {
+        // A server on the proxy's own machine says nothing about the way beyond it.
+        let address = server.parse::<SocketAddr>().ok();
+        let is_near = address.is_some_and(|it| Scope::of(it.ip()) == Scope::Local);
+        if is_near || route::is_loopback(&url) || self.check_proxied(&url).await.is_err() {
             return Ok(Connection::Untestable);
         }
         let client = self.for_delivery().restricted(guard);
