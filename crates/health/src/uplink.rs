@@ -249,10 +249,14 @@ impl Uplink {
         if *responses < INDEPENDENT || self.judges(attempt).any(|it| it.is_lossy(now)) {
             *responses = 0;
         }
-        match (self.judges(attempt).filter_map(|it| it.prove(now, attempt))).min() {
+        let proofs = self.judges(attempt).filter_map(|it| it.prove(now, attempt));
+        // One path may have been proven only after a short loss, which another path's test has caught.
+        let is_outdated = (self.judges(attempt)).any(|it| attempt.started < it.counts_from);
+        match proofs.min().unwrap_or(Proof::Given) {
             _ if attempt.symptom == Symptom::Silence && self.is_contradicted() => Proof::Missing,
-            Some(Proof::Missing) if *responses > 0 => Proof::Given,
-            proof => proof.unwrap_or(Proof::Given),
+            Proof::Given | Proof::Pending if is_outdated => Proof::Outdated,
+            Proof::Missing if *responses > 0 => Proof::Given,
+            proof => proof,
         }
     }
 
@@ -273,7 +277,7 @@ impl Uplink {
     /// Whether a heartbeat that was due at `due` could have arrived. `previous` is when the last one did.
     pub(crate) fn evaluate_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
         let proofs = (self.outermost()).filter_map(|it| it.prove_heartbeat(due, previous));
-        proofs.min().unwrap_or(Proof::Given)
+        (proofs.min_by_key(|it| (*it != Proof::Given, *it))).unwrap_or(Proof::Given)
     }
 
     /// The paths beyond which no host is known. They are "the uplink".

@@ -112,11 +112,11 @@ fn a_report_divides_outages_at_local_midnight_even_if_only_weeks_remain() {
     let began = second["incidents"][0]["began_at"].as_str().expect("a time");
     assert!(began.starts_with("2025-11-01T00:1") && began.ends_with("+05:30"));
 
-    // The other target went down in maintenance, and has not recovered.
+    // The other target went down in maintenance just before the node stopped, and has not recovered.
     assert_down(&second["rows"][1], 0, 0);
     let with = &second["rows"][1]["with_maintenance"];
     assert!(
-        with["incidents"] == 1 && with["down_ms"] == second["incidents"][1]["duration_ms"],
+        with["incidents"] == 1 && with["down_ms"].as_u64() < Some(60_000),
         "{second}"
     );
     let day = "t1 --from 2025-11-02 --to 2025-11-02 --time-zone America/New_York";

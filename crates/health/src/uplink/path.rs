@@ -54,10 +54,10 @@ pub(crate) struct Attempt {
 /// Whether a failure counts. Of several paths, the first of these decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Proof {
-    /// The failure counts.
-    Given,
     /// A test must decide. Pass `Input::Suspicion`, and evaluate again at each [`Output::Progress`].
     Pending,
+    /// The failure counts.
+    Given,
     /// The path works, but perhaps did not when the check started. The check must be repeated.
     Outdated,
     /// The check is inconclusive.
@@ -95,7 +95,7 @@ pub(crate) struct Path {
     /// The start of the latest check that got a response other than a refusal.
     responded: Option<Time>,
     /// A check that started earlier may have run while the path was interrupted.
-    counts_from: Time,
+    pub(super) counts_from: Time,
     lossy_until: Time,
     pub(super) is_reached_by_peers: bool,
     /// When the requested round of tests is due.
@@ -127,7 +127,6 @@ impl Path {
         let is_genuine = is_refusal && (!has_server || self.responded >= Some(attempt.since));
         match () {
             () if is_explained => Some(Proof::Missing),
-            () if attempt.started < self.counts_from => Some(Proof::Outdated),
             () if is_genuine => Some(Proof::Given),
             () => self.prove_since(attempt.since, !is_refusal),
         }
@@ -234,7 +233,7 @@ impl Path {
         if level > self.level {
             let first = self.suspects().filter_map(|it| it.failed).min();
             self.cut_at = first.unwrap_or(now);
-            self.level = level;
+            (self.level, self.counts_from) = (level, now);
             self.outputs.extend([Output::Cut(true), Output::Progress]);
         }
     }
