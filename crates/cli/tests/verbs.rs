@@ -467,7 +467,7 @@ fn a_reload_that_failed_lists_every_error() {
 }
 
 #[test]
-fn reading_never_sends_the_token() {
+fn reading_sends_the_token_so_that_private_text_is_shown() {
     let node = Server::start(five_targets);
     roundsman_with(
         &["status", "--api", &node.url],
@@ -476,7 +476,7 @@ fn reading_never_sends_the_token() {
     assert!(
         node.requests()
             .iter()
-            .all(|request| request.header("authorization").is_none())
+            .any(|request| request.header("authorization") == Some("Bearer secret"))
     );
 }
 

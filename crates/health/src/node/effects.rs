@@ -64,6 +64,7 @@ impl Node {
             }
             Effect::Event(event) => self.log_limited(event),
             Effect::RareEvent(event) => self.log(event),
+            Effect::Probe(_) if self.scheduler.is_stopping() => {}
             Effect::Probe(check) => {
                 self.scheduler.confirmation_started();
                 self.probe(check);

@@ -311,7 +311,7 @@ fn a_gap_is_partly_reported_only_if_its_alert_is_due_to_a_sink_that_lacks_it() {
     assert!(is_partly_reported(|_| {}, false));
     assert!(!is_partly_reported(|_| {}, true));
     let others: [fn(&mut Sink); 4] = [
-        |it| it.subscriptions.unknown = false,
+        |it| it.subscriptions.unchecked = false,
         |it| it.subscriptions.down = false,
         |it| it.after = Duration::from_mins(10),
         |it| it.of = [Matcher::equal("target", "db")].into(),
