@@ -116,6 +116,10 @@ impl Truth<'_> {
         let times_out = |target, node, at| {
             let faults = [Action::Drop, Action::Hang];
             self.env.meets(&faults, target, node, at).is_some()
+                || matches!(
+                    self.env.path_to_target(node, target, at),
+                    Path::SourceOffline
+                )
         };
         let of_target = |target| {
             self.when(Some((Subject::Target, target)), |_, at| {
