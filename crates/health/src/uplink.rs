@@ -29,7 +29,7 @@ use crate::status::State;
 /// A target that responds this often in a row while its path seems silent does not depend on that path.
 const INDEPENDENT: u8 = 4;
 /// Once peers have reached this many targets that timed out here, and no target has responded since, this
-/// node's route to the targets is broken, whoever else responds.
+/// node's route to the targets is broken, even if other hosts respond.
 const OUTVOTED_MAX: u8 = 5;
 /// A path stays in use this long after its next check was due, which outlasts a yield.
 const USED_FOR: Duration = Duration::from_mins(15);

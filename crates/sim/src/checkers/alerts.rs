@@ -222,7 +222,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
             let (covered, flapping) = (of(TARGET_DOWN) | &edits, of(FLAPPING));
-            // A recovery may arrive when the target is already down again, so the bounds start anew.
+            // A recovery may arrive when the target is already down again, so the bounds start again.
             let recoveries = truth.alerts().filter(|(request, it)| {
                 let is_recovery = it.state == State::Down && it.end.is_some();
                 request.sink == sink && *it.name == *name && is_recovery
