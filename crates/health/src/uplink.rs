@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
 use model::outcome::Probed;
-use model::{Connection, Dial, Distance, Proxy, Server, Subnet};
+use model::{Connection, Distance, Proxy, Server, Subnet};
 
 pub(crate) use path::{Attempt, Path, Proof, SETTLE, Symptom};
 pub(crate) use witness::Contact;
@@ -61,7 +61,7 @@ pub(crate) enum Input {
     Sinks(Vec<(Arc<str>, Server)>),
     /// The other members, live ones first. Sent once a second, also on a node without peers.
     Peers(Vec<(NodeId, Arc<str>, IpAddr)>),
-    /// Test this path, or all paths. The flag is set if a verdict waits that is probably right.
+    /// Test this path, or all paths. The flag is set if the test cannot wait a second.
     Suspicion(Option<PathId>, bool),
     /// Contact the sinks and peers once, and test them only if that fails.
     Glance,
@@ -78,9 +78,8 @@ pub(crate) enum Input {
 /// An output of [`Uplink::poll`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
-    Dial(Dial),
-    Ping(NodeId),
-    Probe(Slot),
+    /// Contact a witness, at this address if an earlier attempt of the test has found it.
+    Contact(Contact, Option<IpAddr>),
     /// A test has finished, so a pending failure may be decided now.
     Progress,
     /// Failures on some path have become inconclusive (`true`), or count again.
@@ -98,6 +97,7 @@ pub(crate) struct Uplink {
     paths: BTreeMap<PathId, Path>,
     configured: Vec<Arc<str>>,
     sinks: Vec<(Arc<str>, Server)>,
+    peers: Vec<(NodeId, Arc<str>, IpAddr)>,
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
     isolated: Option<Time>,
@@ -110,17 +110,18 @@ pub(crate) struct Uplink {
 
 impl Uplink {
     pub(crate) fn handle(&mut self, now: Time, input: Input) {
+        let moves = matches!(
+            input,
+            Input::Subnets(_) | Input::Configured(_) | Input::Sinks(_)
+        ) || matches!(&input, Input::Peers(peers) if *peers != self.peers);
         match input {
             Input::Subnets(subnets) => self.subnets = subnets,
-            Input::Configured(servers) => {
-                self.configured = servers;
-                self.replace_servers(now);
+            Input::Configured(servers) => self.configured = servers,
+            Input::Sinks(servers) => self.sinks = servers,
+            Input::Peers(peers) => {
+                self.peers = peers;
+                self.test_idle(now);
             }
-            Input::Sinks(servers) => {
-                self.sinks = servers;
-                self.replace_servers(now);
-            }
-            Input::Peers(peers) => self.replace_peers(now, &peers),
             Input::Suspicion(Some(id), is_urgent) if !self.path(id).is_unknown() => {
                 self.path(id).request(is_urgent);
             }
@@ -139,6 +140,9 @@ impl Uplink {
             Input::Contacted(who, address, result) => self.contacted(now, &who, address, &result),
             Input::Forget(slot) => self.paths.values_mut().for_each(|it| it.forget(slot)),
             Input::Tick => {}
+        }
+        if moves {
+            self.place_witnesses(now);
         }
         for path in self.paths.values_mut() {
             path.run(now);
@@ -194,7 +198,7 @@ impl Uplink {
         };
         let until = Some(now + span + USED_FOR).max(self.path(id).used_until);
         if std::mem::replace(&mut self.path(id).used_until, until).is_none() {
-            self.replace_servers(now);
+            self.place_witnesses(now);
         }
         Some((id, host))
     }

@@ -6,6 +6,7 @@
 
 mod alerts;
 mod config;
+mod false_pages;
 mod faults;
 mod independence;
 mod items;
@@ -13,6 +14,7 @@ mod journal;
 mod limits;
 mod links;
 mod pairing;
+mod routing;
 mod schedule;
 mod states;
 mod streams;
@@ -194,9 +196,9 @@ type Checker = fn(&Truth<'_>, &mut Violations);
 
 const CHECKERS: [Checker; 25] = [
     alerts::no_silence,
-    alerts::no_false_page,
-    alerts::routing,
-    alerts::alert_status,
+    false_pages::no_false_page,
+    routing::routing,
+    routing::alert_status,
     faults::faults,
     pairing::pairing,
     states::no_false_up,

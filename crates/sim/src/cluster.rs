@@ -51,6 +51,8 @@ enum Event {
     Starve(usize),
     /// The job with this target index is due to run.
     Job(usize),
+    /// A job sends its heartbeat, which reports a success or a failure.
+    Heartbeat(usize, bool),
     /// A message arrives for a process. The fields are the node, the node's start count, which identifies the
     /// process, and the message. The message is lost if that process has ended.
     Process(usize, usize, Message),
@@ -187,6 +189,9 @@ impl Cluster {
                 Event::Supervise(node) => self.supervise(node),
                 Event::Starve(node) => self.starve(node),
                 Event::Job(target) => self.run_job(target),
+                Event::Heartbeat(target, is_success) => {
+                    self.report(target, is_success, (0..self.env.nodes.len()).collect());
+                }
                 Event::Process(node, boot, message) => self.dispatch(node, boot, message),
             }
         }

@@ -8,13 +8,12 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use crate::scenario::{Scenario, Step, Subject, parse_all};
-use crate::{Harm, Invariant, Run, Violation};
+use crate::{Defect, Harm, Invariant, Run, Violation};
 
-/// A serious failure that needs fewer independent faults must be fixed, or documented as a limit.
+/// A serious failure that needs fewer independent faults must be fixed.
 const FAULTS_MIN: usize = 3;
 
-/// A scenario in which the product violates invariants. Its name is `INVARIANT,INVARIANT/SUMMARY`, or
-/// `INVARIANT,INVARIANT/limit/SUMMARY` if the manual documents the failure as a limit.
+/// A scenario in which the product violates invariants. Its name is `INVARIANT,INVARIANT/SUMMARY`.
 #[derive(Clone, Debug)]
 pub struct KnownFailure {
     /// The invariants that the scenario violates.
@@ -88,17 +87,17 @@ impl KnownFailure {
         renamed == *scenario
     }
 
-    /// Runs the scenario, and returns the reason why it must not be listed, if there is one.
+    /// Runs the scenario with an optional planted bug, and returns the reason why it must not be listed, if
+    /// there is one.
     #[must_use]
-    pub fn objection(&self) -> Option<String> {
-        let is_limit = self.scenario.name.contains("/limit/");
+    pub fn objection(&self, defect: Option<Defect>) -> Option<String> {
         self.invariants.iter().find_map(|&invariant| {
             let mut fails = |steps: &[Step]| {
                 let scenario = Scenario {
                     steps: steps.to_vec(),
                     ..self.scenario.clone()
                 };
-                let violations = crate::run(&scenario, None).violations;
+                let violations = crate::run(&scenario, defect).violations;
                 violations.iter().any(|it| it.invariant == invariant)
             };
             if !fails(&self.scenario.steps) {
@@ -106,7 +105,7 @@ impl KnownFailure {
                     "{invariant:?} holds now; move it to regressions.txt"
                 ));
             }
-            if is_limit || invariant.harm() == Harm::Minor {
+            if invariant.harm() == Harm::Minor {
                 return None;
             }
             // A generated scenario has faults that play no part in its failure.
@@ -114,7 +113,7 @@ impl KnownFailure {
             (faults < FAULTS_MIN).then(|| {
                 format!(
                     "{invariant:?} is serious and needs {faults} independent faults, fewer than \
-                     {FAULTS_MIN}; fix it, or document it as a limit"
+                     {FAULTS_MIN}; fix it"
                 )
             })
         })

@@ -241,9 +241,11 @@ impl Path {
     fn restore(&mut self, now: Time) {
         self.settle(now);
         let was_cut = std::mem::take(&mut self.level) != Level::Works;
-        // A target that is checked rarely is a witness again, or the next loss would lack one.
-        for target in self.witnesses.iter_mut().filter(|it| it.is_target()) {
-            target.cancel(was_cut);
+        // Targets and refusing servers are not retested, so forget their failures, or the next loss would
+        // lack witnesses.
+        let is_idle = |it: &&mut Witness| it.is_target() || was_cut && it.refuses();
+        for witness in self.witnesses.iter_mut().filter(is_idle) {
+            witness.cancel(was_cut);
         }
         if std::mem::take(&mut self.is_doubted) || was_cut {
             self.counts_from = now;
@@ -260,11 +262,7 @@ impl Path {
         let (until, wait) = self.hold;
         if self.is_cut() && now >= until && now.since(self.cut_at) >= BLIP {
             let is_interrupted = !wait.is_zero() && self.cut_at <= until + RETEST_EVERY * 2;
-            let wait = if is_interrupted {
-                RETEST_EVERY.max(wait / 2)
-            } else {
-                SETTLE
-            };
+            let wait = RETEST_EVERY.max(if is_interrupted { wait / 2 } else { SETTLE });
             self.hold = (now + wait, wait);
         }
     }
@@ -297,10 +295,8 @@ impl Path {
         let (is_strict, all) = (self.is_lost() || self.is_lossy(now), &mut self.witnesses);
         // A node yields the targets of a lost path. Without servers or peers, only they can show its return.
         let needs_silent = self.level == Level::Lost && all.iter().all(Witness::is_target);
-        let mut running = all
-            .iter()
-            .filter(|it| it.is_target() && it.is_running())
-            .count();
+        let is_probed = |it: &&Witness| it.is_target() && it.is_running();
+        let mut running = all.iter().filter(is_probed).count();
         for it in all.iter_mut().rev() {
             let is_next = is_open && running < most && it.contacted < self.last_round;
             let is_due = match it.is_target() {
@@ -405,10 +401,7 @@ impl Path {
 
     /// Whether a target or a server depends on the path. Silent peers alone may be dead.
     pub(super) fn is_in_use(&self) -> bool {
-        let has_server = self
-            .witnesses
-            .iter()
-            .any(|it| it.has_passed && it.is_server());
-        self.used_until.is_some() || has_server && self.id != NOWHERE
+        let is_proven = |it: &Witness| it.has_passed && it.is_server() && self.id != NOWHERE;
+        self.used_until.is_some() || self.witnesses.iter().any(is_proven)
     }
 }

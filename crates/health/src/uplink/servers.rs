@@ -1,14 +1,12 @@
 //! Places the sinks, the servers of `node.uplink` and some peers on their paths, as witnesses.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
 
-use base::{Duration, NodeId, Time};
+use base::{Duration, Time};
 use model::{Connection, Server, host_id};
 
 use super::witness::{LOSSES_MAX, Witness};
-use super::{Avoided, Contact, Finding, NOWHERE, PUBLIC, Path, PathId, Uplink};
+use super::{Avoided, Contact, Finding, NOWHERE, PUBLIC, PathId, Uplink};
 
 /// While nothing fails, the servers of `node.uplink` take turns to get one connection this often.
 const IDLE_EVERY: Duration = Duration::from_secs(40);
@@ -17,27 +15,28 @@ const LOSSY_MAX: Duration = Duration::from_mins(5);
 /// How many peers are tested on each path.
 const PEERS_MAX: usize = 3;
 
-/// A witness, and the path on which it belongs.
-type Placed = (PathId, Witness);
-
 impl Uplink {
-    /// Keeps one witness for each server and address family, and for `node.uplink` also for each proxy in
-    /// use. New ones are tested at once, so that a server that is blocked is known before a target fails.
-    pub(super) fn replace_servers(&mut self, now: Time) {
+    /// Keeps one witness for each server and address family, for `node.uplink` also for each proxy in use, and
+    /// for some peers. A new server is tested at once, so that a blocked one is known before a target fails.
+    pub(super) fn place_witnesses(&mut self, now: Time) {
         let used = self.paths.values().filter(|it| it.used_until.is_some());
+        let proxies = used.filter_map(|it| it.proxy.clone()).map(Some);
         let mut servers = Vec::new();
-        for proxy in used
-            .filter_map(|it| it.proxy.clone())
-            .map(Some)
-            .chain([None])
-        {
+        for proxy in proxies.chain([None]) {
             for address in self.configured.iter().cloned() {
                 let proxy = proxy.clone();
                 servers.push((None, Server { address, proxy }));
             }
         }
         servers.extend(self.sinks.iter().cloned().map(|it| (Some(it.0), it.1)));
-        let mut wanted: Vec<Placed> = Vec::new();
+        let mut wanted: Vec<(PathId, Witness)> = Vec::new();
+        for (peer, name, address) in self.peers.iter().cloned() {
+            if let Some((id, host)) = self.locate(address)
+                && wanted.iter().filter(|it| it.0 == id).count() < PEERS_MAX
+            {
+                wanted.push((id, Witness::new(Contact::Peer(peer), Some(name), host)));
+            }
+        }
         for (name, server) in servers {
             // A server counts as public until a test has found its address.
             let through = server.proxy.as_ref().map(|it| vec![self.through(it)]);
@@ -49,63 +48,52 @@ impl Uplink {
                 }
             }
         }
-        for (id, mut new) in self.keep(wanted, true) {
-            self.outputs.extend(new.start(now, false, false));
-            self.path(id).witnesses.push(new);
-        }
-    }
-
-    pub(super) fn replace_peers(&mut self, now: Time, peers: &[(NodeId, Arc<str>, IpAddr)]) {
-        let mut wanted: Vec<Placed> = Vec::new();
-        for (peer, name, address) in peers {
-            if let Some((id, host)) = self.locate(*address)
-                && wanted.iter().filter(|it| it.0 == id).count() < PEERS_MAX
-            {
-                let name = Some(Arc::clone(name));
-                wanted.push((id, Witness::new(Contact::Peer(*peer), name, host)));
-            }
-        }
-        for (id, new) in self.keep(wanted, false) {
-            self.path(id).witnesses.push(new);
-        }
-        if now >= self.idle_at {
-            self.test_idle(now);
-        }
-    }
-
-    /// Removes the servers or the peers that are not wanted, and returns the wanted ones that are missing.
-    fn keep(&mut self, mut wanted: Vec<Placed>, are_servers: bool) -> Vec<Placed> {
         for (id, path) in &mut self.paths {
             path.witnesses.retain(|it| {
-                let is_same = |(on, new): &mut Placed| {
-                    new.contact == it.contact && new.name == it.name && (are_servers || on == id)
+                let is_same = |(on, new): &mut (PathId, Witness)| {
+                    new.contact == it.contact && new.name == it.name && (it.is_server() || on == id)
                 };
-                let is_other_kind = it.is_target() || it.is_server() != are_servers;
-                is_other_kind || wanted.extract_if(.., is_same).next().is_some()
+                it.is_target() || wanted.extract_if(.., is_same).next().is_some()
             });
         }
-        wanted
+        for (id, mut new) in wanted {
+            if new.is_server() {
+                self.outputs.extend(new.start(now, false, false));
+            }
+            self.path(id).witnesses.push(new);
+        }
     }
 
     /// Contacts one server of `node.uplink`, and one that may have got a usable address.
-    fn test_idle(&mut self, now: Time) {
+    pub(super) fn test_idle(&mut self, now: Time) {
+        if now < self.idle_at {
+            return;
+        }
         self.idle_at = now + IDLE_EVERY;
         self.paths.retain(|_, it| {
             it.used_until.take_if(|at| *at <= now);
             it.used_until.is_some() || !it.witnesses.iter().all(Witness::is_target)
         });
-        self.replace_servers(now);
+        self.place_witnesses(now);
         for is_located in [true, false] {
-            let due = witnesses(&mut self.paths, is_located);
+            let due = self.witnesses(is_located);
             let due = due.filter(|it| !is_located || it.is_configured());
-            let oldest = due.min_by_key(|it| it.contacted);
-            (self.outputs).extend(oldest.and_then(|it| it.start(now, true, false)));
+            let attempt = due.min_by_key(|it| it.contacted);
+            let attempt = attempt.and_then(|it| it.start(now, true, false));
+            self.outputs.extend(attempt);
         }
     }
 
     pub(super) fn glance(&mut self, now: Time) {
-        let named = witnesses(&mut self.paths, true).filter(|it| it.name.is_some());
-        (self.outputs).extend(named.filter_map(|it| it.start(now, true, false)));
+        let named = self.witnesses(true).filter(|it| it.name.is_some());
+        let attempts = Vec::from_iter(named.filter_map(|it| it.start(now, true, false)));
+        self.outputs.extend(attempts);
+    }
+
+    /// The witnesses that are on a path, or those that are on none.
+    fn witnesses(&mut self, on: bool) -> impl Iterator<Item = &mut Witness> {
+        let paths = self.paths.values_mut();
+        (paths.filter(move |it| (it.id != NOWHERE) == on)).flat_map(|it| &mut it.witnesses)
     }
 
     /// Passes the result of an attempt to its witness, after moving a server to the path of its address.
@@ -166,12 +154,4 @@ impl Uplink {
         avoided.unreachable.retain(|it, _| !reachable.contains(&it));
         avoided
     }
-}
-
-/// The witnesses that are on a path, or those that are on none.
-fn witnesses(paths: &mut BTreeMap<PathId, Path>, on: bool) -> impl Iterator<Item = &mut Witness> {
-    let paths = paths
-        .values_mut()
-        .filter(move |it| (it.id != NOWHERE) == on);
-    paths.flat_map(|it| &mut it.witnesses)
 }

@@ -12,10 +12,7 @@ fn connections(uplink: &mut Uplink, glances: bool) -> Vec<(Arc<str>, usize)> {
             uplink.handle(now, Input::Glance);
         }
         while let Some(output) = uplink.poll() {
-            if let Output::Dial(Dial {
-                server, is_ipv6, ..
-            }) = output
-            {
+            if let Output::Contact(Contact::Server(server, is_ipv6), _) = output {
                 *counts.entry(Arc::clone(&server.address)).or_default() += 1;
                 let address = if is_ipv6 { "2001:db8::1" } else { "198.18.0.1" };
                 let contact = Contact::Server(server, is_ipv6);

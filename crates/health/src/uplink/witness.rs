@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time};
-use model::{Connection, Dial, Server};
+use model::{Connection, Server};
 
 use super::{Host, Output};
 
@@ -146,7 +146,7 @@ impl Witness {
         }
     }
 
-    /// Ends a target's test. If `forgives`, it is a witness again although it has failed.
+    /// Ends the test. If `forgives`, it is a witness again although it has failed.
     pub(super) fn cancel(&mut self, forgives: bool) {
         self.test = None;
         self.finding
@@ -159,30 +159,16 @@ impl Witness {
             test.is_brief &= is_brief;
             return None;
         }
-        let needed = RESPONSES << u8::from(is_strict);
-        Some(self.attempt(
-            now,
-            Test {
-                started: now,
-                is_brief,
-                needed,
-                ..Test::default()
-            },
-        ))
+        let mut test = Test::default();
+        (test.started, test.is_brief) = (now, is_brief);
+        test.needed = RESPONSES << u8::from(is_strict);
+        Some(self.attempt(now, test))
     }
 
     fn attempt(&mut self, now: Time, test: Test) -> Output {
-        let address = test.address;
+        let output = Output::Contact(self.contact.clone(), test.address);
         (self.contacted, self.test) = (Some(now), Some(test));
-        match self.contact.clone() {
-            Contact::Server(server, is_ipv6) => Output::Dial(Dial {
-                server,
-                is_ipv6,
-                address,
-            }),
-            Contact::Peer(id) => Output::Ping(id),
-            Contact::Target(slot) => Output::Probe(slot),
-        }
+        output
     }
 
     /// Counts the result of an attempt, and returns whether it has completed a finding. `is_forgeable` is

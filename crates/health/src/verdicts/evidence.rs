@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use model::{Connection, PROMPT};
+use model::{Connection, Dial, PROMPT};
 
 use super::{Effect, Verdicts};
 use crate::active_checks::Role;
@@ -224,6 +224,8 @@ impl Verdicts {
     ) -> Proof {
         let active = &mut cx.active[probed.slot.index()];
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
+        // The usual pause between two tests would outlast a loss that spans `fall` such checks.
+        let is_frequent = active.interval < SLOW_CHECK;
         // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
         let is_timeout = matches!(probed.result, CheckResult::Failed(it) if it.is_timeout());
         let is_repeated = !is_timeout && counters.failures > 0;
@@ -259,10 +261,9 @@ impl Verdicts {
         let confirms = !has_result && (counters.state == State::Down || is_yielded());
         let decides = confirms || counters.step(rule, false) == Some(State::Down);
         if decides || counters.step(rule, false) == Some(State::Down) {
-            self.uplink.handle(
-                cx.now,
-                uplink::Input::Suspicion(attempt.route.map(|it| it.0), decides && !is_timeout),
-            );
+            let is_urgent = decides && !is_timeout || is_frequent;
+            let suspicion = uplink::Input::Suspicion(path.map(|it| it.0), is_urgent);
+            self.uplink.handle(cx.now, suspicion);
         }
         if !decides || role == Role::ActiveStandby {
             return Proof::Given;
@@ -383,15 +384,22 @@ impl Verdicts {
         }
         while let Some(output) = self.uplink.poll() {
             match output {
-                uplink::Output::Dial(dial) => {
-                    (self.effects).push_back(Effect::Output(Output::Connect(Box::new(dial))));
+                uplink::Output::Contact(Contact::Server(server, is_ipv6), address) => {
+                    let dial = Box::new(Dial {
+                        server,
+                        is_ipv6,
+                        address,
+                    });
+                    (self.effects).push_back(Effect::Output(Output::Connect(dial)));
                 }
-                uplink::Output::Ping(peer) => cx.cluster.send_section(peer, &Section::Ping),
-                uplink::Output::Probe(slot) if cx.is_live(slot) && cx.may_probe(slot) => {
-                    self.probe_for(cx, cx.cluster.me, 0, slot);
+                uplink::Output::Contact(Contact::Peer(peer), _) => {
+                    cx.cluster.send_section(peer, &Section::Ping);
                 }
-                uplink::Output::Probe(slot) => {
-                    self.uplink.handle(cx.now, uplink::Input::Forget(slot))
+                uplink::Output::Contact(Contact::Target(slot), _) => {
+                    match cx.is_live(slot) && cx.may_probe(slot) {
+                        true => self.probe_for(cx, cx.cluster.me, 0, slot),
+                        false => self.uplink.handle(cx.now, uplink::Input::Forget(slot)),
+                    }
                 }
                 uplink::Output::Progress => self.decide_unproven(cx),
                 uplink::Output::Cut(is_cut) => {

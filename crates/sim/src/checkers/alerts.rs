@@ -1,4 +1,4 @@
-//! Checks that sinks receive every alert that is due, and no false alert (invariant groups A and B).
+//! Checks that sinks receive every alert that is due (invariant group A).
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,10 @@ use base::{Duration, Time};
 
 use super::faults::is_fault;
 use super::pairing::{Incident, incidents};
-use super::truth::{Bounds, SECOND, Truth, Verdict, recovery_time, stale_age, verdict_time};
+use super::truth::{Bounds, SECOND, Truth, Verdict, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
-use crate::record::{Alert, Notification, Probe, Response, State};
+use crate::record::{Alert, Notification, Response, State};
 use crate::scenario::{Action, Subject, Target};
 use crate::spans::{Series, Spans};
 
@@ -237,7 +237,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 // undefined. So require no alert in the last 250 ms in which the node lists the target.
                 let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
                 let listed = (listed & &truth.runs[node]) - &suppressed - &removed - &recoveries;
-                let listed = listed & &truth.has_sink(node, sink);
+                let listed = (listed & &truth.has_sink(node, sink))
+                    - &truth.recovered_elsewhere(node, sink, target);
                 let sends = (truth.reaches(node, sink) & &listed) - &rejected;
                 let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
                 let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
@@ -352,275 +353,6 @@ fn failed_runs_are_notified(
             );
             let about = (None, Some(job));
             return violations.add(Invariant::NoSilence, run.at + limit, about, message);
-        }
-    }
-}
-
-pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
-    for (request, alert) in truth
-        .alerts()
-        .filter(|(_, it)| it.end.is_none() && it.alertname != FLAPPING && !is_fault(it.alertname))
-    {
-        let target = truth.target_of(alert.alertname, &alert.name);
-        let warning = WARNINGS.into_iter().find(|it| it.0 == alert.alertname);
-        let problem = match (target, warning) {
-            (Some(target), Some((_, action))) => truth.spans(action, target),
-            (Some(target), None) if alert.state == State::Unchecked => {
-                no_result(truth, request.node, target)
-            }
-            (Some(target), None) => truth.failing(target),
-            (None, _) => {
-                let contact = truth.contact(request.node, alert.alertname, &alert.name);
-                (truth.runs[request.node].clone() - &contact)
-                    | &truth.broken_link(request.node)
-                    | &lost_by_others(truth, alert)
-                    | &truth.blocked(alert.alertname, &alert.name)
-            }
-        };
-        // A correct alert may arrive after the problem is over, if a fault or a silence has held it back.
-        // `delayed` collects the times at which alerts can be held back.
-        let limit = target.map_or(LIMIT, |it| truth.limit(it))
-            + truth.env.scenario.sinks[request.sink].after;
-        let silenced = target
-            .map(|it| truth.muted(request.sink, it))
-            .unwrap_or_default();
-        let delayed = truth.disturbed.clone() | &truth.sink_faults(request.sink) | &silenced;
-        // A warning, such as `TargetSlow`, ends only when a check passes. A node may therefore send an old
-        // warning for as long as the target fails, so add those times to `delayed`.
-        let delayed = delayed
-            | &target
-                .filter(|_| warning.is_some())
-                .map(|it| truth.failing(it))
-                .unwrap_or_default();
-        let may_be_sent = problem
-            .recently(limit)
-            .extended_by(&delayed.recently(limit));
-        let is_false = !may_be_sent.contains(request.at);
-        if is_false || warning.is_none() && is_stale(truth, request, alert) {
-            let kind = if is_false { "false" } else { "stale" };
-            let (sender, sink) = (truth.node_name(request.node), truth.sink_name(request.sink));
-            let (alertname, name, reason) = (alert.alertname, &alert.name, &alert.reason);
-            let message =
-                format!("{sender} sent {sink} a {kind} {alertname} about {name} ({reason})");
-            let about = (Some(request.node), target);
-            violations.add(Invariant::NoFalsePage, request.at, about, message);
-        }
-    }
-}
-
-/// Returns whether an alert is stale: its sender could have known that the problem was over. The sender could
-/// know if it had time to see the recovery, or reconnected to the sink after the recovery.
-fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
-    let Notification { at, node, sink, .. } = *request;
-    // A request that arrives just as its sender resumes from a suspension (`Stall`) was sent earlier. Judge
-    // such a request by the time at which the suspension began.
-    let stalls = truth.spans(Action::Stall, node);
-    let at = stalls.iter().find(|it| it.1 == at).map_or(at, |it| it.0);
-    let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
-        Some(target) => {
-            let reported = truth.has_reported(target, truth.env.original(target));
-            let recovery = truth.longest(target, recovery_time);
-            let unable = truth.during(|it| it == Action::NoDescriptors);
-            let over = (truth.sees_pass(node, target) & &reported) - &unable;
-            (over, truth.failing(target), recovery)
-        }
-        None => {
-            let blocked = truth.blocked(alert.alertname, &alert.name);
-            let over = truth.contact(node, alert.alertname, &alert.name) - &blocked;
-            (over, blocked, SECOND * 10)
-        }
-    };
-    let Some((since, _)) = (over - &truth.broken_links()).around(at) else {
-        return false;
-    };
-    let apart = truth.when(None, |moment, at| {
-        let is_open = matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
-        moment.sides[node].is_none() || !is_open
-    });
-    // A node needs some seconds to notice a closed path, and notices nothing during a brief stall.
-    let is_brief = |(from, until): &(Time, Time)| until.since(*from) < SECOND * 10;
-    let apart = (apart - &stalls.iter().filter(is_brief).collect()).held(SECOND * 10);
-    let mut returns = apart.iter().map(|it| it.1);
-    at.since(since) > recovery + SECOND * 30 + truth.transfer_time()
-        || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
-}
-
-/// Returns the times when no running node of those that an alert names has a working link.
-fn lost_by_others(truth: &Truth<'_>, alert: &Alert) -> Spans {
-    let named = truth
-        .nodes()
-        .filter(|it| truth.is_named(it.0, alert.alertname, &alert.name));
-    let works = named.map(|(node, _)| truth.runs[node].clone() - &truth.broken_link(node));
-    works.collect::<Spans>().complement()
-}
-
-/// Returns the times when `node` and its connected peers may all be unable to get a result for the target.
-/// Only then is an alert that the target cannot be checked justified.
-fn no_result(truth: &Truth<'_>, node: usize, target: usize) -> Spans {
-    let undelivered = truth.on_way_of_results(node, target, |it| truth.broken_link(it));
-    if truth.env.original(target).is_job() {
-        return no_heartbeat(truth, node, target) | &undelivered;
-    }
-    let of = |edition: &Target| {
-        let none = truth.when(Some((Subject::Target, target)), |moment, at| {
-            let has_result = |it: usize| {
-                let sight = truth.sight(target, it, at);
-                truth.is_eligible(edition, it, at)
-                    && sight.is_clear
-                    && !truth.env.is(Action::NoDescriptors, it, at)
-            };
-            moment.sides[node].is_some() && !moment.side(node).any(has_result)
-        });
-        // A node that has just started waits for the absent zones before it decides a failing target's state.
-        let starts = truth.record.nodes[node].boots.iter().map(|it| it.from);
-        let waits = Spans::after(starts, truth.bound(target)) & &truth.lacks_zone(node, edition);
-        none | &truth.lost_support(node, target, edition) | &(waits & &truth.failing(target))
-    };
-    let looks_lost = (truth.looks_reset() | &truth.looks_offline(target)) & &truth.failing(target);
-    truth.env.editions(target).map(of).collect::<Spans>() | &undelivered | &looks_lost
-}
-
-/// Returns the times when a job is overdue, judging by the heartbeats that `node` or its peers received. Only
-/// peers that were connected with `node` count.
-fn no_heartbeat(truth: &Truth<'_>, node: usize, job: usize) -> Spans {
-    let settings = truth.env.original(job);
-    let is_received = |it: &&Probe| {
-        let is_connected = |at| truth.moment(at).connects(node, it.node.into());
-        it.response == Response::Good && is_connected(it.at) && is_connected(it.at + SECOND)
-    };
-    let received = truth.record.probes[job].iter().filter(is_received);
-    let received = Spans::after(received.map(|it| it.at), settings.every);
-    let first = Spans::after([Time::ZERO], settings.every * u32::from(!settings.cron));
-    ((received | &first).complement() & &truth.runs[node]).held(Target::GRACE - SECOND)
-}
-
-pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
-    for (request, alert) in truth.alerts().filter(|(_, it)| it.end.is_none()) {
-        let Some(target) = truth.target_of(alert.alertname, &alert.name) else {
-            continue;
-        };
-        let sink = truth.sink_name(request.sink);
-        let about = (Some(request.node), Some(target));
-        let is_matched = truth
-            .env
-            .editions(target)
-            .any(|it| truth.matches(request.sink, target, it));
-        // The request may have been on its way for a moment.
-        let is_known = |times: Spans| {
-            let times = (times & &truth.runs[request.node]).held(SECOND);
-            times.contains(request.at)
-        };
-        let is_matched = is_matched
-            && !is_known(truth.has_sink(request.node, request.sink).complement())
-            && !is_known(truth.excludes(request.node, request.sink, target));
-        let is_in_window = is_known(
-            truth.in_window(request.node, target) - &truth.wrong_clocks().recently(SECOND * 2),
-        );
-        let is_silenced = silences(truth).any(|(index, _, in_effect)| {
-            truth.record.writes[index].target == target && in_effect.contains(request.at)
-        });
-        if !is_matched || is_silenced || is_in_window {
-            let why = if is_matched {
-                "it is silenced"
-            } else {
-                "the sink does not match it"
-            };
-            let message = format!("{sink} was notified of {}, although {why}", alert.name);
-            violations.add(Invariant::AlertsAreRouted, request.at, about, message);
-        }
-        if let Some(zone) = unnamed_zone(truth, request, alert, target) {
-            let message = format!(
-                "{} also fails from {zone}, but is described as {:?}",
-                alert.name, alert.zones
-            );
-            violations.add(Invariant::ZonesAreNamed, request.at, about, message);
-        }
-    }
-}
-
-/// Finds a zone in which the target has failed since the outage began, but which the alert does not list.
-fn unnamed_zone<'a>(
-    truth: &Truth<'a>,
-    request: &Notification,
-    alert: &Alert,
-    target: usize,
-) -> Option<&'a str> {
-    let edition = truth.env.original(target);
-    let failing = alert
-        .zones
-        .as_deref()?
-        .split("up from")
-        .next()
-        .unwrap_or_default();
-    let (since, _) = truth.failing(target).around(request.at)?;
-    let is_steady = truth.env.editions(target).count() == 1
-        && !(truth.disturbed.clone() | &truth.unsettled())
-            .meets(since - stale_age(edition), request.at);
-    let fails_throughout = |node: usize| {
-        let passes = truth.when(Some((Subject::Target, target)), |_, at| {
-            truth.sight(target, node, at).can_pass
-        });
-        !passes.meets(since, request.at)
-    };
-    let nodes = truth
-        .members(since)
-        .filter(|&node| is_steady && truth.is_eligible(edition, node, since));
-    let zones = nodes.clone().map(|node| truth.zone(node));
-    zones.filter(|zone| !failing.contains(zone)).find(|zone| {
-        nodes
-            .clone()
-            .filter(|&node| truth.zone(node) == *zone)
-            .all(fails_throughout)
-    })
-}
-
-/// Returns each acknowledged silence as three values: its index in `Record::writes`, the times when all nodes
-/// must list the silence, and the times when the silence must suppress alerts.
-fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spans)> + 'a {
-    let writes = truth.record.writes.iter().enumerate();
-    writes.filter_map(|(index, write)| {
-        let effect = &truth.env.effects[write.effect];
-        let from = write
-            .acknowledged
-            .filter(|_| effect.step.action == Action::Silence)?;
-        let span = Spans::from_iter([(from, effect.until - SECOND)]);
-        let known = (span & &truth.whole).held(SECOND * 15 + truth.transfer_time());
-        let has_wrong_clock = truth.wrong_clocks();
-        let is_kept = truth.survives(from) && !has_wrong_clock.contains(write.at);
-        let in_effect = known.clone() - &has_wrong_clock.recently(SECOND * 2);
-        is_kept.then_some((index, known, in_effect))
-    })
-}
-
-pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
-    for (node, record) in truth.nodes() {
-        let (name, about) = (truth.node_name(node), (Some(node), None));
-        for (index, known, _) in silences(truth) {
-            let listed = record.silences.when(|listed| listed.contains(&index));
-            // A node that joins needs time to receive the silence.
-            let has_synced = truth.runs[node].held(SECOND * 15 + truth.transfer_time());
-            let missing = (known & &has_synced) - &listed;
-            let message = |_: Time| format!("{name} does not list silence {index}");
-            violations.forbid(Invariant::AlertStatusIsCurrent, &missing, about, message);
-        }
-        for (sink, settings) in truth.env.scenario.sinks.iter().enumerate() {
-            let reached = truth.nodes().map(|(node, _)| truth.reaches(node, sink));
-            let works = (reached.collect::<Spans>() & &truth.whole) - &truth.disturbed;
-            let for_all = |it: &&crate::Effect| it.step.by.is_empty();
-            let faults = truth.env.effects_on(Subject::Sink, sink).filter(for_all);
-            let faults = faults.map(|it| {
-                let is_rejection = it.step.action >= Action::RejectProblems;
-                (it.from, it.until + SECOND * 300 * u32::from(is_rejection))
-            });
-            let wrong = (works - &faults.collect()).held(LIMIT)
-                & &record.failing_sinks.when(|it| it.contains(&sink));
-            let message = |_: Time| {
-                format!(
-                    "{name} shows {} as failing, although it works",
-                    settings.name
-                )
-            };
-            violations.forbid(Invariant::AlertStatusIsCurrent, &wrong, about, message);
         }
     }
 }

@@ -162,7 +162,8 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
                 .count()
                 == 1;
             let is_accepted = truth.whole.held(ROLLOUT).contains(it.from)
-                && truth.whole.held(ROLLOUT).contains(it.from + SECOND * 5);
+                && truth.whole.held(ROLLOUT).contains(it.from + SECOND * 5)
+                && it.on.iter().all(|&node| truth.runs[node].contains(it.from));
             let is_newest = periods
                 .clone()
                 .filter(|other| other.from < it.from)

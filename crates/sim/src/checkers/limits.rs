@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
+use super::alerts::TARGET_DOWN;
 use super::truth::{SECOND, Truth, verdict_time};
 use crate::environment::Route;
 use crate::record::{Probe, Response};
@@ -125,12 +126,46 @@ impl Truth<'_> {
             true
         } else if route == Route::Proxy && cut.contains(at) {
             false
-        } else if original.plugin {
+        } else if original.plugin || original.is_job() {
+            // A sink that has never responded may be blocked by a firewall, and one that refuses may be down.
+            let wipes = self.spans(Action::Wipe, node);
+            let wiped = wipes.iter().filter(|it| it.0 <= at).last();
+            let since = wiped.map_or(Time::ZERO, |it| it.1);
+            let is_new = began <= since || !self.runs[node].meets(since, began);
+            let knows_targets =
+                env.nodes.len() == 1 && !self.other_hosts(node, Route::Ipv4, target).is_empty();
             servers(Route::Ipv4) == 0
+                || is_new && original.plugin
+                || env.sites[site].resets && offline.contains(at) && !knows_targets
         } else {
             let is_uplink_known = !cut.contains(at) && (has_anchor || servers(Route::Ipv4) > 1);
             servers(route) == 0 && !is_uplink_known
         }
+    }
+
+    /// Whether the heartbeat that `job` sent at `at` was lost with the uplink of a node that cannot notice it.
+    pub(super) fn is_lost_unnoticed(&self, job: usize, at: Time) -> bool {
+        let is_blind = |node: usize| {
+            self.env.is(Action::Offline, self.env.nodes[node].1, at)
+                && self.lacks_witness(job, node, at)
+        };
+        self.record.probes[job].iter().all(|it| it.at != at) && self.members(at).any(is_blind)
+    }
+
+    /// Returns the times when the sink has a recovery from the other side of a partition, where the target
+    /// still passes. `node` cannot know that the alert has ended.
+    pub(super) fn recovered_elsewhere(&self, node: usize, sink: usize, target: usize) -> Spans {
+        let recoveries = self.alerts().filter(|(request, it)| {
+            request.sink == sink
+                && (it.alertname, it.end.is_some()) == (TARGET_DOWN, true)
+                && *it.name == *self.name(target)
+                && !self.moment(request.at).connects(node, request.node)
+        });
+        let lasts = recoveries.filter_map(|(it, _)| {
+            let apart = self.sees_pass(it.node, target) - &self.connected(node, it.node);
+            Some((it.at, apart.around(it.at)?.1))
+        });
+        lasts.collect()
     }
 
     /// Returns the times when every target is silent for `node` because of its own routes, while some respond

@@ -156,7 +156,12 @@ impl Truth<'_> {
 pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
     for target in 0..truth.env.targets.len() {
         let validity = truth.validity(target);
-        let passed = Spans::after(truth.passes(target), validity);
+        // A stalled node cannot know how long a heartbeat has waited in its socket.
+        let is_job = truth.env.original(target).is_job();
+        let heartbeats = truth.record.probes[target].iter().filter(|_| is_job);
+        let stall = |it: &Probe| truth.spans(Action::Stall, it.node.into()).around(it.at);
+        let read = heartbeats.filter_map(stall).map(|it| it.1);
+        let passed = Spans::after(truth.passes(target).chain(read), validity);
         // After a restart or a takeover, a failing target stays up until `fall` checks have failed. So add a
         // limited time after the first failure to `passed`, the times when the target may be shown as up.
         let failures = truth.record.probes[target].iter();
@@ -172,7 +177,6 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
             // A node that starts while its clock is slow cannot know the age of a stored heartbeat, and may
             // show the job as up for too long. Exclude those times (`undated`).
             let behind = truth.spans(Action::Behind, node);
-            let is_job = truth.env.original(target).is_job();
             let boots = record.boots.iter().map(|it| it.from);
             let boots = boots.filter(|at| is_job && behind.contains(*at));
             let undated = Spans::after(boots, validity) & &behind.recently(SECOND * 2);

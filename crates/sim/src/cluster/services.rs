@@ -25,6 +25,8 @@ pub(super) const SINK_CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const SINK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a job waits for a response to its heartbeat.
 const JOB_TIMEOUT: Duration = Duration::from_secs(10);
+/// The seconds after which TCP sends the first packet of a connection, within [`JOB_TIMEOUT`].
+const HANDSHAKES: [u64; 4] = [0, 1, 3, 7];
 const ALIVE_EVERY: Duration = Duration::from_secs(10);
 /// A check whose `Ticket` is at least this number is a vote, not a scheduled check.
 const VOTE_TICKETS: u32 = 1 << 31;
@@ -241,7 +243,20 @@ impl Cluster {
         let has_power = !env.is(Action::Blackout, env.targets[target].site, now);
         if has_power && !env.is(Action::Drop, target, now) {
             let is_success = !env.is(Action::Error, target, now);
-            self.report(target, is_success, (0..env.nodes.len()).collect());
+            // TCP repeats a handshake that gets no response, so a short loss only delays the heartbeat.
+            let responds = |at: &Time| {
+                env.nodes.iter().any(|(_, site)| {
+                    let path = env.path(env.targets[target].site, *site, *at);
+                    matches!(path, Path::Open(..)) || env.sites[*site].resets
+                })
+            };
+            let mut attempts = HANDSHAKES
+                .into_iter()
+                .map(|it| now + Duration::from_secs(it));
+            match attempts.find(responds).filter(|at| *at > now) {
+                Some(at) => self.agenda.push(at, Event::Heartbeat(target, is_success)),
+                None => self.report(target, is_success, (0..env.nodes.len()).collect()),
+            }
         }
     }
 

@@ -13,7 +13,7 @@ impl Draw {
         let has_uplink = self.rng.chance(35);
         (self.scenario.nodes.iter_mut()).for_each(|it| it.uplink = has_uplink);
         // A router that resets connections is recognized only by a public sink that otherwise accepts them, and
-        // only for public targets; see the known failures.
+        // only for public targets.
         let accepts = (self.scenario.steps.iter()).all(|it| it.action != Action::SinkDown);
         if accepts && self.rng.chance(15) {
             (self.scenario.sites.iter_mut()).for_each(|it| it.resets = true);

@@ -1,30 +1,31 @@
 //! The lists of known failures and of scenarios that once failed.
 
 use sim::scenario::parse_all;
-use sim::{Harm, Invariant, Scenario, known};
+use sim::{Defect, Harm, Invariant, Scenario, known};
 
 use crate::script::{KNOWN, parse, simulate};
 
-/// A plugin has no address, so a router that resets its connections cannot be recognized.
+const DEFECT: Option<Defect> = Some(Defect::Node(health::Defect::TimeoutNeedsNoWitness));
+/// [`DEFECT`] makes this loss of the uplink a false outage.
 const FALSE_PAGE: &str = "end 120s
-    site home resets=true
+    site home
     node n1 site=home
-    target web plugin=true
+    target web
     sink hook
     sink mail site=home
     20s..60s offline home";
 
 #[test]
-fn every_known_failure_still_fails_and_is_minor_rare_or_documented() {
+fn every_known_failure_still_fails_and_is_minor_or_rare() {
     let objections = KNOWN
         .iter()
-        .filter_map(|it| Some(format!("{}: {}", it.scenario.name, it.objection()?)));
+        .filter_map(|it| Some(format!("{}: {}", it.scenario.name, it.objection(None)?)));
     assert_eq!(Vec::from_iter(objections), [""; 0]);
 }
 
 #[test]
 fn an_entry_explains_only_its_own_invariants_in_its_own_scenario() {
-    let run = simulate(FALSE_PAGE);
+    let run = sim::run(&parse(FALSE_PAGE), DEFECT);
     let new = |scenario: &Scenario, violations| {
         let list = known::parse(&known::entry(scenario, violations));
         known::unexplained(&list, &run).count()
@@ -37,15 +38,14 @@ fn an_entry_explains_only_its_own_invariants_in_its_own_scenario() {
 }
 
 #[test]
-fn a_serious_failure_with_few_necessary_faults_can_be_listed_only_as_a_limit() {
+fn a_serious_failure_with_few_necessary_faults_cannot_be_listed() {
     let objection = |name: &str, text: &str| {
         let list = known::parse(&format!("scenario {name}\n{text}"));
-        list[0].objection().unwrap_or_default()
+        list[0].objection(DEFECT).unwrap_or_default()
     };
     let padded = format!("{FALSE_PAGE}\n90s kill n1\n100s kill n1");
     assert!(objection("no-false-page/a", &padded).contains("needs 1 independent"));
-    assert_eq!(objection("no-false-page/limit/a", &padded), "");
-    assert!(objection("no-silence/limit/a", &padded).contains("holds now"));
+    assert!(objection("no-silence/a", &padded).contains("holds now"));
 }
 
 /// Here, T is 70 s and B is 73 s.

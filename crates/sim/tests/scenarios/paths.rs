@@ -196,3 +196,40 @@ fn a_pass_with_a_stale_address_does_not_end_an_outage() {
     let at = ends.next().map(|it| it.at.0 / 1_000_000);
     assert!(matches!(at, Some(120..150)), "{at:?}");
 }
+
+/// The checkers accept a false outage only if a real one looks the same to the node, and must be recorded.
+#[test]
+fn a_loss_that_leaves_no_evidence_has_the_results_of_a_real_outage() {
+    let job = "site home\ntarget shop every=20s interval=1s cron=true";
+    let resets = "site home resets=true\nsink chat";
+    let wiped = "site home\nsite region\nsink chat site=region\n50s..65s wipe n";
+    let plugin = "target shop plugin=true";
+    for (deployment, outage) in [
+        (job.to_owned(), "drop shop"),
+        (
+            format!("{resets}\ntarget shop every=20s interval=1s cron=true"),
+            "drop shop\n60s..160s sink-down chat",
+        ),
+        (
+            format!("{resets}\n{plugin}"),
+            "refuse shop\n60s..160s sink-down chat",
+        ),
+        (
+            format!("{wiped}\n{plugin}"),
+            "refuse shop\n60s..160s blackout region",
+        ),
+    ] {
+        let [lost, real] = ["offline home", outage].map(|fault| {
+            holds(&format!(
+                "end 220s\n{deployment}\nnode n site=home\nsink mail private=true site=home\n60s..160s {fault}"
+            ))
+        });
+        assert!(
+            downtime(&real, "shop") > Duration::from_secs(50),
+            "{deployment}"
+        );
+        let error = downtime(&lost, "shop").abs_diff(downtime(&real, "shop"));
+        assert!(error < Duration::from_secs(3), "{deployment}: {error:?}");
+        assert!(is_paged_as_down(&real, "shop") && is_paged_as_down(&lost, "shop"));
+    }
+}

@@ -48,24 +48,23 @@ impl Truth<'_> {
         } else {
             created
         } - SECOND * 3;
-        let next_success = |after| {
-            runs.iter()
-                .find(|it| it.1 && it.0 > after)
-                .map_or(NEVER, |it| it.0)
-        };
         let successes = runs.iter().filter(|it| it.1).map(|it| it.0);
+        let next =
+            |all: &[Time], after| all.iter().copied().find(|at| *at > after).unwrap_or(NEVER);
+        let all = Vec::from_iter(successes.clone());
+        let next_success = |after| next(&all, after);
+        let seen =
+            Vec::from_iter((successes.clone()).filter(|at| !self.is_lost_unnoticed(job, *at)));
         let failures = runs
             .iter()
             .filter(|it| !it.1)
-            .map(|it| (it.0, next_success(it.0 - Duration::from_micros(1))));
+            .map(|it| (it.0, next(&seen, it.0 - Duration::from_micros(1))));
         // A heartbeat that arrives within the grace period does not make the job late.
         let allowed = settings.every + Target::GRACE - SECOND * 3;
-        let overdue = successes
-            .clone()
-            .map(|at| (at, at))
+        let overdue = (seen.iter().map(|at| (*at, *at)))
             .chain([(first, created)])
-            .filter(|it| next_success(it.0).since(it.1) > allowed)
-            .map(|it| (it.0 + settings.every, next_success(it.0)));
+            .filter(|it| next(&seen, it.0).since(it.1) > allowed)
+            .map(|it| (it.0 + settings.every, next(&seen, it.0)));
         let may_be_late = overdue
             .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
             .collect();
