@@ -19,7 +19,7 @@ use base::{Duration, NodeId, Slot, Time, hash64};
 use model::outcome::Probed;
 use model::{Connection, Distance, Proxy, Server, Subnet};
 
-pub(crate) use path::{Attempt, Path, Proof, SETTLE, Symptom};
+pub(crate) use path::{Attempt, Path, Proof, RETEST_EVERY, SETTLE, Symptom};
 pub(crate) use witness::Contact;
 pub use witness::Finding;
 

@@ -12,7 +12,7 @@ use crate::status::State;
 /// The least time between two rounds of tests, normally and if they are urgent.
 const ROUND_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(100)];
 /// How often a silent server or peer, and a lost path, are tested again.
-const RETEST_EVERY: Duration = Duration::from_secs(5);
+pub(crate) const RETEST_EVERY: Duration = Duration::from_secs(5);
 /// A path counts as lossy for this long after a test has lost packets.
 const LOSSY_FOR: Duration = Duration::from_mins(1);
 /// The time that a reconnected node needs to find its peers and to check its targets again, unless the path
@@ -241,14 +241,13 @@ impl Path {
     fn restore(&mut self, now: Time) {
         self.settle(now);
         let was_cut = std::mem::take(&mut self.level) != Level::Works;
-        // Targets and refusing servers are not retested, so forget their failures, or the next loss would
-        // lack witnesses.
-        let is_idle = |it: &&mut Witness| it.is_target() || was_cut && it.refuses();
-        for witness in self.witnesses.iter_mut().filter(is_idle) {
-            witness.cancel(was_cut);
-        }
+        // Hosts that failed with the path are witnesses again, or a loss that follows would lack them.
+        let cut_at = Some(self.cut_at);
+        let is_stale = |it: &&mut Witness| it.is_target() || was_cut && it.failed >= cut_at;
+        (self.witnesses.iter_mut().filter(is_stale)).for_each(|it| it.cancel(was_cut));
         if std::mem::take(&mut self.is_doubted) || was_cut {
             self.counts_from = now;
+            self.request(true);
         }
         if was_cut {
             self.restored = Some(now);

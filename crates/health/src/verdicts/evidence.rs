@@ -206,7 +206,10 @@ impl Verdicts {
         if !matches!(result, CheckResult::Inconclusive(_)) {
             active.was_slow |= probed.latency > Some(SLOW_CHECK);
             let is_silent = self.uplink.seems_silent(active.path);
-            active.responses = active.responses.saturating_add(1) * u8::from(is_silent);
+            // Frequent checks count once per period, so that the silent hosts are retested in between.
+            let period = |at: Time| at.0 / crate::clock::micros(uplink::RETEST_EVERY / 2);
+            let counts = period(active.last_start) != period(active.last_start - active.interval);
+            active.responses = active.responses.saturating_add(counts.into()) * u8::from(is_silent);
             if let Some(path) = path {
                 self.uplink.responded(probed.slot, path, active.last_start);
             }

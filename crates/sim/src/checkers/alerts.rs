@@ -115,11 +115,10 @@ impl Truth<'_> {
         };
         let times_out = |target, node, at| {
             let faults = [Action::Drop, Action::Hang];
-            self.env.meets(&faults, target, node, at).is_some()
-                || matches!(
-                    self.env.path_to_target(node, target, at),
-                    Path::SourceOffline
-                )
+            let (env, it) = (self.env, self.env.original(target));
+            let is_cut = env.path_to_target(node, target, at) == Path::SourceOffline;
+            env.meets(&faults, target, node, at).is_some()
+                || is_cut && !it.is_job() && !it.plugin && !it.proxy
         };
         let of_target = |target| {
             self.when(Some((Subject::Target, target)), |_, at| {

@@ -132,11 +132,21 @@ impl Truth<'_> {
             let wiped = wipes.iter().filter(|it| it.0 <= at).last();
             let since = wiped.map_or(Time::ZERO, |it| it.1);
             let is_new = began <= since || !self.runs[node].meets(since, began);
-            let knows_targets =
-                env.nodes.len() == 1 && !self.other_hosts(node, Route::Ipv4, target).is_empty();
-            servers(Route::Ipv4) == 0
-                || is_new && original.plugin
-                || env.sites[site].resets && offline.contains(at) && !knows_targets
+            let is_known = |other: &usize| {
+                let recent = began - env.original(*other).interval - SECOND;
+                let mut probes = self.probes_in(*other, (recent, began));
+                probes.any(|it| usize::from(it.node) == node && it.response == Response::Good)
+            };
+            let hosts = self.other_hosts(node, Route::Ipv4, target).into_iter();
+            let known = hosts.filter(|it| original.is_job() && it.iter().any(is_known));
+            let (known, resets) = (
+                known.count(),
+                env.sites[site].resets && offline.contains(at),
+            );
+            match servers(Route::Ipv4) {
+                0 => known < 2 || resets,
+                _ => is_new && original.plugin || known == 0 && resets,
+            }
         } else {
             let is_uplink_known = !cut.contains(at) && (has_anchor || servers(Route::Ipv4) > 1);
             servers(route) == 0 && !is_uplink_known
@@ -153,12 +163,13 @@ impl Truth<'_> {
     }
 
     /// Returns the times when the sink has a recovery from the other side of a partition, where the target
-    /// still passes. `node` cannot know that the alert has ended.
+    /// still passes. The outage began before the partition, and `node` cannot know that its alert has ended.
     pub(super) fn recovered_elsewhere(&self, node: usize, sink: usize, target: usize) -> Spans {
         let recoveries = self.alerts().filter(|(request, it)| {
             request.sink == sink
                 && (it.alertname, it.end.is_some()) == (TARGET_DOWN, true)
                 && *it.name == *self.name(target)
+                && self.moment(it.began).connects(node, request.node)
                 && !self.moment(request.at).connects(node, request.node)
         });
         let lasts = recoveries.filter_map(|(it, _)| {

@@ -158,7 +158,8 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
         let validity = truth.validity(target);
         // A stalled node cannot know how long a heartbeat has waited in its socket.
         let is_job = truth.env.original(target).is_job();
-        let heartbeats = truth.record.probes[target].iter().filter(|_| is_job);
+        let heartbeats = truth.record.probes[target].iter();
+        let heartbeats = heartbeats.filter(|it| is_job && it.response == Response::Good);
         let stall = |it: &Probe| truth.spans(Action::Stall, it.node.into()).around(it.at);
         let read = heartbeats.filter_map(stall).map(|it| it.1);
         let passed = Spans::after(truth.passes(target).chain(read), validity);

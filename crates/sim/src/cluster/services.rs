@@ -247,7 +247,8 @@ impl Cluster {
             let responds = |at: &Time| {
                 env.nodes.iter().any(|(_, site)| {
                     let path = env.path(env.targets[target].site, *site, *at);
-                    matches!(path, Path::Open(..)) || env.sites[*site].resets
+                    matches!(path, Path::Open(..))
+                        || env.sites[*site].resets && env.is(Action::Offline, *site, *at)
                 })
             };
             let mut attempts = HANDSHAKES

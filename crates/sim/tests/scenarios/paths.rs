@@ -233,3 +233,11 @@ fn a_loss_that_leaves_no_evidence_has_the_results_of_a_real_outage() {
         assert!(is_paged_as_down(&real, "shop") && is_paged_as_down(&lost, "shop"));
     }
 }
+
+#[test]
+fn a_sink_that_refused_before_an_earlier_loss_excuses_no_refusal() {
+    assert_outage(&format!(
+        "{HOME}\nnode n site=home\ntarget shop interval=5s\nsink chat
+        10s.. sink-down chat\n30s..70s offline home\n110s.. refuse shop"
+    ));
+}
