@@ -270,7 +270,7 @@ impl Uplink {
         let is_alone = own.take_if(|it| attempt.symptom == Symptom::Silence && it.is_unknown());
         // A firewall may always have blocked an uplink that has never worked.
         let was_up = attempt.state == State::Up;
-        let uplink = self.outermost().filter(move |it| {
+        let uplink = self.deciding().filter(move |it| {
             own.is_none()
                 && (is_alone.is_none() || is_outward(it.id))
                 && (was_up || it.has_worked())
@@ -280,8 +280,13 @@ impl Uplink {
 
     /// Whether a heartbeat that was due at `due` could have arrived. `previous` is when the last one did.
     pub(crate) fn evaluate_heartbeat(&self, due: Time, previous: Option<Time>) -> Proof {
-        let proofs = (self.outermost()).filter_map(|it| it.prove_heartbeat(due, previous));
+        let proofs = (self.deciding()).filter_map(|it| it.prove_heartbeat(due, previous));
         (proofs.min_by_key(|it| (*it != Proof::Given, *it))).unwrap_or(Proof::Given)
+    }
+
+    /// While the uplink is lost, the refusals on its other paths come from the same router.
+    fn deciding(&self) -> impl Iterator<Item = &Path> {
+        self.outermost().filter(|it| !self.is_lost || it.is_cut())
     }
 
     /// The paths beyond which no host is known. They are "the uplink".

@@ -124,11 +124,14 @@ impl Path {
             _ => self.is_lost() || self.is_cut() && self.is_lossy(now),
         };
         let has_server = self.witnesses.iter().any(Witness::is_server);
-        let is_genuine = is_refusal && (!has_server || self.responded >= Some(attempt.since));
+        // A path that has just been interrupted may be again, so an earlier check's test is not reused.
+        let started = (attempt.since < self.counts_from).then_some(attempt.started);
+        let since = attempt.since.max(started.unwrap_or_default());
+        let is_genuine = is_refusal && (!has_server || self.responded >= Some(since));
         match () {
             () if is_explained => Some(Proof::Missing),
             () if is_genuine => Some(Proof::Given),
-            () => self.prove_since(attempt.since, !is_refusal),
+            () => self.prove_since(since, !is_refusal),
         }
     }
 
