@@ -28,9 +28,11 @@ const TRANSPORT: &str = "roundsman-transport";
 const DISCOVERY: &str = "roundsman-discovery";
 const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
+const AGENT: &str = "roundsman-agent";
+const WEB: &str = "roundsman-web";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ALLOWED: [(&str, &[&str]); 31] = [
+const ALLOWED: [(&str, &[&str]); 32] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -67,9 +69,15 @@ const ALLOWED: [(&str, &[&str]); 31] = [
         &[CONFIG, DISCOVERY, PROBES, NET, READER, MODEL, BASE],
     ),
     (
-        "roundsman-agent",
+        AGENT,
         &[
-            API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+            CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+        ],
+    ),
+    (
+        WEB,
+        &[
+            AGENT, API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
         ],
     ),
     ("roundsman-sim", &[HEALTH, LINKS, WORLD, BASE]),
@@ -92,10 +100,12 @@ const ALLOWED: [(&str, &[&str]); 31] = [
             IMPORT,
             CONFIG,
             PROBES,
+            NOTIFY,
             TRANSPORT,
             NET,
             READER,
-            "roundsman-agent",
+            AGENT,
+            WEB,
             "roundsman-sim",
             "roundsman-sim-protocols",
             HEALTH,
@@ -112,7 +122,7 @@ const ALLOWED: [(&str, &[&str]); 31] = [
         &[
             TESTKIT,
             "roundsman-kv",
-            "roundsman-agent",
+            AGENT,
             HEALTH,
             "roundsman-sim",
             "roundsman-sim-protocols",
@@ -314,7 +324,7 @@ mod tests {
     #[test]
     fn an_import_from_a_higher_layer_is_an_error_also_in_tests() {
         for kind in [DependencyKind::Normal, DependencyKind::Development] {
-            let error = import("roundsman-health", "roundsman-agent", kind).error();
+            let error = import("roundsman-health", AGENT, kind).error();
             let error = error.expect("health must not know the agent");
             assert!(error.contains("it may import roundsman-model"), "{error}");
         }

@@ -33,7 +33,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const LOGGED_ERRORS_MAX: usize = 100;
 
 /// Starts the discovery thread, which runs until the process exits.
-pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<()> {
+pub fn start(handle: &Arc<NodeHandle>) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

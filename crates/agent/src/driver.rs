@@ -47,13 +47,13 @@ use requests::Reply;
 use sections::Sections;
 use shortage::Shortage;
 
-pub(crate) use auto_reload::AutoReload;
-pub(crate) use dispatcher::Dispatcher;
-pub(crate) use reload::Loader;
-pub(crate) use requests::Queue;
-pub(crate) use sections::LocalFile;
-pub(crate) use shortage::Capacity;
-pub(crate) use urgent::Urgent;
+pub use auto_reload::AutoReload;
+pub use dispatcher::Dispatcher;
+pub use reload::Loader;
+pub use requests::Queue;
+pub use sections::LocalFile;
+pub use shortage::Capacity;
+pub use urgent::Urgent;
 
 /// The shortest sleep between scheduled turns. A longer one delays checks; a shorter one costs CPU.
 pub(crate) const TICK: Duration = Duration::from_millis(8);
@@ -70,8 +70,9 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A joining node commits the whole store at once, which takes longer on a healthy disk.
 const DISK_TIMEOUT_PER_WRITE: Duration = Duration::from_micros(50);
 
+/// An input of the event loop.
 #[derive(Debug)]
-pub(crate) enum Message {
+pub enum Message {
     /// Probes have finished.
     Finished(Vec<Finished>),
     /// The result of a notification.
@@ -111,7 +112,8 @@ pub(crate) enum Message {
     Stop,
 }
 
-pub(crate) struct Driver {
+/// The event loop of one node.
+pub struct Driver {
     node: Node,
     handle: Arc<NodeHandle>,
     queue: SyncSender<Message>,
@@ -184,13 +186,21 @@ pub(crate) struct Driver {
 
 /// Why the driver exited without [`Message::Stop`].
 #[derive(Debug)]
-pub(crate) enum ExitReason {
+pub enum ExitReason {
     /// It left the cluster.
     Left,
     /// Another live node has its name.
-    Refused { name: Arc<str>, at: SocketAddr },
+    Refused {
+        /// The name.
+        name: Arc<str>,
+        /// The other node's address.
+        at: SocketAddr,
+    },
     /// The peer at this address knows another running node with its cluster address.
-    AddressTaken { by: SocketAddr },
+    AddressTaken {
+        /// The peer's address.
+        by: SocketAddr,
+    },
 }
 
 /// The longest handover. With the rest of the shutdown it must fit the 10 s that container runtimes
@@ -198,29 +208,46 @@ pub(crate) enum ExitReason {
 const DRAIN: Duration = Duration::from_secs(6);
 const FLUSH: Duration = Duration::from_secs(2);
 
-pub(crate) struct Parts {
-    pub(crate) node: Node,
-    pub(crate) handle: Arc<NodeHandle>,
-    pub(crate) queue: SyncSender<Message>,
-    pub(crate) workers: Workers,
-    pub(crate) shared: Arc<Shared>,
-    pub(crate) disk: Disk,
-    pub(crate) cluster: Option<Transport>,
-    pub(crate) urgent: Arc<Urgent>,
-    pub(crate) dispatcher: Dispatcher,
-    pub(crate) local: LocalFile,
-    pub(crate) secret_files: SecretFiles,
-    pub(crate) config_path: Option<PathBuf>,
-    pub(crate) loader: Loader,
-    pub(crate) auto_reload: Option<AutoReload>,
-    pub(crate) fixed: RestartSettings,
-    pub(crate) capacity: Capacity,
+/// What a [`Driver`] is built from.
+pub struct Parts {
+    /// The pure core.
+    pub node: Node,
+    /// Where the driver publishes its state.
+    pub handle: Arc<NodeHandle>,
+    /// The sending end of the driver's own queue.
+    pub queue: SyncSender<Message>,
+    /// The probe threads.
+    pub workers: Workers,
+    /// The state that all probes share.
+    pub shared: Arc<Shared>,
+    /// The store's file.
+    pub disk: Disk,
+    /// The cluster port. A standalone node has none.
+    pub cluster: Option<Transport>,
+    /// The packets that bypass the queue.
+    pub urgent: Arc<Urgent>,
+    /// Sends notifications.
+    pub dispatcher: Dispatcher,
+    /// The sections of this node's config file.
+    pub local: LocalFile,
+    /// The files that the config's secrets were read from.
+    pub secret_files: SecretFiles,
+    /// The config file, if there is one.
+    pub config_path: Option<PathBuf>,
+    /// Reads the config file for a reload.
+    pub loader: Loader,
+    /// Watches the config's files, with `--auto-reload`.
+    pub auto_reload: Option<AutoReload>,
+    /// The settings that the node started with.
+    pub fixed: RestartSettings,
+    /// The limits on concurrent checks.
+    pub capacity: Capacity,
 }
 
 impl Driver {
     /// Creates the driver and loads the stored records and the config into its node.
     #[must_use]
-    pub(crate) fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
+    pub fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
         let targets = file.targets.as_ref();
         let targets = targets.filter(|_| parts.config_path.is_none());
         let own = targets.map_or_else(Vec::new, |targets| targets.definitions().collect());
@@ -306,7 +333,7 @@ impl Driver {
     }
 
     /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
-    pub(crate) fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
+    pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
         let mut stopping = false;
         while !stopping {
             self.urgent.idle();

@@ -4,18 +4,18 @@
 //! and return their result on a one-shot channel.
 
 pub(crate) mod applied;
-pub(crate) mod deleted_pages;
+pub mod deleted_pages;
 pub(crate) mod deliveries;
 pub mod events;
 mod inbox;
 pub mod items;
-pub(crate) mod joining;
-pub(crate) mod latency;
-pub(crate) mod links;
-pub(crate) mod recent;
+pub mod joining;
+pub mod latency;
+pub mod links;
+pub mod recent;
 mod requests;
 mod rows;
-pub(crate) mod running;
+pub mod running;
 mod settings;
 
 use std::collections::HashMap;
@@ -48,7 +48,7 @@ use applied::Applied;
 use events::Events;
 use latency::Latencies;
 
-pub(crate) use applied::found_by;
+pub use applied::found_by;
 pub use inbox::Inbox;
 pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
 pub use settings::{Identity, Settings};
@@ -60,10 +60,10 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const RELOAD_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The capacity of the driver's queue, in messages.
-pub(crate) const QUEUE_CAPACITY: usize = 8_192;
+pub const QUEUE_CAPACITY: usize = 8_192;
 
 /// The name of the only target of a node without a config file.
-pub(crate) const SELF_CHECK: &str = "roundsman itself";
+pub const SELF_CHECK: &str = "roundsman itself";
 
 /// The state that the driver publishes, and the queue for requests to it.
 #[derive(Debug)]
@@ -109,7 +109,7 @@ pub struct NodeHandle {
     /// The cluster's `status_pages`. Of two with the same address, the first is served.
     pub named_pages: ArcSwap<Vec<Arc<StatusPage>>>,
     /// A stand-in for every known version of a named page, so that none of their hosts leads to the web UI.
-    pub(crate) reserved_pages: ArcSwap<Vec<Arc<StatusPage>>>,
+    pub reserved_pages: ArcSwap<Vec<Arc<StatusPage>>>,
     /// The sinks, windows, tokens and other config items that were created through the API.
     pub items: ArcSwap<items::ApiItems>,
     /// What happened during each outage, and how often that has changed.
@@ -119,8 +119,10 @@ pub struct NodeHandle {
     pub(crate) heartbeats: Arc<Inbox>,
     pub(crate) latencies: Latencies,
     pub(crate) peer_links: links::PeerLinks,
-    pub(crate) applied: Applied,
-    pub(crate) joining: ArcSwap<joining::Joining>,
+    /// The config and items that are in effect.
+    pub applied: Applied,
+    /// The progress of joining the cluster.
+    pub joining: ArcSwap<joining::Joining>,
     /// Only readers update it, so a node without readers does not count its targets.
     census: Mutex<Census>,
     requests: Box<dyn RequestQueue>,
@@ -166,7 +168,7 @@ impl NodeHandle {
     }
 
     /// The names of the targets that have an active warning.
-    pub(crate) fn warned_targets(&self) -> Vec<Arc<str>> {
+    pub fn warned_targets(&self) -> Vec<Arc<str>> {
         let all = self.warnings.read().unwrap_or_else(PoisonError::into_inner);
         all.keys().cloned().collect()
     }
@@ -179,7 +181,7 @@ impl NodeHandle {
     }
 
     /// A number that changes with the journal.
-    pub(crate) fn journal_version(&self) -> u64 {
+    pub fn journal_version(&self) -> u64 {
         let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
         journal.1
     }
@@ -239,7 +241,7 @@ impl NodeHandle {
     }
 
     /// Whether the node may have yet to learn of the writes that it missed while it was down.
-    pub(crate) fn is_catching_up(&self) -> bool {
+    pub fn is_catching_up(&self) -> bool {
         self.awaits_peers.load(Relaxed) && !self.ready.load(Relaxed)
     }
 
@@ -299,7 +301,7 @@ impl NodeHandle {
     }
 
     /// Reads the history of `rows` from this node and their replicas.
-    pub(crate) async fn recall(&self, rows: (&View, &[&Row]), of: Vec<Slice>) -> HistoryResponse {
+    pub async fn recall(&self, rows: (&View, &[&Row]), of: Vec<Slice>) -> HistoryResponse {
         self.history.recall(&self.identity.name, rows, of).await
     }
 
@@ -337,13 +339,13 @@ impl NodeHandle {
     }
 
     /// The default page, followed by the named ones.
-    pub(crate) fn pages(&self) -> Vec<Arc<StatusPage>> {
+    pub fn pages(&self) -> Vec<Arc<StatusPage>> {
         let (default, named) = (self.status_page.load_full(), self.named_pages.load());
         [default].into_iter().chain(named.iter().cloned()).collect()
     }
 
     /// The URL at which visitors reach `page`, without a trailing slash.
-    pub(crate) fn url_of(&self, page: &StatusPage) -> String {
+    pub fn url_of(&self, page: &StatusPage) -> String {
         match (&page.name, &page.url, &page.host) {
             (Some(_), Some(url), _) => url.to_string(),
             (_, _, Some(host)) => format!("https://{host}"),
@@ -353,7 +355,7 @@ impl NodeHandle {
 
     /// Logs the warnings that `validate` prints for `config`, and keeps them for the response to a
     /// reload. This visits every target, so a running driver must not call it.
-    pub(crate) fn report_config_warnings(&self, config: &Config) {
+    pub fn report_config_warnings(&self, config: &Config) {
         let modules = config.probe_modules.iter().flat_map(|it| &it.warnings);
         let mut warnings: Vec<String> = modules.map(ToString::to_string).collect();
         for warning in &warnings {
@@ -384,7 +386,7 @@ impl NodeHandle {
     }
 
     /// Sends a request to the driver. A write completes once it is stored.
-    pub(crate) async fn call<T>(
+    pub async fn call<T>(
         &self,
         make: impl FnOnce(oneshot::Sender<T>) -> NodeRequest,
     ) -> Response<T> {

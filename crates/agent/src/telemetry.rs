@@ -5,4 +5,4 @@ pub mod log;
 pub mod meters;
 pub(crate) mod notices;
 pub mod statistics;
-pub(crate) mod supervisor;
+pub mod supervisor;

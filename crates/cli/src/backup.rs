@@ -32,7 +32,7 @@ pub(crate) struct Restore {
     file: PathBuf,
 
     /// Data directory of the node
-    #[arg(long, value_name = "DIR", default_value = agent::DATA_DIR)]
+    #[arg(long, value_name = "DIR", default_value = crate::node::DATA_DIR)]
     data_dir: PathBuf,
 
     /// Restore even if a store file exists. The existing file is renamed and kept

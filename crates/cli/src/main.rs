@@ -18,6 +18,7 @@ mod logs;
 mod manual;
 mod members;
 mod memory;
+mod node;
 mod notice;
 mod out;
 mod owners;
@@ -42,7 +43,7 @@ use failure::Failure;
 
 fn main() -> ExitCode {
     // This must come first: a reload or stop signal can arrive while the node is still starting.
-    let signals = agent::EarlySignals::keep();
+    let signals = node::EarlySignals::keep();
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {
@@ -65,7 +66,7 @@ fn main() -> ExitCode {
 
 fn execute(
     arguments: &Arguments,
-    signals: agent::EarlySignals,
+    signals: node::EarlySignals,
     log: Option<agent::telemetry::log::Log>,
 ) -> Result<ExitCode, Failure> {
     let node = || Client::new(&arguments.node, arguments.command.is_for_one_node());

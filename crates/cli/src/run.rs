@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use agent::telemetry::log::Log;
-use agent::{EarlySignals, RunError, RunOptions};
 use clap::builder::TypedValueParser;
 use clap::{Args, ValueEnum};
 use config::PartialConfig;
@@ -12,6 +11,7 @@ use import::Source;
 use transport::Address;
 
 use crate::failure::Failure;
+use crate::node::{self, EarlySignals, RunError, RunOptions};
 use crate::out;
 
 #[derive(Debug, Args)]
@@ -86,7 +86,7 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         log,
     };
     crate::memory::release_periodically();
-    agent::run(options).map_err(failure)?;
+    node::run(options).map_err(failure)?;
     Ok(())
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
     };
     let loaded = loaded.map_err(Failure::Config)?;
     let config = &loaded.config;
-    agent::check(config).map_err(failure)?;
+    node::check(config).map_err(failure)?;
     let targets = match config.targets.len() {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),
@@ -125,7 +125,7 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
         }
     }
     out::print_line(format!("{}: valid, {targets}", path.display()));
-    if let Err(error) = agent::check_complete(config) {
+    if let Err(error) = node::check_complete(config) {
         out::print_line(format!(
             "`run` needs command-line options for this file: {error}"
         ));

@@ -25,7 +25,7 @@ const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
 const ELSEWHERE: &str = "(binary_id(=roundsman::fleet) & test(/^upgrade::/)) \
     | binary_id(=rebalanser-cli::faults) | package(=rebalanser-rabbitmq) \
     | (binary_id(=rebalanser::group) & test(/^churn::/)) \
-    | (binary_id(=roundsman-agent::web) & test(screenshots_of))";
+    | (binary_id(=roundsman-web::web) & test(screenshots_of))";
 /// The time for each fuzz target.
 const FUZZ_SECONDS: u64 = 30;
 

@@ -15,11 +15,11 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// The watched files. The driver thread never locks them, because a file system may hang.
 #[derive(Clone, Debug)]
-pub(crate) struct AutoReload(Arc<Mutex<Watch>>);
+pub struct AutoReload(Arc<Mutex<Watch>>);
 
 impl AutoReload {
     /// Starts the polling thread, which runs until the process exits.
-    pub(crate) fn start(inputs: Inputs, queue: SyncSender<Message>) -> std::io::Result<Self> {
+    pub fn start(inputs: Inputs, queue: SyncSender<Message>) -> std::io::Result<Self> {
         let files = Self(Arc::new(Mutex::new(Watch::new(inputs))));
         let polled = files.clone();
         let poll = move || {

@@ -31,7 +31,7 @@ type Delivery = (Box<Message>, Done);
 type Done = Box<dyn FnOnce(Answer) + Send>;
 
 /// The thread that sends alerts.
-pub(crate) struct Dispatcher {
+pub struct Dispatcher {
     deliveries: UnboundedSender<Delivery>,
     config: Arc<ArcSwap<Alerting>>,
     client: Arc<HttpClient>,
@@ -41,7 +41,7 @@ pub(crate) struct Dispatcher {
 
 impl Dispatcher {
     /// Starts the thread, which ends when the dispatcher is dropped.
-    pub(crate) fn start(handle: &Arc<NodeHandle>) -> std::io::Result<Self> {
+    pub fn start(handle: &Arc<NodeHandle>) -> std::io::Result<Self> {
         // The node limits the messages in flight, which bounds this queue.
         let (deliveries, inbox) = unbounded_channel();
         let config = Arc::new(ArcSwap::from_pointee(Alerting::default()));

@@ -20,7 +20,7 @@ use crate::handle::Settings;
 use crate::handle::running::too_new;
 
 /// Loads and validates the config at a path, with the command-line options applied.
-pub(crate) type Loader = Arc<dyn Fn(&Path) -> Result<Config, Vec<ConfigError>> + Send + Sync>;
+pub type Loader = Arc<dyn Fn(&Path) -> Result<Config, Vec<ConfigError>> + Send + Sync>;
 
 /// A config without its targets, and the parts of it that the node needs.
 pub(crate) type ReadResult = Result<Box<(Config, File)>, Vec<ConfigError>>;

@@ -10,8 +10,9 @@ use tokio::sync::oneshot::Sender;
 use super::{Driver, Message};
 use crate::handle::{NodeRequest, OwnerStatsResult, RequestQueue, found_by};
 
+/// Passes a handle's requests to the driver.
 #[derive(Clone, Debug)]
-pub(crate) struct Queue(pub(crate) SyncSender<Message>);
+pub struct Queue(pub SyncSender<Message>);
 
 impl RequestQueue for Queue {
     fn try_send(&self, request: NodeRequest) -> bool {

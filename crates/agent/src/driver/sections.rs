@@ -32,14 +32,15 @@ type Files = BTreeMap<u64, SecretFiles>;
 
 /// The items from this node's file.
 #[derive(Default)]
-pub(crate) struct LocalFile {
+pub struct LocalFile {
     file: Arc<LoadedFile>,
     resolved: Results,
     exec: bool,
 }
 
 impl LocalFile {
-    pub(crate) fn of(config: &Config) -> Self {
+    /// Takes the sections from `config`.
+    pub fn of(config: &Config) -> Self {
         let sinks = config.alerting.sinks.iter().cloned().map(Box::new);
         let windows = config.alerting.windows.iter().cloned().map(Box::new);
         let lists = config.discover.iter().flat_map(|lists| lists.iter());

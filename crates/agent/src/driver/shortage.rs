@@ -8,9 +8,11 @@ const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// The file descriptor limit and the number of concurrent checks that it allows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Capacity {
-    pub(crate) descriptors: usize,
-    pub(crate) in_flight: u32,
+pub struct Capacity {
+    /// The limit on open files.
+    pub descriptors: usize,
+    /// The most checks that may run at once.
+    pub in_flight: u32,
 }
 
 /// Detects checks that were skipped for lack of capacity.

@@ -18,8 +18,9 @@ const WAITING_MAX: usize = 1_024;
 /// The value of `busy_since` while the driver sleeps.
 const IDLE: u64 = u64::MAX;
 
+/// The queue of these packets.
 #[derive(Debug)]
-pub(crate) struct Urgent {
+pub struct Urgent {
     waiting: Mutex<VecDeque<Arrival>>,
     /// When the driver last looked for packets here.
     busy_since: AtomicU64,
@@ -39,7 +40,7 @@ impl Default for Urgent {
 
 impl Urgent {
     /// Queues a packet. The caller must then wake the driver.
-    pub(crate) fn push(&self, now: Time, arrival: Arrival) {
+    pub fn push(&self, now: Time, arrival: Arrival) {
         let busy_for = now.since(Time(self.busy_since.load(Relaxed)));
         if let Some((responder, sender)) = self.responder.load().as_deref()
             && let Some(response) = responder.respond(busy_for, &arrival.bytes)

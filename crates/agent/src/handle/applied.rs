@@ -18,24 +18,24 @@ type ItemKey = (Arc<str>, Arc<str>);
 
 /// The state that the driver shares with discovery and the API.
 #[derive(Debug, Default)]
-pub(crate) struct Applied {
-    pub(crate) items: ArcSwap<BTreeMap<ItemKey, Availability>>,
+pub struct Applied {
+    pub items: ArcSwap<BTreeMap<ItemKey, Availability>>,
     pub(crate) lists: ArcSwap<Lists>,
-    pub(crate) windows: ArcSwap<Vec<MaintenanceWindow>>,
-    pub(crate) running: ArcSwap<Running>,
+    pub windows: ArcSwap<Vec<MaintenanceWindow>>,
+    pub running: ArcSwap<Running>,
     /// The warnings about the config file that was loaded last.
-    pub(crate) config_warnings: ArcSwap<Vec<Private>>,
-    pub(crate) deliveries: Deliveries,
+    pub config_warnings: ArcSwap<Vec<Private>>,
+    pub deliveries: Deliveries,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
     list_errors: Mutex<BTreeMap<Arc<str>, Option<String>>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Availability {
+pub struct Availability {
     /// The live nodes that have not reported it as unusable.
-    pub(crate) nodes: Vec<Arc<str>>,
+    pub nodes: Vec<Arc<str>>,
     /// Why this node cannot use it.
-    pub(crate) error: Option<Private>,
+    pub error: Option<Private>,
     /// The item is meant for other zones, so the error is expected.
     pub(crate) is_for_other_zones: bool,
 }
@@ -49,13 +49,14 @@ pub(crate) struct Lists {
     pub(crate) all: Option<Vec<Arc<str>>>,
 }
 
-pub(crate) fn found_by(definition: &Definition) -> Option<&str> {
+/// The name of the list that discovered this target.
+pub fn found_by(definition: &Definition) -> Option<&str> {
     let mut labels = definition.labels.iter();
     labels.find_map(|(key, value)| (**key == *FOUND_BY).then_some(&**value))
 }
 
 impl Applied {
-    pub(crate) fn get(&self, section: &str, name: &str) -> Option<Availability> {
+    pub fn get(&self, section: &str, name: &str) -> Option<Availability> {
         self.items
             .load()
             .get(&(section.into(), name.into()))

@@ -16,7 +16,7 @@ use super::items::ApiItems;
 const SECTION: &str = "deleted_status_pages";
 
 /// Whether `notice` was posted on an earlier page with this name.
-pub(crate) fn is_withdrawn(items: &ApiItems, page: &str, notice: &Notice) -> bool {
+pub fn is_withdrawn(items: &ApiItems, page: &str, notice: &Notice) -> bool {
     let ids = items
         .get(SECTION, page)
         .and_then(|it| it.settings.as_array());

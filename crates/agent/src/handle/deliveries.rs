@@ -13,13 +13,13 @@ use super::NodeHandle;
 /// The attempts of this process, by sink. Unlike the journal, they include tests, warnings and the
 /// calls to dead man's switches.
 #[derive(Debug, Default)]
-pub(crate) struct Deliveries(Mutex<BTreeMap<Arc<str>, Attempts>>);
+pub struct Deliveries(Mutex<BTreeMap<Arc<str>, Attempts>>);
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Attempts {
-    pub(crate) delivered: Option<Wall>,
+pub struct Attempts {
+    pub delivered: Option<Wall>,
     /// The time of the first failure after that, and the latest error.
-    pub(crate) failure: Option<(Wall, Private)>,
+    pub failure: Option<(Wall, Private)>,
 }
 
 impl Deliveries {
@@ -33,7 +33,7 @@ impl Deliveries {
         }
     }
 
-    pub(crate) fn of(&self, sink: &str) -> Attempts {
+    pub fn of(&self, sink: &str) -> Attempts {
         lock(&self.0).get(sink).cloned().unwrap_or_default()
     }
 
@@ -44,7 +44,7 @@ impl Deliveries {
 
 impl NodeHandle {
     /// The sender of a notification that is sent now.
-    pub(crate) fn origin(&self) -> Origin {
+    pub fn origin(&self) -> Origin {
         Origin {
             node: Arc::clone(&self.identity.name),
             page: self.page(),
@@ -53,7 +53,7 @@ impl NodeHandle {
     }
 
     /// The address rules for sinks from the API.
-    pub(crate) fn sink_guard(&self) -> Guard {
+    pub fn sink_guard(&self) -> Guard {
         Guard::opening(self.settings.load().allow_targets.clone())
     }
 }

@@ -7,25 +7,27 @@ use transport::{Address, JoinCause};
 
 /// The result of joining, for the API, the UI and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Joining {
+pub struct Joining {
     /// The join list names other nodes, but this node has no live peer.
-    pub(crate) is_alone: bool,
-    pub(crate) failures: Vec<JoinFailure>,
+    pub is_alone: bool,
+    /// The join addresses that lead to no member.
+    pub failures: Vec<JoinFailure>,
 }
 
 /// A join address that does not lead to a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JoinFailure {
+pub struct JoinFailure {
     /// The entry of `cluster.join`.
-    pub(crate) entry: Address,
+    pub entry: Address,
     /// `None` if the entry does not resolve.
-    pub(crate) resolved: Option<SocketAddr>,
-    pub(crate) cause: JoinCause,
+    pub resolved: Option<SocketAddr>,
+    /// Why joining fails.
+    pub cause: JoinCause,
 }
 
 impl JoinFailure {
     /// The resolved address, or else the entry. Unique among the failures.
-    pub(crate) fn address(&self) -> String {
+    pub fn address(&self) -> String {
         let resolved = self.resolved.map(|address| address.to_string());
         resolved.unwrap_or_else(|| self.entry.to_string())
     }

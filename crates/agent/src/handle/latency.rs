@@ -35,7 +35,7 @@ const ENTRY_BYTES: usize = 22;
 const ZONE_ENTRY_BYTES: usize = 42;
 
 /// The longest time that a reader waits for other nodes.
-pub(crate) const TIMEOUT: Duration = Duration::from_millis(400);
+pub const TIMEOUT: Duration = Duration::from_millis(400);
 const RETRY: Duration = Duration::from_millis(150);
 /// How long a response is used without a new request.
 const MAX_AGE: Duration = Duration::from_secs(1);
@@ -79,7 +79,7 @@ fn measured_here(handle: &NodeHandle, row: &Row) -> Option<Duration> {
 }
 
 /// The last latency of `row` that this node knows. With `each`, that of the slowest fresh zone.
-pub(crate) fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
+pub fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
     if row.is_overall() {
         let (view, now) = (handle.view.load(), handle.clock.now());
         let zones = view.zone_rows(row).map(|(_, row)| row);
@@ -101,7 +101,7 @@ pub(crate) fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
 }
 
 /// The last results of `row` that this node knows. With `each`, those of its fresh zones combined.
-pub(crate) fn recent(handle: &NodeHandle, row: &Row) -> Recent {
+pub fn recent(handle: &NodeHandle, row: &Row) -> Recent {
     if row.is_overall() {
         let (view, now) = (handle.view.load(), handle.clock.now());
         let zones = view.zone_rows(row).map(|(_, row)| row);
@@ -119,7 +119,7 @@ pub(crate) fn recent(handle: &NodeHandle, row: &Row) -> Recent {
 }
 
 /// The last expiry that this node knows for a per-zone check.
-pub(crate) fn expiry(handle: &NodeHandle, row: &Row) -> Option<Expiry> {
+pub fn expiry(handle: &NodeHandle, row: &Row) -> Option<Expiry> {
     // A zone that cannot see a renewal must not keep an alert firing.
     if row.has_no_live_node() {
         return None;
@@ -135,7 +135,7 @@ pub(crate) fn expiry(handle: &NodeHandle, row: &Row) -> Option<Expiry> {
 }
 
 /// Updates the latencies of `rows` from their owners, waiting for at most `timeout`.
-pub(crate) async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: Duration) {
+pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: Duration) {
     if view.cluster_view().is_none() {
         return;
     }

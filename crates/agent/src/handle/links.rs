@@ -27,17 +27,20 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// How long a peer's report is shown. This outlasts one lost response to an open page.
 const MAX_AGE: Duration = Duration::from_secs(12);
 
+/// How one member reaches another.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberLink {
-    pub(crate) transport: &'static str,
+pub struct MemberLink {
+    /// The kind of link.
+    pub transport: &'static str,
     /// The name of the relay, or its address if no live member has that address.
-    pub(crate) via: Option<String>,
-    pub(crate) rtt: Option<Duration>,
+    pub via: Option<String>,
+    /// The round-trip time, if it has been measured.
+    pub rtt: Option<Duration>,
 }
 
 impl MemberLink {
     /// This node's link. `None` for itself, for a member that is not live, and while no route is known.
-    pub(crate) fn of(
+    pub fn of(
         handle: &NodeHandle,
         cluster_view: &ClusterView,
         member_view: &MemberView,
@@ -72,14 +75,15 @@ fn is_live(member_view: &MemberView) -> bool {
 
 /// What one node reports about another.
 #[derive(Clone, Debug)]
-pub(crate) enum Reach {
+pub enum Reach {
+    /// Over this link.
     Link(MemberLink),
     /// The node considers the other one dead.
     Unreachable,
 }
 
 /// The names of the reporting node and of the node that it reports on.
-pub(crate) type Pair = (Arc<str>, Arc<str>);
+pub type Pair = (Arc<str>, Arc<str>);
 
 #[derive(Debug, Default)]
 pub(crate) struct PeerLinks {
@@ -115,7 +119,7 @@ fn own<'a>(
 }
 
 /// The reports of all nodes. A pair is missing if its link is unknown.
-pub(crate) async fn all(handle: &NodeHandle, cluster: &ClusterView) -> HashMap<Pair, Reach> {
+pub async fn all(handle: &NodeHandle, cluster: &ClusterView) -> HashMap<Pair, Reach> {
     let links = &handle.peer_links;
     if request(handle, cluster) {
         let responses = async {

@@ -6,10 +6,12 @@ use crate::telemetry::statistics::RECENT;
 
 /// One result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mark {
+pub enum Mark {
     /// There was no check, or its result is unknown here.
     Missing,
+    /// The check passed.
     Passed,
+    /// The check failed.
     Failed,
     /// The check was inconclusive, or the zones disagree.
     Doubtful,
@@ -17,7 +19,7 @@ pub(crate) enum Mark {
 
 /// Two bits for each [`Mark`], with the newest in the lowest bits. Nodes exchange this number.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Recent(pub(super) u64);
+pub struct Recent(pub(super) u64);
 
 impl Recent {
     /// `records` begin with the oldest.
@@ -34,7 +36,7 @@ impl Recent {
     }
 
     /// Oldest first.
-    pub(crate) fn marks(self) -> [Mark; RECENT] {
+    pub fn marks(self) -> [Mark; RECENT] {
         const ALL: [Mark; 4] = [Mark::Missing, Mark::Passed, Mark::Failed, Mark::Doubtful];
         std::array::from_fn(|at| ALL[(self.0 >> (2 * (RECENT - 1 - at))) as usize % ALL.len()])
     }

@@ -18,40 +18,54 @@ pub(crate) const COMPATIBLE: u8 = 3;
 
 /// This node's config file as it was last loaded, and the cluster's sections.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Running {
-    pub(crate) file: Arc<LoadedFile>,
-    pub(crate) has_file: bool,
-    pub(crate) fixed: RestartSettings,
-    pub(crate) sections: BTreeMap<Arc<str>, Arc<Section>>,
+pub struct Running {
+    /// The file's contents.
+    pub file: Arc<LoadedFile>,
+    /// Whether the node was started with a file.
+    pub has_file: bool,
+    /// The settings that the node started with.
+    pub fixed: RestartSettings,
+    /// The sections in effect, by name.
+    pub sections: BTreeMap<Arc<str>, Arc<Section>>,
     /// The hash of the text of the cluster's targets. A standalone node has none.
-    pub(crate) targets_written: Option<u64>,
+    pub targets_written: Option<u64>,
 }
 
 /// The parts of a [`Config`] that are kept for comparison.
 #[derive(Debug, Default)]
-pub(crate) struct LoadedFile {
-    pub(crate) outline: Outline,
-    pub(crate) shared: SharedSections,
-    pub(crate) targets_written: Option<u64>,
+pub struct LoadedFile {
+    /// The outline of the file.
+    pub outline: Outline,
+    /// The sections that a cluster shares.
+    pub shared: SharedSections,
+    /// The hash of the text of the file's targets.
+    pub targets_written: Option<u64>,
 }
 
 /// Settings that change only with a restart. `None` means that a flag overrides the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RestartSettings {
-    pub(crate) listen: Option<Option<Address>>,
-    pub(crate) advertise: Option<Option<Address>>,
-    pub(crate) join: Option<Vec<Address>>,
-    pub(crate) forget_unlisted_after: Option<base::Duration>,
-    pub(crate) label: Box<str>,
-    pub(crate) name: Option<Arc<str>>,
-    pub(crate) api: Option<SocketAddr>,
+pub struct RestartSettings {
+    /// `cluster.listen`.
+    pub listen: Option<Option<Address>>,
+    /// `cluster.advertise`.
+    pub advertise: Option<Option<Address>>,
+    /// `cluster.join`.
+    pub join: Option<Vec<Address>>,
+    /// `cluster.forget_unlisted_after`.
+    pub forget_unlisted_after: Option<base::Duration>,
+    /// `cluster.label`.
+    pub label: Box<str>,
+    /// `node.name`.
+    pub name: Option<Arc<str>>,
+    /// `api.listen`.
+    pub api: Option<SocketAddr>,
     /// `api.public_listen`, which has no flag.
-    pub(crate) public: Option<SocketAddr>,
+    pub public: Option<SocketAddr>,
 }
 
 impl RestartSettings {
     /// The keys of `config` that take effect only after a restart.
-    pub(crate) fn pending(&self, identity: &Identity, config: &Config) -> Vec<&'static str> {
+    pub fn pending(&self, identity: &Identity, config: &Config) -> Vec<&'static str> {
         let node = &config.node;
         let is_renamed = self.name.as_ref().is_some_and(|name| *name != node.name);
         let is_moved = self.api.is_some_and(|api| api != config.api.listen);
@@ -88,7 +102,7 @@ impl RestartSettings {
 }
 
 /// The first of `definitions` that a member cannot decode, as an error message.
-pub(crate) fn too_new<'d>(
+pub fn too_new<'d>(
     view: &View,
     definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
 ) -> Option<String> {

@@ -57,13 +57,14 @@ pub struct Settings {
 
 impl Settings {
     /// Whether the config has any way to authenticate. `api.read: tokens` alone is none.
-    pub(crate) fn has_credentials(&self) -> bool {
+    pub fn has_credentials(&self) -> bool {
         let has_reader =
             (self.readers.as_ref()).is_some_and(|it| it.token.is_some() || it.basic.is_some());
         self.token.is_some() || !self.tokens.is_empty() || self.oidc.is_some() || has_reader
     }
 
-    pub(crate) fn of(config: &Config) -> Self {
+    /// Takes the settings from `config`.
+    pub fn of(config: &Config) -> Self {
         let api = &config.api;
         Self {
             token: api.token.clone(),

@@ -30,7 +30,7 @@ use tokio::sync::oneshot;
 use file::RECORDS;
 use pacer::Pacer;
 
-pub(crate) use file::path_in;
+pub use file::path_in;
 pub use file::{OpenError, Store, open};
 pub use restore::{RestoreError, Restored, restore};
 pub use snapshot::{Snapshot, at_rest};

@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-pub(crate) use health::history::name_of;
+pub use health::history::name_of;
 use health::history::{
     HistoryTotals, Note, Question, Replicas, Ring, STALLED, Slice, TargetHistory,
 };
@@ -29,7 +29,7 @@ use worker::Worker;
 pub use file::at_rest;
 pub(crate) use file::{FILE, MIGRATING};
 pub use uptime::format_percent;
-pub(crate) use uptime::{Uptime, cell_percent};
+pub use uptime::{Uptime, cell_percent};
 
 /// How long a reader waits for one batch of targets; peers have 400 ms of that.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -114,12 +114,13 @@ impl HistoryHandle {
         }
     }
 
-    pub(crate) fn totals(&self) -> HistoryTotals {
+    /// The figures for `/metrics`.
+    pub fn totals(&self) -> HistoryTotals {
         self.progress.load().totals
     }
 
     /// Whether the history has arrived from peers, or waiting for it has timed out.
-    pub(crate) fn is_ready(&self) -> bool {
+    pub fn is_ready(&self) -> bool {
         let progress = self.progress.load();
         let is_stalled = |inbox: &Arc<Inbox>| inbox.clock.now().since(progress.at) > 3 * STALLED;
         progress.totals.is_ready || self.inbox.get().is_none_or(is_stalled)
@@ -151,7 +152,7 @@ impl HistoryHandle {
 
     /// The history of these targets from this node (`me`) and their replicas, checked against the
     /// outages in their statuses. Missing data is marked in the cells.
-    pub(crate) async fn recall(
+    pub async fn recall(
         &self,
         me: &Arc<str>,
         (view, rows): (&View, &[&Row]),
@@ -205,7 +206,7 @@ impl HistoryHandle {
 }
 
 /// The periods that cover the last `over`.
-pub(crate) fn slice(over: Duration, now: Wall) -> Slice {
+pub fn slice(over: Duration, now: Wall) -> Slice {
     let (ring, from) = Ring::for_the_last(over, now);
     (ring, from, ring.period_at(now))
 }

@@ -36,12 +36,13 @@ pub enum Liveness {
 }
 
 impl LivenessMonitor {
-    pub(crate) fn expect(&self, targets: usize) {
+    /// Sets the number of targets to be loaded.
+    pub fn expect(&self, targets: usize) {
         self.expected.set(targets as u64);
     }
 
     /// Counts a target that was parsed or loaded.
-    pub(crate) fn count(&self) {
+    pub fn count(&self) {
         if !self.is_running.load(Relaxed) {
             self.done.add(1);
         }

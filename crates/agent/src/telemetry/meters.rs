@@ -126,7 +126,7 @@ impl Meters {
     }
 
     /// Alerts by sink, each with its counts in the order of [`ALERTED`].
-    pub(crate) fn alerts(&self) -> MutexGuard<'_, BTreeMap<Box<str>, [u64; ALERTED.len()]>> {
+    pub fn alerts(&self) -> MutexGuard<'_, BTreeMap<Box<str>, [u64; ALERTED.len()]>> {
         self.alerts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

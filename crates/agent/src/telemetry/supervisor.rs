@@ -71,22 +71,24 @@ impl Supervisor {
         }
     }
 
-    pub(crate) fn stops(&self) {
+    /// Reports that the shutdown has begun.
+    pub fn stops(&self) {
         self.is_stopping.store(true, Relaxed);
         self.send(&format!("STOPPING=1\nSTATUS={STOPPING}"));
     }
 
-    pub(crate) const fn is_connected(&self) -> bool {
+    /// Whether a supervisor listens.
+    pub const fn is_connected(&self) -> bool {
         self.socket.is_some()
     }
 
     /// The status to report, if the node is stopping.
-    pub(crate) fn stopping_status(&self) -> Option<&'static str> {
+    pub fn stopping_status(&self) -> Option<&'static str> {
         self.is_stopping.load(Relaxed).then_some(STOPPING)
     }
 
     /// Sends a message. Returns `false` if that failed.
-    pub(crate) fn send(&self, message: &str) -> bool {
+    pub fn send(&self, message: &str) -> bool {
         let Some((socket, address)) = &self.socket else {
             return true;
         };
@@ -98,7 +100,7 @@ impl Supervisor {
     }
 
     /// The interval between reports: at most a third of the watchdog timeout.
-    pub(crate) fn pause(&self) -> Duration {
+    pub fn pause(&self) -> Duration {
         self.watchdog
             .map_or(REPORT_INTERVAL, |span| REPORT_INTERVAL.min(span / 3))
     }

@@ -62,7 +62,7 @@ targets:
 fn paths() -> BTreeSet<String> {
     let today = &config_reader::text::rfc3339(net::clock::Clock::start().wall())[..10];
     let mut all = BTreeSet::new();
-    for path in agent::web::paths() {
+    for path in web::paths() {
         if !path.starts_with("/v1/push/") && !["/v1/events", "/v1/backup"].contains(&path) {
             all.extend(NAMES.map(|name| path.replace("{name}", name).replace("{file}", name)));
         }

@@ -149,7 +149,7 @@ fn the_public_listener_serves_only_the_public_page() {
         assert!(!refusal.contains("<html"), "the web UI responds");
 
         let is_public = |path: &&str| path.starts_with("/status") || *path == "/";
-        for path in agent::web::paths().into_iter().filter(|it| !is_public(it)) {
+        for path in web::paths().into_iter().filter(|it| !is_public(it)) {
             let path = path.replace("{name}", "secret").replace("{file}", "secret");
             for prefix in ["", "/acme", "/status", "/status/..", url] {
                 for method in ["GET", "POST"] {

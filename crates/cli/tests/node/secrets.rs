@@ -362,7 +362,7 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
     let list: serde_json::Value =
         serde_json::from_str(list.split_once("\r\n\r\n").unwrap().1).unwrap();
     // A backup holds the definitions by design and needs the write token.
-    let routes = agent::web::api::paths()
+    let routes = web::api::paths()
         .into_iter()
         .filter(|route| !matches!(*route, "/v1/backup" | "/v1/events"));
     for route in routes.chain(["/", "/status", "/targets/{name}"]) {

@@ -183,7 +183,7 @@ fn no_file_of_a_page_reveals_anything_of_another() {
             "/for/b/feed.atom",
             "/status/services/cedar%2Fservice/badge.svg",
         ];
-        for path in agent::web::paths()
+        for path in web::paths()
             .into_iter()
             .chain(others)
             .filter(|it| *it != "/")

@@ -110,7 +110,8 @@ pub fn open(directory: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     opened.unwrap_or_else(|_| Err(corrupt("inconsistent internal structure")))
 }
 
-pub(crate) fn path_in(directory: &Path) -> PathBuf {
+/// The path of the store's file in a data directory.
+pub fn path_in(directory: &Path) -> PathBuf {
     directory.join("store.redb")
 }
 

@@ -18,11 +18,7 @@ const ATTEMPTS: usize = 3;
 
 impl HistoryHandle {
     /// A history file with all targets of the view. Call it on one of Tokio's blocking threads.
-    pub(crate) fn export(
-        &self,
-        me: &Arc<str>,
-        view: &View,
-    ) -> impl Iterator<Item = io::Result<Piece>> {
+    pub fn export(&self, me: &Arc<str>, view: &View) -> impl Iterator<Item = io::Result<Piece>> {
         self.command(Command::Checkpoint);
         let replicas = Replicas::new(view);
         let mut remote = view.all_rows().filter(move |row| {

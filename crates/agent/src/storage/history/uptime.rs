@@ -7,21 +7,21 @@ use super::slice;
 
 /// A target's uptime over a window that ends now.
 #[derive(Clone, Debug)]
-pub(crate) struct Uptime {
+pub struct Uptime {
     /// When the first period of the window begins.
-    pub(crate) from: Wall,
+    pub from: Wall,
     /// Now.
-    pub(crate) until: Wall,
+    pub until: Wall,
     /// The kind of its periods.
-    pub(crate) ring: Ring,
+    pub ring: Ring,
     /// The first and the last of them.
-    pub(crate) periods: (u32, u32),
+    pub periods: (u32, u32),
     sum: Sum,
 }
 
 impl Uptime {
     /// The windows that the UI and the CLI show.
-    pub(crate) const WINDOWS: [(&'static str, Duration); 6] = [
+    pub const WINDOWS: [(&'static str, Duration); 6] = [
         ("1h", Duration::from_hours(1)),
         ("24h", Duration::from_hours(24)),
         ("7d", Duration::from_hours(7 * 24)),
@@ -31,7 +31,7 @@ impl Uptime {
     ];
 
     /// Summarizes the last `over` of `past`.
-    pub(crate) fn of(periods: &TargetHistory, over: Duration, now: Wall) -> Self {
+    pub fn of(periods: &TargetHistory, over: Duration, now: Wall) -> Self {
         let (ring, first, last) = slice(over, now);
         let cells = periods.range((ring, first)..=(ring, last));
         Self {
@@ -43,16 +43,18 @@ impl Uptime {
         }
     }
 
-    pub(crate) const fn up(&self) -> Duration {
+    /// The time that the target was up.
+    pub const fn up(&self) -> Duration {
         Duration::from_millis(self.sum.up_ms)
     }
 
-    pub(crate) const fn down(&self) -> Duration {
+    /// The time that the target was down.
+    pub const fn down(&self) -> Duration {
         Duration::from_millis(self.sum.down_ms)
     }
 
     /// The part of the window that was not observed or is excluded.
-    pub(crate) fn unseen(&self) -> Duration {
+    pub fn unseen(&self) -> Duration {
         let window = self.until.0.saturating_sub(self.from.0);
         let window = Duration::from_millis(u64::try_from(window).unwrap_or(0));
         window.saturating_sub(self.up() + self.down())
@@ -61,17 +63,17 @@ impl Uptime {
     /// The uptime as a percentage of the observed time; `None` if nothing was observed.
     ///
     /// The value is truncated, so that it is 100 only if there was no downtime.
-    pub(crate) fn percent(&self) -> Option<f64> {
+    pub fn percent(&self) -> Option<f64> {
         percent(self.sum.up_ms, self.sum.down_ms)
     }
 
     /// Whether data of this window is known to be missing.
-    pub(crate) const fn is_partial(&self) -> bool {
+    pub const fn is_partial(&self) -> bool {
         self.sum.is_partial
     }
 
     /// The percentage as pages and badges show it: "99.95 %", "99.95 % (partial)" or "–".
-    pub(crate) fn label(&self) -> String {
+    pub fn label(&self) -> String {
         self.marked(
             self.percent()
                 .map_or_else(|| "–".to_owned(), format_percent),
@@ -79,7 +81,7 @@ impl Uptime {
     }
 
     /// Appends "(partial)" to a figure of this window if data is missing.
-    pub(crate) fn marked(&self, text: String) -> String {
+    pub fn marked(&self, text: String) -> String {
         match self.is_partial() {
             true => text + " (partial)",
             false => text,
@@ -87,11 +89,12 @@ impl Uptime {
     }
 
     /// The slowest response time of the fastest `rank` percent.
-    pub(crate) fn latency(&self, rank: u64) -> Option<Duration> {
+    pub fn latency(&self, rank: u64) -> Option<Duration> {
         self.sum.latency(rank).map(Duration::from_micros)
     }
 
-    pub(crate) fn apdex(&self) -> Option<f64> {
+    /// The Apdex score of the checks.
+    pub fn apdex(&self) -> Option<f64> {
         let apdex = self.sum.apdex()?;
         Some((apdex * 100.0).floor() / 100.0)
     }
@@ -121,7 +124,8 @@ pub fn format_percent(percent: f64) -> String {
     format!("{cut:.*} %", digits as usize)
 }
 
-pub(crate) fn cell_percent(cell: &Cell) -> Option<f64> {
+/// The uptime of one cell, in percent.
+pub fn cell_percent(cell: &Cell) -> Option<f64> {
     percent(cell.up_ms.into(), cell.down_ms.into())
 }
 

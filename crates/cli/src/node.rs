@@ -1,0 +1,413 @@
+//! Runs a node in the foreground: startup, signal handling and shutdown.
+//!
+//! The main thread handles signals and serves the API from the start. Anything that may be slow
+//! during startup (a large config, the disk, DNS) runs on other threads: see `node/boot.rs` and
+//! `node/join.rs`.
+
+mod address;
+mod boot;
+mod join;
+mod join_failures;
+mod limits;
+mod report;
+mod signals;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+
+use agent::driver::{Loader, Message, Queue};
+use agent::handle::joining::Joining;
+use agent::handle::{Identity, NodeHandle, QUEUE_CAPACITY, Settings};
+use agent::storage::disk::OpenError;
+use agent::telemetry::liveness::Liveness;
+use agent::telemetry::log::Log;
+use agent::telemetry::supervisor::Supervisor;
+use base::Duration;
+use config::Config;
+use config::status_page::StatusPage;
+use config_reader::error::{ConfigError, Position};
+use config_reader::secret::SecretFiles;
+use config_reader::watch::Inputs;
+use net::clock::Clock;
+use thiserror::Error;
+use tokio::net::TcpListener;
+use tokio::sync::oneshot;
+use transport::Address;
+
+use boot::Boot;
+use limits::Limits;
+use signals::Signals;
+
+pub(crate) use signals::EarlySignals;
+
+/// How long shutdown waits for the handover.
+const LEAVE_WITHIN: Duration = Duration::from_secs(7);
+
+/// The default data directory, relative to the working directory.
+pub(crate) const DATA_DIR: &str = "roundsman-data";
+
+/// Command-line options. Each overrides the config file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RunOptions {
+    /// The config file; without one the node checks itself.
+    pub(crate) config: Option<PathBuf>,
+    /// Whether to reload the config when one of its files changes.
+    pub(crate) auto_reload: bool,
+    /// The data directory. Defaults to [`DATA_DIR`].
+    pub(crate) data_dir: Option<PathBuf>,
+    /// The API's listen address.
+    pub(crate) listen: Option<SocketAddr>,
+    /// The cluster port's listen address.
+    pub(crate) cluster_listen: Option<Address>,
+    /// The address at which other nodes reach this node.
+    pub(crate) cluster_advertise: Option<Address>,
+    /// Addresses of other nodes.
+    pub(crate) join: Vec<Address>,
+    /// The node's name.
+    pub(crate) node: Option<String>,
+    /// The highest wire version to use. Defaults to the highest that this build supports.
+    pub(crate) wire: Option<u8>,
+    /// Signals received before the node started.
+    pub(crate) signals: EarlySignals,
+    /// The log queue, whose dropped lines are counted in `/metrics`.
+    pub(crate) log: Option<Log>,
+}
+
+impl RunOptions {
+    fn data_dir(&self) -> PathBuf {
+        self.data_dir.clone().unwrap_or_else(|| DATA_DIR.into())
+    }
+}
+
+/// Why a node failed to start or exited unexpectedly.
+#[derive(Debug, Error)]
+pub(crate) enum RunError {
+    /// The config is invalid (exit status 2).
+    #[error("the config has {} errors", .0.len())]
+    Config(Vec<ConfigError>),
+    /// The node's name or zone is invalid (exit status 2).
+    #[error("{0}; set another name with --node")]
+    Name(String),
+    /// The cluster port would be reachable without authentication (exit status 2).
+    #[error("{0}")]
+    Open(String),
+    /// Cluster settings are given without a cluster address (exit status 2).
+    #[error(
+        "joining a cluster requires cluster.listen (or --cluster-listen): set it to this \
+             node's cluster address, such as 0.0.0.0:7718"
+    )]
+    MissingListen,
+    /// `cluster.forget_unlisted_after` is set without a name to resolve (exit status 2).
+    #[error(
+        "cluster.forget_unlisted_after requires a host name in cluster.join that resolves to \
+             all nodes, such as a headless service"
+    )]
+    MissingJoinName,
+    /// No address to advertise was found for a wildcard address.
+    #[error(
+        "cluster.listen is {0}, and this machine has no route from which to choose an address \
+             for other nodes: set cluster.advertise to the address at which they reach this node"
+    )]
+    NoAddress(SocketAddr),
+    /// This node's own host name has no usable address.
+    #[error("cannot resolve {key} '{name}': {error}")]
+    Unresolved {
+        /// The config key.
+        key: &'static str,
+        /// Its value.
+        name: Address,
+        /// The result of the last lookup.
+        error: String,
+    },
+    /// The cluster port cannot be opened.
+    #[error(transparent)]
+    Cluster(#[from] transport::OpenError),
+    /// Another live node has this node's name.
+    #[error(
+        "the name '{name}' is taken by a live node at {at} (this node is at {mine}); \
+             rename one of them with --node"
+    )]
+    NameTaken {
+        /// The name.
+        name: Arc<str>,
+        /// This node's address.
+        mine: SocketAddr,
+        /// The other node's address.
+        at: SocketAddr,
+    },
+    /// Another running node has this node's cluster address.
+    #[error(
+        "another running node has the cluster address {mine}, according to the node at {by}; \
+             set cluster.advertise to an address that no other node uses (behind NAT, it does not \
+             have to be reachable)"
+    )]
+    AddressTaken {
+        /// This node's address.
+        mine: SocketAddr,
+        /// The node that has connections from both.
+        by: SocketAddr,
+    },
+    /// The store file cannot be used.
+    #[error(transparent)]
+    Disk(#[from] OpenError),
+    /// The API port cannot be bound.
+    #[error("cannot listen on {0} for the API: {1}; choose another address with --listen")]
+    Listen(SocketAddr, #[source] std::io::Error),
+    /// An operating system failure or an internal error.
+    #[error("{0}")]
+    Machine(String),
+}
+
+/// Runs a node until SIGTERM or SIGINT.
+///
+/// # Errors
+/// If the node cannot start or exits unexpectedly.
+pub(crate) fn run(options: RunOptions) -> Result<(), RunError> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(cannot_start("the runtime"))?;
+    let end = runtime.block_on(serve(options));
+    // Open event streams, slow clients and DNS lookups must not delay the exit.
+    runtime.shutdown_timeout(Duration::from_millis(100));
+    end
+}
+
+async fn serve(options: RunOptions) -> Result<(), RunError> {
+    // This comes first, so that a signal during the config read is neither fatal nor delayed.
+    let mut signals = Signals::listen(&options.signals)?;
+    let (queue, messages) = sync_channel(QUEUE_CAPACITY);
+    let path = options.config.clone();
+    let mut inputs = ConfigFiles {
+        watched: options.auto_reload.then(Inputs::default),
+        secrets: SecretFiles::default(),
+    };
+    let reading = tokio::task::spawn_blocking(move || {
+        let loaded = inputs.record(|| config::load_at_startup(path.as_deref()));
+        loaded.map(|(config, rest)| (config, rest, inputs))
+    });
+    let (config, rest, inputs) = tokio::select! {
+        read = reading => read
+            .map_err(|_| RunError::Machine("internal error while reading the config; please report this".into()))?
+            .map_err(RunError::Config)?,
+        () = signals.wait_for_end(&queue) => return Ok(()),
+    };
+    let config = with_options(config, &options)?;
+    let limits = Limits::take(config.cluster.listen.is_some());
+    let listener = TcpListener::bind(config.api.listen).await;
+    let listener = listener.map_err(|source| RunError::Listen(config.api.listen, source))?;
+    let address = listener
+        .local_addr()
+        .map_err(|error| RunError::Machine(error.to_string()))?;
+    let handle = Arc::new(handle(&config, address, &queue, options.log.clone()));
+    let is_clustered = config.cluster.listen.is_some();
+    // Visitors have their own share of the connections, so that they cannot lock operators out.
+    let mut connections = limits.connections;
+    if let Some(address) = config.api.public_listen {
+        let public = TcpListener::bind(address).await.map_err(|error| {
+            RunError::Machine(format!(
+                "cannot listen on {address} (api.public_listen): {error}"
+            ))
+        })?;
+        connections = connections.div_ceil(2);
+        tokio::spawn(web::serve_public(public, Arc::clone(&handle), connections));
+    }
+    let server = web::serve(listener, Arc::clone(&handle), connections);
+    let server = tokio::spawn(server);
+    tokio::spawn(report::watch(Arc::clone(&handle)));
+
+    let boot = Boot {
+        config,
+        rest,
+        inputs,
+        options,
+        limits,
+        handle: Arc::clone(&handle),
+        queue: queue.clone(),
+        runtime: tokio::runtime::Handle::current(),
+    };
+    let driver = start(boot, messages)?;
+    let mut driver = std::pin::pin!(driver);
+    let mut ended = tokio::select! {
+        () = signals.wait_for_end(&queue) => None,
+        ended = &mut driver => Some(ended),
+    };
+    handle.supervisor.stops();
+    if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
+        // Nothing has been checked yet, and the store file is crash-safe.
+        tracing::info!(target: "roundsman_node::run", event = "node_stopped", "stopped while loading");
+        return Ok(());
+    }
+    if ended.is_none() && is_clustered {
+        tracing::info!(
+            target: "roundsman_node::run", event = "node_leaving",
+            "handing over targets to other nodes; send a second signal to exit immediately"
+        );
+        let handover = async {
+            send(&queue, || Message::Leave).await;
+            std::future::pending::<()>().await;
+        };
+        ended = tokio::select! {
+            () = signals.wait_for_end(&queue) => None,
+            _ = tokio::time::timeout(LEAVE_WITHIN, handover) => None,
+            ended = &mut driver => Some(ended),
+        };
+    }
+    handle.stopping.send_replace(true);
+    if ended.is_none() {
+        let stopping = async {
+            send(&queue, || Message::Stop).await;
+            driver.await
+        };
+        let stopped = tokio::time::timeout(Duration::from_millis(1_500), stopping).await;
+        ended = stopped.ok();
+    }
+    // Give responses in progress a moment to complete.
+    let _ = tokio::time::timeout(Duration::from_millis(300), server).await;
+    tracing::info!(target: "roundsman_node::run", event = "node_stopped", "stopped");
+    ended.unwrap_or(Ok(()))
+}
+
+/// The files that the config was read from.
+struct ConfigFiles {
+    /// All of them, if they are to be watched.
+    watched: Option<Inputs>,
+    secrets: SecretFiles,
+}
+
+impl ConfigFiles {
+    /// Calls `read`, and adds the files that it opens.
+    fn record<T>(&mut self, read: impl FnOnce() -> T) -> T {
+        self.secrets.record(|| match &mut self.watched {
+            Some(inputs) => inputs.record(read),
+            None => read(),
+        })
+    }
+}
+
+fn cannot_start(what: &str) -> impl Fn(std::io::Error) -> RunError {
+    move |error| RunError::Machine(format!("cannot start {what}: {error}"))
+}
+
+/// Starts the driver thread and returns a future for its result.
+fn start(
+    boot: Boot,
+    messages: Receiver<Message>,
+) -> Result<impl Future<Output = Result<(), RunError>>, RunError> {
+    let (running, ended) = oneshot::channel::<()>();
+    let thread = std::thread::Builder::new().name("driver".into());
+    let thread = thread
+        .spawn(move || {
+            // Dropped when the thread ends, even by a panic.
+            let _lives = running;
+            boot.run(&messages)
+        })
+        .map_err(cannot_start("the driver thread"))?;
+    Ok(async move {
+        let _ = ended.await;
+        let panicked = |_| {
+            let why = "internal error: the driver thread panicked; please report this";
+            Err(RunError::Machine(why.into()))
+        };
+        thread.join().unwrap_or_else(panicked)
+    })
+}
+
+/// Queues a message for the driver, retrying while the queue is full.
+async fn send(queue: &SyncSender<Message>, message: fn() -> Message) {
+    while let Err(TrySendError::Full(_)) = queue.try_send(message()) {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Applies the command-line options to the config and validates the result.
+fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunError> {
+    if let Some(listen) = options.listen {
+        config.api.listen = listen;
+    }
+    config.cluster.listen = options.cluster_listen.clone().or(config.cluster.listen);
+    config.cluster.advertise = options
+        .cluster_advertise
+        .clone()
+        .or(config.cluster.advertise);
+    if !options.join.is_empty() {
+        config.cluster.join.clone_from(&options.join);
+    }
+    if let Some(name) = &options.node {
+        config::check_node_name(name).map_err(RunError::Name)?;
+        config.node.name = name.as_str().into();
+    }
+    check(&config)?;
+    check_complete(&config)?;
+    Ok(config)
+}
+
+/// Loads the config for a reload, by the same rules as at startup.
+fn loader(options: RunOptions) -> Loader {
+    Arc::new(move |path| {
+        with_options(config::load(path)?, &options).map_err(|error| {
+            let file = path.display().to_string();
+            vec![ConfigError::new(file, Position::START, error.to_string())]
+        })
+    })
+}
+
+/// Checks for missing cluster settings, which command-line options may supply.
+///
+/// # Errors
+/// If `run` would reject the config without further options.
+pub(crate) fn check_complete(config: &Config) -> Result<(), RunError> {
+    let cluster = &config.cluster;
+    if cluster.listen.is_none() && (!cluster.join.is_empty() || cluster.advertise.is_some()) {
+        return Err(RunError::MissingListen);
+    }
+    let has_name = cluster.join.iter().any(|entry| entry.literal().is_none());
+    if cluster.forget_unlisted_after.is_some() && !has_name {
+        return Err(RunError::MissingJoinName);
+    }
+    Ok(())
+}
+
+/// Validates the cluster settings that do not depend on command-line options.
+///
+/// # Errors
+/// If `run` would reject them.
+pub(crate) fn check(config: &Config) -> Result<(), RunError> {
+    config.cluster.check_key().map_err(RunError::Open)?;
+    match config.cluster.listen {
+        Some(_) => config::check_cluster_node(&config.node).map_err(RunError::Name),
+        None => Ok(()),
+    }
+}
+
+fn handle(
+    config: &Config,
+    address: SocketAddr,
+    queue: &SyncSender<Message>,
+    log: Option<Log>,
+) -> NodeHandle {
+    let clock = Clock::start();
+    let identity = Identity {
+        name: Arc::clone(&config.node.name),
+        label: config.cluster.label.clone(),
+        zone: Arc::clone(&config.node.zone),
+        weight: config.node.weight,
+        address,
+        incarnation: clock.wall().0,
+    };
+    let settings = Settings::of(config);
+    let mut handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())));
+    handle.log = log;
+    // While the node loads, the host of a page must not lead to the web UI.
+    let pages = config.status_pages.iter();
+    let pages = pages.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
+    handle.named_pages.store(Arc::new(pages.collect()));
+    handle.joining.store(Arc::new(Joining {
+        is_alone: !config.cluster.join.is_empty(),
+        failures: Vec::new(),
+    }));
+    handle.supervisor = Supervisor::of_this_process();
+    handle
+}

@@ -1,0 +1,115 @@
+//! Decides whether generated tokens are valid: only while no member's config has a credential.
+//!
+//! Each member declares in the replicated store whether it has one. The declaration outlasts the member's
+//! downtime, and ends when the member is forgotten.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use agent::handle::items::{ApiItems, StoredItem};
+use health::ApiItem;
+use serde_json::json;
+
+use super::named::{OWNER, revoke};
+use super::tokens;
+use crate::api::items::store;
+
+/// The section of the replicated items that has the declarations, by node.
+const SECTION: &str = "credentials";
+/// The key that marks a token `owner` of a release that has declarations.
+pub(super) const DECLARED: &str = "declared";
+
+/// `None` if another node has recorded that the member runs an older release.
+fn is_configured(declaration: &StoredItem) -> Option<bool> {
+    declaration.settings["configured"].as_bool()
+}
+
+/// Whether the declaration of another member has this value.
+fn is_declared(handle: &NodeHandle, items: &ApiItems, value: Option<bool>) -> bool {
+    let mut others = (items.section(SECTION)).filter(|it| *it.0 != handle.identity.name);
+    handle.view.load().cluster_view().is_some() && others.any(|it| is_configured(it.1) == value)
+}
+
+/// Whether the config of this node or of another member is known to have a credential.
+fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
+    handle.settings.load().has_credentials() || is_declared(handle, items, Some(true))
+}
+
+/// A member that runs an older release, and so may have credentials without declaring them.
+fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
+    let view = handle.view.load();
+    let cluster = view.cluster_view()?;
+    let member = cluster.members.iter().find(|it| {
+        let is_starting = it.state == "alive" && it.is_draining;
+        it.name != cluster.me && !is_starting && items.get(SECTION, &it.name).is_none()
+    });
+    member.map(|it| Arc::clone(&it.name))
+}
+
+/// Whether an older release has created `owner`. Its users must not lose it during their upgrade.
+fn is_inherited(items: &ApiItems) -> bool {
+    let owner = items.get(tokens::SECTION, OWNER);
+    owner.is_some_and(|it| it.settings[DECLARED] != true)
+}
+
+/// Whether this node accepts its generated token and the token `owner`.
+pub(super) fn allow_generated(handle: &NodeHandle, items: &ApiItems) -> bool {
+    let has_older = || undeclared(handle, items).is_some() || is_declared(handle, items, None);
+    !are_configured(handle, items) && (is_inherited(items) || !has_older())
+}
+
+/// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
+pub(crate) fn allow_owner(handle: &NodeHandle) -> bool {
+    let (view, items) = (handle.view.load(), handle.items.load());
+    let are_declared = view.cluster_view().is_none_or(|cluster| {
+        let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
+        others.all(|it| items.get(SECTION, &it.name).is_some())
+    });
+    are_declared && allow_generated(handle, &items)
+}
+
+/// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
+/// it. The next call repeats a write that fails.
+pub(crate) async fn reconcile(handle: &NodeHandle) {
+    let (items, name) = (handle.items.load_full(), &*handle.identity.name);
+    let own = Some(handle.settings.load().has_credentials());
+    let is_member = handle.view.load().cluster_view().is_some();
+    if is_member && items.get(SECTION, name).and_then(|it| is_configured(it)) != own {
+        declare(handle, &items, name, own).await;
+    }
+    if !handle.is_ready() {
+        return;
+    }
+    if are_configured(handle, &items) {
+        if items.get(tokens::SECTION, OWNER).is_some() {
+            drop(revoke(handle, OWNER, name).await);
+        }
+    } else if let Some(older) = undeclared(handle, &items).filter(|_| !is_inherited(&items)) {
+        // A restarted node does not remember a member that has stopped.
+        declare(handle, &items, &older, None).await;
+    }
+}
+
+async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, configured: Option<bool>) {
+    if let Some(former) = surplus(handle, items) {
+        withdraw(handle, &former).await;
+    }
+    let (declaration, by) = (json!({ "configured": configured }), &*handle.identity.name);
+    drop(store(handle, SECTION, node, Some((&declaration, by))).await);
+}
+
+/// The former member whose declaration makes room, in a cluster whose nodes keep changing their names.
+fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
+    let view = handle.view.load();
+    let members = &view.cluster_view()?.members;
+    let former =
+        (items.section(SECTION)).filter(|(name, _)| members.iter().all(|it| it.name != **name));
+    let (name, _) = former.min_by_key(|(_, it)| (is_configured(it) != Some(false), it.at))?;
+    (items.section(SECTION).count() >= ApiItem::COUNT_MAX / 2).then(|| Arc::clone(name))
+}
+
+/// Deletes the declaration of a former member. Returns whether it had one.
+pub(crate) async fn withdraw(handle: &NodeHandle, node: &str) -> bool {
+    let exists = handle.items.load().get(SECTION, node).is_some();
+    exists && store(handle, SECTION, node, None).await.is_ok()
+}

@@ -1,0 +1,167 @@
+//! `/v1/tokens`: lists, creates and revokes tokens. The Access page uses the same functions.
+
+use agent::handle::NodeHandle;
+use api::{CreatedToken, PostedToken};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use config::{Role, Token};
+use config_reader::Secret;
+use health::Answer;
+use tokio::sync::Mutex;
+
+use super::credentials::{DECLARED, allow_owner};
+use super::tokens::{SECTION, Tokens, decode, encode, fresh_secret};
+use crate::api::extract::read_json;
+use crate::api::items::{reject_older_members, store};
+use crate::api::{App, AppState, Authorized, Name, NoQuery, Problem, time};
+
+/// The replicated admin token that signs in on behalf of the generated one, which only one node knows.
+pub(crate) const OWNER: &str = "owner";
+
+/// This node's own tokens, followed by those from the API.
+pub(crate) fn list(handle: &NodeHandle) -> Vec<api::Token> {
+    let tokens = Tokens::of(handle);
+    let describe = |token: &Token, source: &str| api::Token {
+        name: token.name.to_string(),
+        role: token.role.name().into(),
+        source: source.into(),
+        ..api::Token::default()
+    };
+    let local = tokens.local().chain(tokens.reader());
+    let local = local.map(|token| match tokens.is_generated(&token) {
+        true => describe(&token, "generated"),
+        false => describe(&token, "file"),
+    });
+    // A shadowed token is listed, because other nodes may accept it.
+    let stored = tokens.items.section(SECTION).filter_map(|(name, item)| {
+        Some(api::Token {
+            shadowed: tokens.is_in_file(name),
+            created_at: Some(time(item.at)),
+            created_by: Some(item.by.to_string()),
+            ..describe(&decode(name, item)?, "api")
+        })
+    });
+    local.chain(stored).collect()
+}
+
+/// Validates and stores a token, and returns its value.
+pub(crate) async fn create(
+    app: &AppState,
+    name: &str,
+    role: &str,
+    by: &str,
+) -> Result<Secret, Problem> {
+    let invalid = |message| Problem::refused(vec![message]);
+    Token::check_name(name).map_err(invalid)?;
+    let role = Role::parse(role)
+        .ok_or_else(|| invalid("invalid role; expected read, operate or admin".to_owned()))?;
+    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
+    let tokens = Tokens::of(handle);
+    if [OWNER, Token::DEFAULT_NAME].contains(&name) {
+        let detail = format!("the name '{name}' is reserved; choose another name");
+        return Err(Problem::conflict(detail));
+    }
+    let is_stored = tokens.items.get(SECTION, name).is_some();
+    if is_stored || tokens.signers().any(|it| *it.name == *name) {
+        let detail = format!("a token named '{name}' already exists; choose another name");
+        return Err(Problem::conflict(detail));
+    }
+    if tokens.items.section(SECTION).count() >= Token::COUNT_MAX {
+        let limit = Token::COUNT_MAX;
+        let detail = format!("too many tokens (limit: {limit}); revoke one first");
+        return Err(Problem::new(StatusCode::INSUFFICIENT_STORAGE, detail));
+    }
+    reject_older_members(handle, "token")?;
+    insert(handle, name, role, by).await
+}
+
+async fn insert(handle: &NodeHandle, name: &str, role: Role, by: &str) -> Result<Secret, Problem> {
+    let value = fresh_secret();
+    let mut settings = encode(role, &value);
+    if name == OWNER {
+        settings[DECLARED] = true.into();
+    }
+    store(handle, SECTION, name, Some((&settings, by))).await?;
+    let role = role.name();
+    tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_created", name, role, by, "token created");
+    Ok(value)
+}
+
+/// The token [`OWNER`], if it exists.
+pub(crate) fn owner(handle: &NodeHandle) -> Option<Token> {
+    decode(&OWNER.into(), handle.items.load().get(SECTION, OWNER)?)
+}
+
+/// The token with which a browser signs in for `token`. That is `token` itself, except that
+/// [`OWNER`] replaces the generated one where possible, so that the session outlives this node.
+pub(crate) async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
+    static CREATING: Mutex<()> = Mutex::const_new(());
+    if !Tokens::of(handle).is_generated(&token) {
+        return token;
+    }
+    let _lock = CREATING.lock().await;
+    // A node that has not synced would overwrite the cluster's token, and so end its sessions.
+    let may_create = handle.is_ready() && reject_older_members(handle, "token").is_ok();
+    if may_create && allow_owner(handle) && owner(handle).is_none() {
+        // Nobody learns the value. After a failure, the generated token is still a way in.
+        drop(insert(handle, OWNER, Role::Admin, &token.name).await);
+    }
+    owner(handle).unwrap_or(token)
+}
+
+/// Deletes a token that was created through the API, also if a config file overrides it.
+pub(crate) async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Problem> {
+    if store(handle, SECTION, name, None).await? != Answer::NotFound {
+        tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
+        return Ok(());
+    }
+    let local = list(handle).into_iter().find(|it| it.name == name);
+    let detail = match local.ok_or_else(|| not_found(name))?.source.as_str() {
+        "generated" => {
+            "the data directory; delete the file 'token' there, restart the node and revoke 'owner'"
+        }
+        _ => "the config file; remove it there and reload",
+    };
+    Err(Problem::conflict(format!(
+        "the token '{name}' is defined in {detail}"
+    )))
+}
+
+pub(crate) fn not_found(name: &str) -> Problem {
+    Problem::not_found(format!("there is no token '{name}'"))
+}
+
+/// `GET /v1/tokens`.
+pub(in crate::api) async fn get(State(app): App, _: NoQuery) -> Json<api::Tokens> {
+    let items = list(&app.handle);
+    Json(api::Tokens { items })
+}
+
+/// `POST /v1/tokens`.
+pub(in crate::api) async fn post(
+    State(app): App,
+    caller: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> Result<(StatusCode, Json<CreatedToken>), Problem> {
+    let PostedToken { name, role } = read_json(body, "token").await?;
+    let value = create(&app, &name, &role, &caller.author(&app.handle, "")).await?;
+    let token = value.expose().to_owned();
+    Ok((
+        StatusCode::CREATED,
+        Json(CreatedToken { name, role, token }),
+    ))
+}
+
+/// `DELETE /v1/tokens/{name}`.
+pub(in crate::api) async fn delete(
+    State(app): App,
+    caller: Authorized,
+    Name(name): Name,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    revoke(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

@@ -1,0 +1,153 @@
+//! The tokens that a node accepts: from its config file, from its data directory and from the API.
+//!
+//! Of a token from the API, only the SHA-256 hash is stored. Its [`Token::secret`] is that hash,
+//! which signs sessions and links, but which no client may send in place of the token.
+
+use std::sync::Arc;
+
+use agent::handle::items::{ApiItems, StoredItem};
+use agent::handle::{NodeHandle, Settings};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use config::{Role, Token};
+use config_reader::Secret;
+use serde_json::{Value, json};
+
+use super::constant_time_eq;
+use super::credentials::allow_generated;
+use super::named::OWNER;
+
+/// The section of the replicated items that has the tokens from the API.
+pub(super) const SECTION: &str = "tokens";
+/// The name under which the token of `api.read` appears.
+pub(crate) const READER: &str = "reader";
+
+/// A snapshot of a node's credentials.
+#[derive(Debug, Default)]
+pub(crate) struct Tokens {
+    pub(crate) settings: Arc<Settings>,
+    pub(super) generated: Option<Secret>,
+    pub(super) items: Arc<ApiItems>,
+    /// Whether the token `owner` is valid.
+    pub(super) has_owner: bool,
+}
+
+impl Tokens {
+    pub(crate) fn of(handle: &NodeHandle) -> Self {
+        let settings = handle.settings.load_full();
+        let (generated, items) = (handle.generated_token.get(), handle.items.load_full());
+        let exists = generated.is_some() || items.get(SECTION, OWNER).is_some();
+        let is_allowed = exists && allow_generated(handle, &items);
+        Self {
+            generated: generated.filter(|_| is_allowed).cloned(),
+            has_owner: is_allowed,
+            items,
+            settings,
+        }
+    }
+
+    /// `api.token`, or the generated token in its place.
+    pub(crate) fn unnamed(&self) -> Option<Token> {
+        let secret = self.settings.token.as_ref().or(self.generated.as_ref())?;
+        Some(Token {
+            name: Token::DEFAULT_NAME.into(),
+            role: Role::Admin,
+            secret: secret.clone(),
+        })
+    }
+
+    pub(crate) fn is_generated(&self, token: &Token) -> bool {
+        self.generated.as_ref() == Some(&token.secret)
+    }
+
+    /// The token of `api.read`. It can sign in, but it is not an API token.
+    pub(super) fn reader(&self) -> Option<Token> {
+        Some(Token {
+            name: READER.into(),
+            role: Role::Read,
+            secret: self.settings.readers.as_ref()?.token.clone()?,
+        })
+    }
+
+    /// The API tokens that are not replicated.
+    pub(super) fn local(&self) -> impl Iterator<Item = Token> {
+        let named = self.settings.tokens.iter().cloned();
+        self.unnamed().into_iter().chain(named)
+    }
+
+    /// As with other items, the file overrides the API.
+    pub(super) fn is_in_file(&self, name: &str) -> bool {
+        self.settings.tokens.iter().any(|it| *it.name == *name)
+    }
+
+    fn stored(&self) -> impl Iterator<Item = Token> {
+        let items = self.items.section(SECTION);
+        items
+            .filter(|(name, _)| !self.is_in_file(name) && (self.has_owner || ***name != *OWNER))
+            .filter_map(|(name, item)| decode(name, item))
+    }
+
+    /// Whether `token` is generated or from the API, so that another node may have ended it.
+    pub(crate) fn depends_on_peers(&self, token: &Token) -> bool {
+        self.is_generated(token) || self.stored().any(|it| it == *token)
+    }
+
+    /// All API tokens.
+    pub(crate) fn all(&self) -> impl Iterator<Item = Token> {
+        self.local().chain(self.stored())
+    }
+
+    /// The tokens that can sign in.
+    pub(crate) fn signers(&self) -> impl Iterator<Item = Token> {
+        self.all().chain(self.reader())
+    }
+
+    /// The API token whose value is `given`.
+    pub(crate) fn find(&self, given: &str) -> Option<Token> {
+        self.local().find(|it| is_secret(given, it)).or_else(|| {
+            let hash = sha256(given);
+            self.stored().find(|it| is_secret(&hash, it))
+        })
+    }
+
+    /// Like [`Self::find`], for all tokens that can sign in.
+    pub(crate) fn find_signer(&self, given: &str) -> Option<Token> {
+        let reader = || self.reader().filter(|it| is_secret(given, it));
+        self.find(given).or_else(reader)
+    }
+}
+
+fn is_secret(given: &str, token: &Token) -> bool {
+    constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes())
+}
+
+/// The values are random, so the hash needs no salt.
+fn sha256(value: &str) -> String {
+    let hash = ring::digest::digest(&ring::digest::SHA256, value.as_bytes());
+    let bytes = hash.as_ref().iter();
+    bytes.map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(super) fn encode(role: Role, value: &Secret) -> Value {
+    json!({ "role": role.name(), "sha256": sha256(value.expose()) })
+}
+
+/// `None` if the item has a role that this release does not know.
+pub(super) fn decode(name: &Arc<str>, item: &StoredItem) -> Option<Token> {
+    Some(Token {
+        name: Arc::clone(name),
+        role: Role::parse(item.settings["role"].as_str()?)?,
+        secret: Secret::new(item.settings["sha256"].as_str()?),
+    })
+}
+
+pub(crate) fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).expect("the kernel has randomness");
+    bytes
+}
+
+/// A new value for a token.
+pub(crate) fn fresh_secret() -> Secret {
+    Secret::new(&URL_SAFE_NO_PAD.encode(random::<32>()))
+}

@@ -1,0 +1,201 @@
+//! SVG badges that show a target's state, uptime or latency.
+
+use agent::storage::history::{Uptime, format_percent};
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use base::Duration;
+use config_reader::text;
+use maud::{Markup, html};
+
+use super::published::is_degraded;
+use super::uptime::{of_one, over};
+use super::{App, Name, Problem, Query};
+
+/// The longest label, in characters.
+const LETTERS: usize = 48;
+
+/// `GET /v1/targets/{name}/badge.svg`.
+pub(super) async fn badge(
+    State(app): App,
+    Name(name): Name,
+    query: Query,
+) -> Result<Response, Problem> {
+    query.allow(&["show", "over", "label"], &[])?;
+    let handle = &*app.handle;
+    let over = over(&query)?;
+    let row = handle.view.load().get(&name).cloned();
+    let row = row.ok_or_else(|| Problem::no_target(&name))?;
+    let what = query.get("show").unwrap_or("state");
+    let wall = handle.clock.wall();
+    let is_maintained = || handle.is_maintained(&row, wall);
+    let (text, colour) = match what {
+        "state" if row.is_outage() && is_maintained() => ("in maintenance".to_owned(), GREY),
+        "state" if row.is_unconfirmed() => ("unconfirmed".to_owned(), RED),
+        "state" if row.awaits_first_heartbeat() => (health::FIRST_HEARTBEAT.to_owned(), AMBER),
+        "state" => match handle.state(&row, handle.clock.now()) {
+            health::State::Up if is_degraded(handle, &row, wall) && !is_maintained() => {
+                ("degraded".to_owned(), AMBER)
+            }
+            state => (state.name().to_owned(), colour_of(state)),
+        },
+        "uptime" | "latency" => {
+            let window = of_one(handle, &name, over).await;
+            let window = window.ok_or_else(|| Problem::no_target(&name))?;
+            let figure = if what == "uptime" {
+                uptime(window.percent())
+            } else {
+                latency(&window)
+            };
+            marked(figure, window.is_partial())
+        }
+        other => {
+            return Err(Problem::bad_request(format!(
+                "'show' must be state, uptime or latency, not '{other}'"
+            )));
+        }
+    };
+    let window = query.get("over").filter(|_| what != "state");
+    let label = query.get("label").map_or_else(
+        || match window {
+            Some(window) => format!("{} {window}", truncate(&name)),
+            None => truncate(&name),
+        },
+        truncate,
+    );
+    Ok(response(&label, &text, colour))
+}
+
+/// Marks a figure from incomplete data, which can show an outage, but not that there was none.
+pub(crate) fn marked(figure: (String, &'static str), is_partial: bool) -> (String, &'static str) {
+    match figure {
+        (text, colour) if !is_partial => (text, colour),
+        (text, GREEN) => (text + " (partial)", GREY),
+        (text, colour) => (text + " (partial)", colour),
+    }
+}
+
+/// A badge whose label may be too long.
+pub(crate) fn picture(label: &str, text: &str, colour: &str) -> Response {
+    response(&truncate(label), text, colour)
+}
+
+fn response(label: &str, text: &str, colour: &str) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "image/svg+xml; charset=utf-8"),
+        // Without this, image proxies cache the badge indefinitely.
+        (header::CACHE_CONTROL, "no-cache, max-age=0"),
+        (header::CONTENT_SECURITY_POLICY, "default-src 'none'"),
+    ];
+    (headers, draw(label, text, colour).into_string()).into_response()
+}
+
+pub(crate) const GREEN: &str = "#267a45";
+pub(crate) const AMBER: &str = "#9a5b00";
+pub(crate) const RED: &str = "#c0271f";
+pub(crate) const GREY: &str = "#66707a";
+
+const fn colour_of(state: health::State) -> &'static str {
+    match state {
+        health::State::Up => GREEN,
+        health::State::Down => RED,
+        health::State::Unknown => AMBER,
+        health::State::Paused => GREY,
+    }
+}
+
+pub(crate) fn uptime(percent: Option<f64>) -> (String, &'static str) {
+    match percent {
+        None => ("no data".to_owned(), GREY),
+        Some(percent) => {
+            let colour = match percent {
+                99.0.. => GREEN,
+                95.0..99.0 => AMBER,
+                _ => RED,
+            };
+            (format_percent(percent), colour)
+        }
+    }
+}
+
+fn latency(uptime: &Uptime) -> (String, &'static str) {
+    match uptime.latency(50) {
+        None => ("no data".to_owned(), GREY),
+        Some(median) => {
+            let colour = match median {
+                m if m < Duration::from_millis(500) => GREEN,
+                m if m < Duration::from_secs(2) => AMBER,
+                _ => RED,
+            };
+            (text::latency(median), colour)
+        }
+    }
+}
+
+fn truncate(text: &str) -> String {
+    match text.char_indices().nth(LETTERS) {
+        None => text.to_owned(),
+        Some(_) => text.chars().take(LETTERS - 1).chain(['…']).collect(),
+    }
+}
+
+/// Estimates the width of a text. `textLength` then scales the text to exactly this width.
+fn width(text: &str) -> u32 {
+    let wide = |c: char| match c {
+        'i' | 'j' | 'l' | 'I' | '.' | ',' | ':' | ';' | '|' | '\'' | '!' | ' ' | '(' | ')' => 4,
+        'm' | 'w' | 'M' | 'W' | '%' | '@' | '…' => 11,
+        'A'..='Z' => 8,
+        c if c > '\u{2e80}' => 12,
+        _ => 7,
+    };
+    text.chars().map(wide).sum::<u32>().max(4)
+}
+
+fn draw(label: &str, text: &str, colour: &str) -> Markup {
+    let (left, right) = (width(label), width(text));
+    let (middle, all) = (left + 12, left + right + 24);
+    html! {
+        svg xmlns="http://www.w3.org/2000/svg" width=(all) height="20" role="img" aria-label={ (label) ": " (text) } {
+            title { (label) ": " (text) }
+            clipPath id="r" { rect width=(all) height="20" rx="3" {} }
+            g clip-path="url(#r)" {
+                rect width=(middle) height="20" fill="#3d454c" {}
+                rect x=(middle) width=(right + 12) height="20" fill=(colour) {}
+            }
+            g fill="#fff" font-family="Verdana,DejaVu Sans,sans-serif" font-size="11" {
+                text x="6" y="14" textLength=(left) { (label) }
+                text x=(middle + 6) y="14" textLength=(right) { (text) }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// healthchecks #237 and #240, shields #1170: names that break the picture.
+    #[test]
+    fn target_names_are_escaped() {
+        for name in [
+            "<script>alert(1)</script>",
+            "a & b",
+            "\"onload=\"x",
+            "läden ☕ 東京",
+        ] {
+            let picture = draw(&truncate(name), "up", GREEN).into_string();
+            assert!(!picture.contains("<script") && !picture.contains("\"onload=\""));
+            assert!(picture.starts_with("<svg xmlns=") && picture.ends_with("</svg>"));
+        }
+    }
+
+    /// waffle #3155: a long title ran out of the badge.
+    #[test]
+    fn a_long_name_is_cut_and_fits_its_badge() {
+        let label = truncate(&"long-name-".repeat(20));
+        assert_eq!(label.chars().count(), LETTERS);
+        assert!(label.ends_with('…'));
+        let picture = draw(&label, "up", GREEN).into_string();
+        assert!(picture.contains(&format!("textLength=\"{}\"", width(&label))));
+    }
+}

@@ -1,0 +1,191 @@
+//! Receives the heartbeats of `push` targets.
+//!
+//! Every authorized request counts, whatever its query and body. `GET` is accepted because `curl`
+//! sends it by default. Start reading at [`push`].
+
+mod excerpt;
+mod fields;
+mod report;
+
+use agent::handle::{NodeHandle, RequestError};
+use api::HeartbeatAccepted;
+use axum::Json;
+use axum::body::{Body, BodyDataStream};
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use base::Duration;
+use config::Role;
+use config_reader::expand::expand;
+use config_reader::secret;
+use health::{Answer, SecretSource, Source};
+use tokio::time::{Instant, timeout_at};
+use tokio_stream::StreamExt as _;
+
+use super::access::tokens::Tokens;
+use super::access::{Caller, bearer_token, constant_time_eq, is_cross_site};
+use super::{App, JsonResult, Name, Problem, Query};
+use report::Report;
+
+/// How long an unfinished body delays a success, which has a deadline to meet.
+const SUCCESS_WAIT: Duration = Duration::from_millis(500);
+/// How long an unfinished body delays a failure, whose notification should carry the last lines.
+const FAILURE_WAIT: Duration = Duration::from_secs(5);
+/// Reading ends after a pause this long, or after this time in all.
+const IDLE_MAX: Duration = Duration::from_secs(10);
+const BODY_MAX: Duration = Duration::from_secs(60);
+
+/// `POST` and `GET /v1/push/{name}`.
+pub(super) async fn push(
+    State(app): App,
+    Name(name): Name,
+    query: Query,
+    headers: HeaderMap,
+    body: Body,
+) -> JsonResult<HeartbeatAccepted> {
+    let handle = &*app.handle;
+    let (token, source) = expected(handle, &name, &headers)?;
+    let given = query.get("token").or_else(|| bearer_token(&headers));
+    if let Some(token) = token {
+        authorize(handle, (&token, source), given, &headers)?;
+    }
+    let mut report = Report::new(given);
+    let is_complete = receive(handle, &name, &query, body, &mut report).await;
+    let (heartbeat, mut warnings) = report.heartbeat(&query);
+    if !is_complete {
+        warnings.push("the body was cut off or too slow; only its beginning was read".to_owned());
+    }
+    match handle.heartbeat(&name, heartbeat).await {
+        Ok(Answer::NotFound) => Err(Problem::no_target(&name)),
+        Ok(_) => Ok(Json(HeartbeatAccepted {
+            status: "heard".into(),
+            warnings,
+        })),
+        Err(RequestError::Disk) => {
+            let detail = "the heartbeat was accepted, but the store file cannot be written (disk full?), so a restart may lose it";
+            Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))
+        }
+        Err(why) => Err(why.into()),
+    }
+}
+
+/// Reads a body, and returns whether it was complete. If it is slow, the result so far is
+/// submitted in the meantime.
+async fn receive(
+    handle: &NodeHandle,
+    name: &str,
+    query: &Query,
+    body: Body,
+    report: &mut Report,
+) -> bool {
+    let mut body = body.into_data_stream();
+    let began = Instant::now();
+    for (wait, is_well) in [(SUCCESS_WAIT, true), (FAILURE_WAIT, false)] {
+        if let Ok(is_complete) = timeout_at(began + wait, read(&mut body, report)).await {
+            return is_complete;
+        }
+        let (heartbeat, _) = report.heartbeat(query);
+        // The rest of the body may still report a failure, so this must not end an outage.
+        let is_down = handle
+            .view
+            .load()
+            .get(name)
+            .is_some_and(|row| row.is_outage());
+        if heartbeat.is_well == is_well && !is_down {
+            drop(handle.heartbeat(name, heartbeat));
+        }
+    }
+    let ended = timeout_at(began + BODY_MAX, read(&mut body, report)).await;
+    ended == Ok(true)
+}
+
+async fn read(body: &mut BodyDataStream, report: &mut Report) -> bool {
+    loop {
+        match tokio::time::timeout(IDLE_MAX, body.next()).await {
+            Ok(Some(Ok(bytes))) => report.extend(&bytes),
+            Ok(None) => return true,
+            Ok(Some(Err(_))) | Err(_) => return false,
+        }
+    }
+}
+
+/// The token that a heartbeat must carry, if any, and the source of the target's definition.
+fn expected(
+    handle: &NodeHandle,
+    name: &str,
+    headers: &HeaderMap,
+) -> Result<(Option<SecretSource>, Source), Problem> {
+    let settings = handle.settings.load();
+    let is_reader = || {
+        // A browser adds cached Basic credentials to the requests of other sites too.
+        let is_forged = settings.readers.is_some() && is_cross_site(&settings, headers);
+        !is_forged && Caller::of(&Tokens::of(handle), headers).may(Role::Read)
+    };
+    let view = handle.view.load();
+    let row = view.get(name);
+    let definition = row.map(|row| row.definition());
+    let push = match definition
+        .as_deref()
+        .map(|it| it.probe.push().ok_or(&it.probe))
+    {
+        Some(Ok(push)) => push,
+        // Do not reveal which targets exist to clients without read access.
+        _ if !is_reader() => return Err(unauthorized()),
+        None => return Err(Problem::no_target(name)),
+        Some(Err(probe)) => {
+            let kind = probes::kind_of(probe.tag());
+            let detail = format!(
+                "'{name}' is checked by a '{kind}' probe; only 'push' targets accept \
+                     heartbeats"
+            );
+            return Err(Problem::conflict(detail));
+        }
+    };
+    let source = row.map_or(Source::Api, |row| row.source);
+    match &push.token {
+        Some(token) => Ok((Some(token.clone()), source)),
+        None if is_reader() => Ok((None, source)),
+        None => Err(unauthorized()),
+    }
+}
+
+fn authorize(
+    handle: &NodeHandle,
+    (token, source): (&SecretSource, Source),
+    given: Option<&str>,
+    headers: &HeaderMap,
+) -> Result<(), Problem> {
+    if Caller::of(&Tokens::of(handle), headers).may(Role::Admin) {
+        return Ok(());
+    }
+    let expected = match (source, token) {
+        (Source::File, token) => {
+            secret::resolve(token, &|name| std::env::var(name).ok()).map_err(|why| why.to_string())
+        }
+        // API clients must not read this node's environment or files.
+        (Source::Api, SecretSource::Text(text)) => expand(text, &|_| None)
+            .map(|text| secret::Secret::new(&text))
+            .map_err(|why| why.to_string()),
+        (Source::Api, SecretSource::File(_)) => {
+            Err("targets created through the API cannot use a token file".to_owned())
+        }
+    };
+    let expected = expected.map_err(|why| {
+        Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("this node cannot resolve the target's token: {why}"),
+        )
+    })?;
+    let given = given.unwrap_or_default();
+    match constant_time_eq(given.as_bytes(), expected.expose().as_bytes()) {
+        true => Ok(()),
+        false => Err(unauthorized()),
+    }
+}
+
+fn unauthorized() -> Problem {
+    Problem::new(
+        StatusCode::UNAUTHORIZED,
+        "a heartbeat needs the target's token, in the header 'Authorization: Bearer TOKEN' or as '?token=TOKEN'",
+    )
+    .with("www-authenticate", "Bearer realm=\"roundsman\"")
+}

@@ -1,0 +1,163 @@
+//! Parses the parameters of a report, and selects its targets.
+
+use std::collections::BTreeSet;
+
+use agent::handle::NodeHandle;
+use base::Wall;
+use config_reader::text::thousands;
+use health::{Audience, Row, View};
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use super::{Problem, Query, Span};
+use crate::api::Filter;
+
+const TARGETS_MAX: usize = 10_000;
+/// 100 % in the unit of objectives and uptimes, which therefore have four decimals.
+pub(super) const MILLION: u32 = 1_000_000;
+
+#[derive(Debug)]
+pub(crate) struct Request {
+    /// The first and the last date.
+    pub(super) dates: (Date, Date),
+    pub(super) zone: TimeZone,
+    pub(super) range: Span,
+    /// "target", "group" or "label:NAME".
+    pub(super) by: String,
+    /// In millionths.
+    pub(super) objective: Option<u32>,
+    targets: BTreeSet<String>,
+    filter: Filter,
+    pub(super) audience: Audience,
+}
+
+impl Request {
+    pub(crate) const ONCE: [&'static str; 7] = [
+        "month",
+        "from",
+        "to",
+        "time_zone",
+        "by",
+        "group",
+        "objective",
+    ];
+    pub(crate) const REPEATED: [&'static str; 2] = ["target", "label"];
+
+    pub(super) fn read(query: &Query, now: Wall) -> Result<Self, Problem> {
+        let expected = "a time zone such as Europe/Berlin";
+        let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
+        let zone = zone.unwrap_or(TimeZone::UTC);
+        let (first, last) = dates(query, zone.to_datetime(timestamp(now)).date())?;
+        let midnight = |date: Date| match date.to_zoned(zone.clone()) {
+            Ok(at) => Ok(at.timestamp().as_millisecond()),
+            Err(why) => Err(Problem::bad_request(why.to_string())),
+        };
+        let range = Span {
+            from: midnight(first)?,
+            until: midnight(last.tomorrow().unwrap_or(last))?,
+        };
+        let by = query.parse("by", "target, group or label:NAME", |text| {
+            let is_label = text.strip_prefix("label:").is_some_and(|it| !it.is_empty());
+            (is_label || matches!(text, "target" | "group")).then(|| text.to_owned())
+        })?;
+        let expected =
+            "a percentage above 0 and up to 100 with at most four decimals, such as 99.9";
+        Ok(Self {
+            dates: (first, last),
+            zone,
+            range,
+            by: by.unwrap_or_else(|| "target".to_owned()),
+            objective: query.parse("objective", expected, objective)?,
+            targets: query.all("target").map(str::to_owned).collect(),
+            filter: Filter::read(query)?,
+            audience: query.audience(),
+        })
+    }
+
+    pub(super) fn select(&self, handle: &NodeHandle, view: &View) -> Result<Vec<Row>, Problem> {
+        let now = handle.clock.now();
+        let is_selected = |row: &&Row| self.filter.matches(handle, row, now);
+        let mut rows = Vec::new();
+        for name in &self.targets {
+            let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
+            rows.extend(Some(row).filter(is_selected));
+        }
+        if self.targets.is_empty() {
+            let all = self.filter.candidates(view, None).filter(is_selected);
+            rows.extend(all.take(TARGETS_MAX + 1));
+        }
+        if rows.len() > TARGETS_MAX {
+            return Err(Problem::bad_request(format!(
+                "a report covers at most {} targets, however its rows are grouped; use the 'group' or \
+                 'label' filter to create one report for each part",
+                thousands(TARGETS_MAX)
+            )));
+        }
+        Ok(rows.into_iter().cloned().collect())
+    }
+
+    /// The name of the row to which a target belongs.
+    pub(super) fn row_name(&self, row: &Row) -> Option<String> {
+        let name = match self.by.strip_prefix("label:") {
+            Some(label) => row.labels().find(|it| it.0 == label).map(|it| it.1),
+            None if self.by == "group" => row.group(),
+            None => Some(row.name()),
+        };
+        name.map(str::to_owned)
+    }
+
+    /// Formats a time with the offset of the report's zone.
+    pub(super) fn time(&self, at: Wall) -> api::Time {
+        let at = timestamp(at);
+        format!("{:.3}", at.display_with_offset(self.zone.to_offset(at))).into()
+    }
+}
+
+fn timestamp(at: Wall) -> Timestamp {
+    Timestamp::from_millisecond(at.0).unwrap_or_default()
+}
+
+/// The first and the last date.
+fn dates(query: &Query, today: Date) -> Result<(Date, Date), Problem> {
+    let month = query.parse("month", "a month such as 2026-11", |text| {
+        date(&format!("{text}-01"))
+    })?;
+    let day = |key| query.parse(key, "a date such as 2026-11-30", date);
+    let refuse = |text: &str| Err(Problem::bad_request(text));
+    let (first, last) = match (month, day("from")?, day("to")?) {
+        (None, Some(from), to) => (from, to.unwrap_or(today)),
+        (None, None, Some(_)) => return refuse("'to' requires 'from'; add the first date"),
+        (month, None, None) => {
+            let previous = today.first_of_month().yesterday().unwrap_or(today);
+            let month = month.unwrap_or(previous);
+            (month.first_of_month(), month.last_of_month())
+        }
+        (Some(_), ..) => return refuse("'month' conflicts with 'from' and 'to'; remove one"),
+    };
+    if first > today {
+        return refuse(&format!(
+            "the range begins on {first}, which is in the future; choose {today} or earlier"
+        ));
+    }
+    if last < first {
+        return refuse(&format!(
+            "'to' ({last}) is before 'from' ({first}); swap them"
+        ));
+    }
+    Ok((first, last))
+}
+
+fn date(text: &str) -> Option<Date> {
+    // The parser would also accept a time of day, and ignore it.
+    let date: Date = text.parse().ok().filter(|_| text.len() == 10)?;
+    (1970..9999).contains(&date.year()).then_some(date)
+}
+
+/// Parses "99.9" or "99.9 %" exactly, because floating-point error could change a verdict.
+fn objective(text: &str) -> Option<u32> {
+    let text = text.strip_suffix('%').unwrap_or(text).trim();
+    let (whole, decimals) = text.split_once('.').unwrap_or((text, ""));
+    let millionths: u32 = format!("{whole}{decimals:0<4}").parse().ok()?;
+    (decimals.len() <= 4 && (1..=MILLION).contains(&millionths)).then_some(millionths)
+}

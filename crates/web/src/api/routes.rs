@@ -1,0 +1,111 @@
+//! The routes of the API, and the OpenAPI document that describes them.
+
+use std::sync::LazyLock;
+
+use api::openapi::{Access, document};
+use axum::Extension;
+use axum::handler::Handler as _;
+use config::Role;
+
+use super::access::{links, named};
+use super::{
+    alerts, backup, badge, detail, diff, events, incidents, items, liveness, metrics, node,
+    notices, pauses, probe, push, silences, targets, uptime, writes,
+};
+use crate::route::{self, Route, routes};
+
+pub(crate) fn routes() -> Vec<Route> {
+    let (sinks, windows) = (Extension(items::SINKS), Extension(items::WINDOWS));
+    let pages = Extension(items::NAMED_PAGES);
+    routes! {
+        GET    "/v1/targets"                   READ    targets::list => list_targets,
+        GET    "/v1/targets/{name}"            READ    targets::one => get_target,
+        PUT    "/v1/targets/{name}"            ADMIN   writes::put => put_target,
+        DELETE "/v1/targets/{name}"            ADMIN   writes::delete => delete_target,
+        GET    "/v1/targets/{name}/history"    READ    detail::history => history,
+        GET    "/v1/targets/{name}/explain"    READ    detail::explain => explain,
+        GET    "/v1/targets/{name}/uptime"     READ    uptime::one => get_uptime,
+        // The badges of public targets are open.
+        GET    "/v1/targets/{name}/badge.svg"  READ    badge::badge => badge,
+        POST   "/v1/targets/{name}/ack"        OPERATE alerts::acknowledge => acknowledge,
+        // The handler checks the target's own token.
+        GET    "/v1/push/{name}"               OPEN    push::push => push_by_get,
+        POST   "/v1/push/{name}"               OPEN    push::push => push,
+        GET    "/v1/pauses"                    READ    pauses::list => list_pauses,
+        POST   "/v1/pauses"                    OPERATE pauses::post => pause,
+        POST   "/v1/resume"                    OPERATE pauses::end => resume,
+        GET    "/v1/uptime"                    READ    uptime::list => list_uptime,
+        GET    "/v1/report"                    READ    super::report::get => get_report,
+        GET    "/v1/summary"                   READ    node::summary => summary,
+        GET    "/v1/config"                    READ    node::config => config,
+        POST   "/v1/config/diff"               ADMIN   diff::diff => diff,
+        GET    "/v1/members"                   READ    node::members => members,
+        POST   "/v1/members/{name}/forget"     ADMIN   writes::forget => forget,
+        POST   "/v1/drain"                     ADMIN   writes::drain => drain,
+        POST   "/v1/leave"                     ADMIN   writes::leave => leave,
+        GET    "/v1/events"                    READ    events::stream => events,
+        GET    "/v1/backup"                    ADMIN   backup::backup => backup,
+        GET    "/v1/alerts"                    READ    alerts::board => alerts,
+        POST   "/v1/alerts/{name}/test"        OPERATE alerts::test => test_alert,
+        GET    "/v1/sinks"                     READ    items::list.layer(sinks) => list_sinks,
+        GET    "/v1/sinks/{name}"              READ    items::one.layer(sinks) => get_sink,
+        PUT    "/v1/sinks/{name}"              ADMIN   items::put.layer(sinks) => put_sink,
+        DELETE "/v1/sinks/{name}"              ADMIN   items::delete.layer(sinks) => delete_sink,
+        POST   "/v1/sinks/{name}/test"         ADMIN   super::sinks::test => test_sink,
+        GET    "/v1/maintenance"               READ    items::list.layer(windows) => list_windows,
+        GET    "/v1/maintenance/{name}"        READ    items::one.layer(windows) => get_window,
+        PUT    "/v1/maintenance/{name}"        OPERATE items::put.layer(windows) => put_window,
+        DELETE "/v1/maintenance/{name}"        OPERATE items::delete.layer(windows) => delete_window,
+        GET    "/v1/status-page"               READ    items::page => get_status_page,
+        PUT    "/v1/status-page"               ADMIN   items::put_page => put_status_page,
+        DELETE "/v1/status-page"               ADMIN   items::delete_page => delete_status_page,
+        GET    "/v1/status-pages"              READ    items::list.layer(pages) => list_named_pages,
+        GET    "/v1/status-pages/{name}"       READ    items::one.layer(pages) => get_named_page,
+        PUT    "/v1/status-pages/{name}"       ADMIN   items::put.layer(pages) => put_named_page,
+        DELETE "/v1/status-pages/{name}"       ADMIN   items::delete.layer(pages) => delete_named_page,
+        GET    "/v1/tokens"                    ADMIN   named::get => list_tokens,
+        POST   "/v1/tokens"                    ADMIN   named::post => post_token,
+        DELETE "/v1/tokens/{name}"             ADMIN   named::delete => delete_token,
+        // The handler requires a token even if reads are open.
+        POST   "/v1/sign-in-links"             READ    links::post => post_sign_in_link,
+        GET    "/v1/incidents"                 READ    incidents::list => list_incidents,
+        GET    "/v1/notices"                   READ    notices::list => list_notices,
+        POST   "/v1/notices"                   OPERATE notices::create => post_notice,
+        GET    "/v1/notices/{name}"            READ    notices::one => get_notice,
+        DELETE "/v1/notices/{name}"            OPERATE notices::delete => delete_notice,
+        POST   "/v1/notices/{name}/updates"    OPERATE notices::update => update_notice,
+        GET    "/api/v2/silences"              READ    silences::list => list_silences,
+        POST   "/api/v2/silences"              OPERATE silences::put => post_silence,
+        GET    "/api/v2/silence/{name}"        READ    silences::one => get_silence,
+        DELETE "/api/v2/silence/{name}"        OPERATE silences::end => end_silence,
+        POST   "/-/reload"                     ADMIN   writes::reload => reload,
+        GET    "/-/healthy"                    OPEN    probe::healthy => exporter_liveness,
+        GET    "/metrics"                      READ    metrics::exposition => metrics,
+        GET    "/healthz"                      OPEN    liveness::healthz => liveness,
+        GET    "/readyz"                       OPEN    liveness::readyz => readiness,
+        GET    "/probe"                        READ    probe::probe => get_probe,
+        POST   "/probe"                        READ    probe::probe => post_probe,
+        GET    "/openapi.json"                 READ    node::openapi => openapi,
+    }
+}
+
+/// The paths of the API, excluding the UI.
+#[must_use]
+pub fn paths() -> Vec<&'static str> {
+    route::paths(&routes())
+}
+
+/// The description of the API, OpenAPI 3.1.
+pub static OPENAPI: LazyLock<String> = LazyLock::new(|| {
+    let routes = routes();
+    let described = routes.iter().filter_map(|it| {
+        let access = match it.role {
+            None => Access::Open,
+            Some(Role::Read) => Access::Read,
+            Some(Role::Operate | Role::Admin) => Access::Token,
+        };
+        Some((it.method.as_str(), it.path, access, it.operation?()))
+    });
+    let probes = Vec::from_iter(probes::Probe::kinds());
+    format!("{:#}\n", document(described, &probes))
+});

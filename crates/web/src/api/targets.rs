@@ -1,0 +1,184 @@
+//! Reading targets: one, or page by page.
+
+use agent::handle::NodeHandle;
+use agent::handle::latency;
+use api::{Coverage, TargetList};
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use base::Duration;
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use health::{OpenRow, Reach, Row, View};
+
+use super::{App, Filter, Freshness, Name, Problem, Query, target, token};
+
+const LIMIT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+/// The default and the maximum time to wait for a version.
+const WAIT: Duration = Duration::from_secs(5);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// `GET /v1/targets`.
+pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Problem> {
+    let known = [
+        &Filter::ONCE[..],
+        &["limit", "cursor", "min_version", "within"],
+    ]
+    .concat();
+    query.allow(&known, &Filter::REPEATED)?;
+    let page = Page::read(&query)?;
+    let filter = Filter::read(&query)?;
+    let handle = &*app.handle;
+    wait_for_version(handle, &query).await?;
+    let view = handle.view.load_full();
+    let (rows, next) = page.of(handle, &view, &filter);
+    latency::refresh(handle, &view, &rows, latency_timeout(&query)).await;
+    let now = handle.clock.now();
+    let rows: Vec<OpenRow> = rows.into_iter().map(Row::open).collect();
+    let overview = app.overview(Freshness::Recent);
+    let targets = view.len();
+    let stale = overview.stale.min(targets);
+    let (members_seen, members_known) = token::members(&view);
+    let list = TargetList {
+        version: token::token(handle, view.version).into(),
+        coverage: Coverage {
+            targets,
+            fresh: targets - stale,
+            stale,
+            unowned: overview.unowned.min(targets),
+            members_seen,
+            members_known,
+        },
+        items: rows
+            .iter()
+            .map(|row| target::of(handle, row, now, query.audience()))
+            .collect(),
+        next,
+    };
+    // `Json` makes a call for each token, which is a fifth of the cost of a long list.
+    let mut body = Vec::with_capacity(512 * (rows.len() + 1));
+    serde_json::to_writer(&mut body, &list).expect("all keys are strings");
+    Ok(([("content-type", "application/json")], body).into_response())
+}
+
+/// Waits until this node has applied the write `min_version`, for at most `within`.
+async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Problem> {
+    let expected = "a duration of at most 60s, such as 50ms or 2s";
+    let parse = |text: &str| parse_span(text).filter(|span| *span <= WAIT_MAX);
+    let within = query.parse("within", expected, parse)?.unwrap_or(WAIT);
+    let Some(text) = query.get("min_version") else {
+        return Ok(());
+    };
+    let version = token::parse(handle, text)?;
+    let end = handle.clock.now() + within;
+    while handle.view.load().reach(version) != Reach::Shown {
+        let left = end.since(handle.clock.now());
+        if left.is_zero() {
+            return Err(token::late(handle, version, within));
+        }
+        tokio::time::sleep(left.min(POLL_INTERVAL)).await;
+    }
+    Ok(())
+}
+
+/// A client that sets 'within' has a deadline, so it gets the cached latencies without a wait.
+fn latency_timeout(query: &Query) -> Duration {
+    query
+        .get("within")
+        .map_or(latency::TIMEOUT, |_| Duration::ZERO)
+}
+
+/// Parses a duration such as `50ms` or `2s`.
+fn parse_span(text: &str) -> Option<Duration> {
+    if let Some(ms) = text.strip_suffix("ms") {
+        return ms.parse().ok().map(Duration::from_millis);
+    }
+    text.strip_suffix('s')?
+        .parse()
+        .ok()
+        .map(Duration::from_secs)
+}
+
+#[derive(Debug)]
+pub(super) struct Page {
+    limit: usize,
+    after: Option<String>,
+}
+
+impl Page {
+    pub(super) fn read(query: &Query) -> Result<Self, Problem> {
+        let expected = format!("a number from 1 to {LIMIT_MAX}");
+        let parse = |text: &str| text.parse().ok().filter(|n| (1..=LIMIT_MAX).contains(n));
+        Ok(Self {
+            limit: query.parse("limit", &expected, parse)?.unwrap_or(LIMIT),
+            after: cursor(query)?,
+        })
+    }
+
+    /// Lowers the page size, for routes whose items are expensive.
+    pub(super) fn at_most(mut self, limit: usize) -> Self {
+        self.limit = self.limit.min(limit);
+        self
+    }
+
+    /// The rows, and the cursor of the next page.
+    pub(super) fn of<'a>(
+        &self,
+        handle: &NodeHandle,
+        view: &'a View,
+        filter: &Filter,
+    ) -> (Vec<&'a Row>, Option<String>) {
+        let (now, after) = (handle.clock.now(), self.after.as_deref());
+        // Stale targets are rare, and a scan would judge every other target on its way to them.
+        let overview =
+            (filter.is_by_state_only() && filter.seeks_stale()).then(|| handle.overview());
+        let candidates: Box<dyn Iterator<Item = &'a Row>> = match &overview {
+            Some(overview) => {
+                let rows = overview.rows(after, &|flags| filter.admits(flags));
+                Box::new(rows.filter_map(|(row, _)| view.get(row.name())))
+            }
+            None => Box::new(filter.candidates(view, after)),
+        };
+        let mut found = candidates.filter(|row| filter.matches(handle, row, now));
+        let rows: Vec<&Row> = found.by_ref().take(self.limit).collect();
+        let last = rows.last().filter(|_| found.next().is_some());
+        let next = last.map(|row| BASE64_URL_SAFE_NO_PAD.encode(row.name()));
+        (rows, next)
+    }
+}
+
+fn cursor(query: &Query) -> Result<Option<String>, Problem> {
+    let Some(text) = query.get("cursor") else {
+        return Ok(None);
+    };
+    let name = BASE64_URL_SAFE_NO_PAD
+        .decode(text)
+        .ok()
+        .and_then(|bytes| String::from_utf8(bytes).ok());
+    name.map(Some).ok_or_else(|| {
+        Problem::bad_request("'cursor' must be the unchanged 'next' value of an earlier response")
+    })
+}
+
+/// `GET /v1/targets/{name}`.
+pub(super) async fn one(
+    State(app): App,
+    Name(name): Name,
+    query: Query,
+) -> Result<Response, Problem> {
+    query.allow(&["min_version", "within"], &[])?;
+    let handle = &*app.handle;
+    wait_for_version(handle, &query).await?;
+    let view = handle.view.load_full();
+    let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+    latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
+    Ok(Json(target::of(
+        handle,
+        &row.open(),
+        handle.clock.now(),
+        query.audience(),
+    ))
+    .into_response())
+}

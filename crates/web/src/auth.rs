@@ -1,0 +1,197 @@
+//! The middleware that authorizes every request. The tables of routes give their roles.
+//!
+//! A bearer token is valid everywhere. A browser attaches Basic credentials and cookies by itself,
+//! so the former authorize only reads, and the latter only reads and the web UI's own forms.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use agent::telemetry::liveness::Liveness;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use config::Role;
+
+use super::api::access::tokens::Tokens;
+use super::api::access::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
+use super::api::published::public_name;
+use super::api::session::session_cookies;
+use super::api::{AppState, Problem};
+use super::ui::{self, Form, Viewer, kept};
+use super::{accepts_html, loading};
+
+/// The route that a request has matched, with the role that it requires.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Route {
+    Api(&'static str, Option<Role>),
+    Page(Option<Role>),
+    /// An unknown path or method.
+    Unknown,
+}
+
+pub(super) async fn admit(
+    State((app, route)): State<(Arc<AppState>, Route)>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    // The order matters: a node that has loaded has all its tokens.
+    let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
+    let is_catching_up = app.handle.is_catching_up();
+    let tokens = Tokens::of(&app.handle);
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+    let accepts_session = match route {
+        Route::Page(_) => true,
+        // Any link could start a probe.
+        Route::Api("/probe", _) => false,
+        Route::Api(_, role) => is_read && role <= Some(Role::Read),
+        Route::Unknown => is_read,
+    };
+    let mut caller = Caller::of(&tokens, request.headers());
+    if accepts_session && caller.token.is_none() {
+        caller = caller.with(app.sessions.find(&app.handle, request.headers()));
+    }
+    // The token may have been revoked while this node was down.
+    if is_catching_up
+        && caller
+            .token
+            .as_ref()
+            .is_some_and(|it| tokens.depends_on_peers(it))
+    {
+        let is_health = matches!(route, Route::Api("/healthz" | "/-/healthy" | "/readyz", _));
+        if caller.session.is_none() && !is_health {
+            return loading::retry();
+        }
+        caller = caller.with(None);
+    }
+    let path = request.uri().path().to_owned();
+    let viewer = Viewer { app, caller, path };
+    let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
+    let role = required(&viewer.app.handle, route, &request);
+    let is_form = matches!(route, Route::Page(_)) && !is_read;
+    let is_foreign = is_form && is_cross_site(&tokens.settings, request.headers());
+    let mut refused = None;
+    if let Some(role) = role.filter(|role| !viewer.may(*role)) {
+        let is_early = is_loading || is_catching_up;
+        if is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
+            return loading::retry();
+        }
+        let problem = refusal(&tokens, &viewer.caller, role, is_page, request.headers());
+        if !is_page {
+            return problem.into_response();
+        }
+        if !is_form || is_foreign {
+            return ui::refused(&viewer, &problem, is_read.then(|| request.uri()));
+        }
+        refused = Some(problem);
+    }
+    if is_foreign {
+        let detail = "the form was submitted from another site; if the node is behind a proxy, set \
+                      api.url to the address in your browser";
+        return viewer.error(&Problem::new(StatusCode::FORBIDDEN, detail));
+    }
+    if is_form && role.is_some() {
+        request = match check_form(&viewer, refused, request).await {
+            Ok(request) => request,
+            Err(page) => return *page,
+        };
+    }
+    request.extensions_mut().insert(viewer.caller.audience());
+    request.extensions_mut().insert(viewer.caller.clone());
+    loading::gate(&viewer, request, next).await
+}
+
+/// Whether the request may have a token that the node has yet to read from its disk or its peers.
+fn may_be_known_later(tokens: &Tokens, request: &Request) -> bool {
+    let headers = request.headers();
+    let has_session = session_cookies(headers).next().is_some();
+    has_session || bearer_token(headers).is_some() || tokens.all().next().is_none()
+}
+
+fn required(handle: &NodeHandle, route: Route, request: &Request) -> Option<Role> {
+    let (Route::Api(_, role) | Route::Page(role)) = route else {
+        return Some(Role::Read);
+    };
+    let is_open = is_public_file(handle, request.uri().path());
+    role.filter(|role| *role > Role::Read || !is_open)
+}
+
+/// Whether `path` is an asset or the badge of a public target.
+pub(super) fn is_public_file(handle: &NodeHandle, path: &str) -> bool {
+    let is_public_badge = badge_of(path).is_some_and(|name| {
+        let view = handle.view.load();
+        view.get(&name)
+            .is_some_and(|row| public_name(&handle.status_page.load(), row).is_some())
+    });
+    is_public_badge || ui::is_asset(path)
+}
+
+fn badge_of(path: &str) -> Option<String> {
+    let name = path
+        .strip_prefix("/v1/targets/")?
+        .strip_suffix("/badge.svg")?;
+    let name = percent_encoding::percent_decode_str(name).decode_utf8();
+    name.ok().map(std::borrow::Cow::into_owned)
+}
+
+/// Checks the form token here, so that no handler can omit it. A form that fails the check, or that is
+/// already `refused`, gets a page that keeps its input.
+async fn check_form(
+    viewer: &Viewer,
+    refused: Option<Problem>,
+    request: Request,
+) -> Result<Request, Box<Response>> {
+    let error = |problem| Box::new(viewer.error(&problem));
+    let (parts, body) = request.into_parts();
+    let text = Form::read_body(body).await.map_err(error)?;
+    let form = Form::parse(&text);
+    let restored = kept::restore(&parts, &form).map_err(error)?;
+    let session = viewer.caller.session.as_ref();
+    let is_own = session.is_none_or(|it| it.is_form_token(form.get(Form::TOKEN)));
+    let outdated = (!is_own && restored.is_none()).then(|| {
+        let detail = "nothing was changed, because the form belongs to an earlier session";
+        Problem::new(StatusCode::FORBIDDEN, detail)
+    });
+    let text = restored.unwrap_or(text);
+    match refused.or(outdated) {
+        Some(problem) => Err(Box::new(kept::page(viewer, &problem, &parts, &text))),
+        None => Ok(Request::from_parts(parts, Body::from(text))),
+    }
+}
+
+fn refusal(
+    tokens: &Tokens,
+    caller: &Caller,
+    role: Role,
+    is_page: bool,
+    headers: &HeaderMap,
+) -> Problem {
+    let unauthorized = |detail: &str, challenge| {
+        Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", challenge)
+    };
+    let has_basic = (tokens.settings.readers.as_ref()).is_some_and(|it| it.basic.is_some());
+    // The browser's password dialog would hide the button for single sign-on.
+    let asks_basic = has_basic && !(is_page && tokens.settings.oidc.is_some());
+    match &caller.token {
+        Some(token) => lacks_role(token, role),
+        None if role == Role::Read && asks_basic => unauthorized(
+            "reads require basic authentication or a token",
+            "Basic realm=\"roundsman\", charset=\"UTF-8\"",
+        ),
+        None if role == Role::Read => unauthorized(
+            "reads require the header 'Authorization: Bearer TOKEN'",
+            BEARER,
+        ),
+        None if tokens.all().next().is_none() => Problem::new(
+            StatusCode::FORBIDDEN,
+            "writes are disabled because the node has no token; set api.token_file in the config, \
+             because a token is generated only at startup, and only if no member has credentials",
+        ),
+        None if bearer_token(headers).is_some() => unauthorized("invalid token", BEARER),
+        None => unauthorized(
+            "writes require the node's token in the header 'Authorization: Bearer TOKEN'",
+            BEARER,
+        ),
+    }
+}

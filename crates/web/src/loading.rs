@@ -1,0 +1,40 @@
+//! Responds with 503 while the node is loading.
+
+use agent::telemetry::liveness::Liveness;
+use axum::extract::Request;
+use axum::http::{HeaderValue, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+
+use crate::api::liveness::{loading, unavailable};
+use crate::ui::{self, Viewer};
+
+/// Rejects requests during startup, because an empty target list would look like a healthy one.
+pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Response {
+    let liveness = viewer.app.handle.liveness();
+    let path = request.uri().path();
+    let is_open = matches!(
+        path,
+        "/healthz" | "/-/healthy" | "/readyz" | "/openapi.json"
+    );
+    if !matches!(liveness, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
+        return next.run(request).await;
+    }
+    match super::accepts_html(&request) {
+        // Public pages must not reveal the number of targets.
+        _ if path.starts_with("/status") || !viewer.may(config::Role::Read) => retry(),
+        true => refreshing(ui::loading(viewer, &loading(liveness))),
+        false => refreshing(unavailable(loading(liveness)).into_response()),
+    }
+}
+
+/// The response that reveals nothing about the node.
+pub(super) fn retry() -> Response {
+    refreshing(unavailable("loading".to_owned()).into_response())
+}
+
+fn refreshing(mut response: Response) -> Response {
+    let soon = HeaderValue::from_static("1");
+    response.headers_mut().insert(header::REFRESH, soon);
+    response
+}

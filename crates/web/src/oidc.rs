@@ -1,0 +1,83 @@
+//! Single sign-on with OpenID Connect: the authorization code flow with PKCE.
+//!
+//! The pending login and the session are signed cookies, so each request may reach another node.
+//! Start reading at the two handlers in `ui/sign_in/oidc.rs`.
+
+mod claims;
+mod http;
+pub(crate) mod login;
+pub(crate) mod provider;
+pub(crate) mod user;
+
+use agent::handle::NodeHandle;
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use config::{Oidc, Role, Token};
+use config_reader::Secret;
+use ring::hmac;
+
+/// The path that sends a browser to the provider.
+pub(crate) const START: &str = "/sign-in/oidc";
+/// The path to which the provider sends it back.
+pub(crate) const CALLBACK: &str = "/sign-in/oidc/callback";
+
+/// The URI that must be registered at the provider.
+pub(crate) fn redirect_uri(handle: &NodeHandle) -> String {
+    format!("{}{CALLBACK}", handle.page())
+}
+
+/// The token that signs the cookies. It is not among the node's tokens, so no client can send it.
+pub(crate) fn signer(oidc: &Oidc) -> Token {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, oidc.client_secret.expose().as_bytes());
+    // The groups in a session mean nothing once they should come from another claim.
+    let (issuer, claim) = (oidc.issuer.trim_end_matches('/'), &oidc.groups_claim);
+    let context = format!("roundsman oidc\0{issuer}\0{}\0{claim}", oidc.client_id);
+    let derived = URL_SAFE_NO_PAD.encode(hmac::sign(&key, context.as_bytes()));
+    Token {
+        name: user::PREFIX.into(),
+        role: Role::Read,
+        secret: Secret::new(&derived),
+    }
+}
+
+/// Why a sign-in has failed.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    pub(crate) status: StatusCode,
+    /// The text for the user, who is anonymous and must not learn internal addresses.
+    pub(crate) message: String,
+    /// The text for the log.
+    pub(crate) cause: String,
+}
+
+impl Failure {
+    /// A failure whose cause the user may see.
+    pub(crate) fn new(status: StatusCode, message: impl Into<String>) -> Self {
+        let message = message.into();
+        Self {
+            status,
+            cause: message.clone(),
+            message,
+        }
+    }
+
+    /// The provider is unreachable, or its response is unusable.
+    fn provider(cause: impl Into<String>) -> Self {
+        let message = "the identity provider is unavailable or did not confirm the sign-in; try \
+             again, or ask an administrator to look for 'oidc_failed' in the log";
+        Self {
+            cause: cause.into(),
+            ..Self::new(StatusCode::BAD_GATEWAY, message)
+        }
+    }
+
+    /// The failure of a `step`. The errors of `openidconnect` have their details in their sources.
+    fn of(step: &str, error: &dyn std::error::Error) -> Self {
+        let mut cause = format!("{step}: {error}");
+        for source in std::iter::successors(error.source(), |it| it.source()) {
+            cause = format!("{cause}: {source}");
+        }
+        Self::provider(cause)
+    }
+}

@@ -1,0 +1,165 @@
+//! Applies one action to many targets, with one write or with concurrent writes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agent::handle::{NodeHandle, found_by};
+use base::{Duration, Wall};
+use health::{Row, Selector, Source};
+use tokio::task::JoinSet;
+
+use crate::api::{Problem, alerts, pauses, silences, writes};
+use crate::ui::Viewer;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::ui) enum Action {
+    Pause,
+    Resume,
+    Silence,
+    Acknowledge,
+    Delete,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    pub(super) done: usize,
+    /// The names of the other targets, by reason.
+    pub(super) skipped: BTreeMap<String, Vec<String>>,
+}
+
+impl Report {
+    pub(super) fn skip(&mut self, name: &str, why: &str) {
+        let names = self.skipped.entry(why.to_owned()).or_default();
+        names.push(name.to_owned());
+    }
+}
+
+impl Action {
+    pub(super) const ALL: [Self; 5] = [
+        Self::Pause,
+        Self::Resume,
+        Self::Silence,
+        Self::Acknowledge,
+        Self::Delete,
+    ];
+
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Pause => "Pause",
+            Self::Resume => "Resume",
+            Self::Silence => "Silence",
+            Self::Acknowledge => "Acknowledge",
+            Self::Delete => "Delete",
+        }
+    }
+
+    pub(super) fn past(self) -> String {
+        format!("{}d", self.label())
+    }
+
+    pub(super) fn name(self) -> String {
+        self.label().to_lowercase()
+    }
+
+    pub(super) fn path(self) -> String {
+        format!("/selection/{}", self.name())
+    }
+
+    /// The names of the targets to which the action applies. The others are reported as skipped.
+    pub(super) fn eligible(
+        self,
+        handle: &NodeHandle,
+        rows: &[Row],
+        report: &mut Report,
+    ) -> Vec<String> {
+        let mut names = Vec::new();
+        for row in rows {
+            match self.obstacle(handle, row) {
+                Some(why) => report.skip(row.name(), why),
+                None => names.push(row.name().to_owned()),
+            }
+        }
+        names
+    }
+
+    fn obstacle(self, handle: &NodeHandle, row: &Row) -> Option<&'static str> {
+        let is_acknowledged =
+            || alerts::quiet(handle, &row.open()).is_some_and(|it| it.kind == "acknowledgement");
+        Some(match self {
+            Self::Pause if row.is_paused() => "already paused",
+            Self::Resume if !row.is_paused() => "not paused",
+            Self::Resume if row.definition().paused => "paused in the target's configuration",
+            Self::Acknowledge if !row.is_outage() => "not down",
+            Self::Acknowledge if is_acknowledged() => "already acknowledged",
+            Self::Delete if row.source == Source::File => "defined in the config file",
+            Self::Delete if found_by(&row.definition()).is_some() => "found by discovery",
+            _ => return None,
+        })
+    }
+
+    /// `duration` is that of a silence.
+    pub(super) async fn apply(
+        self,
+        viewer: &Viewer,
+        names: Vec<String>,
+        duration: Duration,
+        report: &mut Report,
+    ) {
+        // One action at a time, so that the writes cannot fill the driver's queue.
+        let _editing = viewer.app.editing.lock().await;
+        let (mut writes, mut results) = (JoinSet::new(), Vec::new());
+        for batch in self.batches(&names) {
+            let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
+            let batch = batch.to_vec();
+            // Each of these rewrites the status page's settings, so they must not overlap.
+            let is_listed = self == Self::Delete
+                && crate::api::published::listing(&handle, &batch[0]).is_some();
+            let write = async move { (self.write(&handle, &batch, duration, &by).await, batch) };
+            match is_listed {
+                true => results.push(write.await),
+                false => drop(writes.spawn(write)),
+            }
+        }
+        for (result, batch) in results.into_iter().chain(writes.join_all().await) {
+            match result {
+                Ok(()) => report.done += batch.len(),
+                Err(why) => batch.iter().for_each(|it| report.skip(it, why.detail())),
+            }
+        }
+    }
+
+    /// Splits `names` into those of each write.
+    fn batches(self, mut names: &[String]) -> Vec<&[String]> {
+        let mut batches = Vec::new();
+        while !names.is_empty() {
+            let count = match self {
+                Self::Pause | Self::Resume => names.len(),
+                Self::Silence => silences::names_per_silence(names),
+                Self::Acknowledge | Self::Delete => 1,
+            };
+            let (batch, rest) = names.split_at(count);
+            batches.push(batch);
+            names = rest;
+        }
+        batches
+    }
+
+    async fn write(
+        self,
+        handle: &NodeHandle,
+        names: &[String],
+        duration: Duration,
+        by: &str,
+    ) -> Result<(), Problem> {
+        let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
+        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
+        match self {
+            Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
+            Self::Resume => drop(pauses::resume(handle, all()).await?),
+            Self::Silence => silences::silence_targets(handle, names, until, by).await?,
+            Self::Acknowledge => drop(alerts::acknowledge_outage(handle, &names[0], by, "").await?),
+            Self::Delete => _ = writes::remove(handle, &names[0], by).await?,
+        }
+        Ok(())
+    }
+}

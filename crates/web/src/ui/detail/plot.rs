@@ -1,0 +1,309 @@
+//! The data of a target's chart. `target.js` draws it, and `plot/svg.rs` does without JavaScript.
+//!
+//! The history has one value per period. In the window of an hour, the owner's recent checks replace
+//! the last periods, so a new target has a chart after its first check. Times are in milliseconds since
+//! the epoch, and response times in milliseconds.
+
+mod svg;
+
+use std::sync::Arc;
+
+use agent::storage::history::{cell_percent, format_percent};
+use api::Incident;
+use base::Wall;
+use config_reader::text::{millis, parse_rfc3339, whole_millis};
+use health::alerting::Silence;
+use health::history::{Cell, Ring, Sum, TargetHistory};
+use health::{CheckRecord, CheckResult};
+use maud::{Markup, html};
+use serde::Serialize;
+
+use super::uptime::Window;
+use crate::api::zones::zone_title;
+use crate::api::{TargetDetails, failure};
+
+/// The number of classes `line0` and so on in the stylesheet.
+const COLOURS: usize = 6;
+const WIDTH_MIN_MS: i64 = 30_000;
+/// The most characters of an error in a tooltip.
+const TEXT_MAX: usize = 120;
+
+/// The results of a target, or of its checks from one zone.
+#[derive(Clone, Copy)]
+pub(super) struct Source<'a> {
+    pub(super) name: &'a str,
+    pub(super) details: &'a TargetDetails,
+    pub(super) periods: &'a TargetHistory,
+}
+
+#[derive(Serialize)]
+pub(super) struct Plot {
+    from: i64,
+    until: i64,
+    lines: Vec<Line>,
+    /// The uptime strip below the lines. Later spans cover earlier ones.
+    strip: Vec<Span>,
+    /// Outages and maintenance, behind the lines.
+    shades: Vec<Span>,
+}
+
+#[derive(Serialize)]
+struct Line {
+    name: String,
+    class: String,
+    /// A point without a value interrupts the line.
+    points: Vec<(i64, Option<f64>)>,
+}
+
+#[derive(Serialize)]
+struct Span {
+    from: i64,
+    until: i64,
+    class: &'static str,
+    /// In the strip, the share of the height that is drawn as down.
+    down: f64,
+    text: String,
+}
+
+impl Span {
+    const fn new((from, until): (i64, i64), class: &'static str, text: String) -> Self {
+        Self {
+            from,
+            until,
+            class,
+            down: 0.0,
+            text,
+        }
+    }
+}
+
+impl Plot {
+    /// With `zones`, each of them gets a line instead of `shown`.
+    pub(super) fn new(
+        shown: &Source<'_>,
+        zones: &[Source<'_>],
+        window: &Window,
+        incidents: &[Incident],
+        maintenance: &[Arc<Silence>],
+    ) -> Self {
+        let (own, until) = (Samples::of(shown, window), window.uptime.until.0);
+        let of_zones = Vec::from_iter(zones.iter().map(|it| (it.name, Samples::of(it, window))));
+        let lines = match own.checks.is_empty() {
+            _ if shown.details.row.definition.probe.is_push() => Vec::new(),
+            _ if !zones.is_empty() => Vec::from_iter(
+                (0..)
+                    .zip(&of_zones)
+                    .map(|(at, (name, it))| it.line(name, format!("line{}", at % COLOURS), 50)),
+            ),
+            true => vec![
+                own.line("Median", "line0".into(), 50),
+                own.line("95th percentile", "line0 faint".into(), 95),
+            ],
+            false => vec![own.line("Response time", "line0".into(), 50)],
+        };
+        let outages = outages(incidents, shown.details.row.zone(), until);
+        // Within an hour, the strip can show each outage at its exact time.
+        let is_exact = |it: &&Span| it.class == "failing" && window.uptime.ring == Ring::Minutes;
+        let strip = own.strip(until, &Vec::from_iter(outages.iter().filter(is_exact)));
+        let points = lines.iter().filter_map(|line| Some(line.points.first()?.0));
+        let first = points.chain(strip.first().map(|span| span.from)).min();
+        let from = match window.is_fitted {
+            true => first.unwrap_or(until).min(until - WIDTH_MIN_MS),
+            false => window.uptime.from.0,
+        };
+        let planned = maintenance.iter().map(|it| {
+            let text = format!("Maintenance: {}", it.title());
+            Span::new((it.from.0, it.until.0), "planned", text)
+        });
+        let mut shades = Vec::from_iter(planned);
+        shades.extend(excluded(shown, window, maintenance));
+        shades.extend(outages);
+        shades.retain(|span| span.until > from && span.from < until);
+        Self {
+            from,
+            until,
+            lines,
+            strip,
+            shades,
+        }
+    }
+
+    pub(super) const fn begins(&self) -> Wall {
+        Wall(self.from)
+    }
+
+    pub(super) const fn has_lines(&self) -> bool {
+        !self.lines.is_empty()
+    }
+
+    pub(super) fn render(&self) -> Markup {
+        let shades = [
+            ("failing", "Outage"),
+            ("partial", "Outage in one zone"),
+            ("planned", "Maintenance"),
+        ];
+        html! {
+            div #chart data-chart=(serde_json::to_string(self).unwrap_or_default()) {
+                div #plot data-keep {}
+                div.fallback { (svg::draw(self)) }
+                ul.key aria-label="Legend" {
+                    @for line in &self.lines { li { i class=(line.class) {} (line.name) } }
+                    @for (class, name) in shades {
+                        @if self.shades.iter().any(|span| span.class == class) {
+                            li { i class={ "shade " (class) } {} (name) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The periods of a source that have data, followed by single checks.
+struct Samples<'a> {
+    periods: Vec<((i64, i64), Cell)>,
+    checks: &'a [CheckRecord],
+    /// For how long a check describes the target.
+    validity: i64,
+}
+
+impl<'a> Samples<'a> {
+    fn of(source: &Source<'a>, window: &Window) -> Self {
+        let (row, recent) = (&source.details.row, &source.details.recent);
+        let (ring, interval) = (window.uptime.ring, whole_millis(row.definition.interval));
+        // The checks of a heartbeat only evaluate its deadline.
+        let checks = match ring == Ring::Minutes && !row.definition.probe.is_push() {
+            true => &recent[recent.partition_point(|it| it.at < window.uptime.from)..],
+            false => &[],
+        };
+        let end = checks.first().map_or(window.uptime.until, |it| it.at).0;
+        let mut periods = Vec::from_iter(cells(source, window).filter(|it| !it.1.is_empty()));
+        // The data may begin in the middle of the first period.
+        if let Some(((from, until), cell)) = periods.first_mut() {
+            *from = (*until - cell.seen_ms().cast_signed()).max(*from);
+        }
+        let least = checks.first().map_or(0, |_| interval.cast_signed());
+        periods.retain_mut(|((from, until), _)| {
+            *until = end.min(*until);
+            *until - *from > least
+        });
+        Self {
+            periods,
+            checks,
+            validity: 2 * interval.cast_signed()
+                + whole_millis(row.definition.timeout).cast_signed(),
+        }
+    }
+
+    fn line(&self, name: &str, class: String, rank: u64) -> Line {
+        let (mut points, mut end) = (Vec::new(), None);
+        for ((from, until), cell) in &self.periods {
+            points.extend(end.filter(|end| end < from).map(|end| (end, None)));
+            let time = Sum::of([*cell]).latency(rank);
+            points.push((from.midpoint(*until), time.map(|it| it as f64 / 1e3)));
+            end = Some(*until);
+        }
+        end = end.map(|end| end + self.validity);
+        for check in self.checks {
+            points.extend(end.filter(|end| *end < check.at.0).map(|end| (end, None)));
+            let is_passed = check.result == CheckResult::Passed;
+            points.push((check.at.0, is_passed.then(|| millis(check.latency))));
+            end = Some(check.at.0 + self.validity);
+        }
+        let name = name.to_owned();
+        Line {
+            name,
+            class,
+            points,
+        }
+    }
+
+    fn strip(&self, now: i64, outages: &[&Span]) -> Vec<Span> {
+        let periods = self.periods.iter().flat_map(|(time, cell)| {
+            let within = outages
+                .iter()
+                .map(|it| (it.from.max(time.0), it.until.min(time.1)));
+            let within = within.filter(|(from, until)| from < until);
+            let mut spans =
+                Vec::from_iter(within.map(|time| Span::new(time, "down", "Down".into())));
+            let mut whole = Span::new(*time, "up", "Up".into());
+            // The cell of the last period also counts the time of the single checks.
+            let end = if self.checks.first().is_some_and(|it| it.at.0 == time.1) {
+                now
+            } else {
+                time.1
+            };
+            if cell.down_ms > 0 && !outages.iter().any(|it| it.from < end && time.0 < it.until) {
+                // A short outage must be visible.
+                whole.down = (f64::from(cell.down_ms) / cell.seen_ms() as f64).max(0.3);
+                whole.text = cell_percent(cell).map_or_else(String::new, format_percent) + " up";
+            }
+            spans.insert(0, whole);
+            spans
+        });
+        let checks = self.checks.iter().enumerate().map(|(at, check)| {
+            let next = self.checks.get(at + 1).map_or(now, |next| next.at.0);
+            let (class, text) = match check.result {
+                CheckResult::Passed => ("up", "Passed".to_owned()),
+                CheckResult::Failed(reason) => {
+                    let error = failure(reason, None).unwrap_or_default();
+                    ("down", format!("Failed: {error}"))
+                }
+                CheckResult::Inconclusive(why) => {
+                    ("unknown", format!("Inconclusive: {}", why.description()))
+                }
+            };
+            let until = next.min(check.at.0 + self.validity);
+            Span::new((check.at.0, until), class, text)
+        });
+        periods.chain(checks).collect()
+    }
+}
+
+/// The stored periods of the window, with their start and end.
+fn cells<'a>(
+    source: &Source<'a>,
+    window: &Window,
+) -> impl Iterator<Item = ((i64, i64), Cell)> + use<'a> {
+    let (ring, (first, last)) = (window.uptime.ring, window.uptime.periods);
+    let now = window.uptime.until;
+    let all = source.periods.range((ring, first)..=(ring, last));
+    all.map(move |((_, at), cell)| ((ring.start(*at).0, ring.start(at + 1).min(now).0), *cell))
+}
+
+/// The periods in which maintenance hid an outage, unless the exact time of the window is still known.
+fn excluded(shown: &Source<'_>, window: &Window, known: &[Arc<Silence>]) -> Vec<Span> {
+    let periods = cells(shown, window).filter(|((from, until), cell)| {
+        // Older releases set the flag on all periods, so also require that some time is missing.
+        let lacks_time = until - from - cell.seen_ms().cast_signed() > 1_000;
+        let is_known = known
+            .iter()
+            .any(|it| it.from.0 < *until && *from < it.until.0);
+        cell.has_exclusion && lacks_time && !is_known
+    });
+    let span = |(time, _)| Span::new(time, "planned", "Maintenance in this period".to_owned());
+    periods.map(span).collect()
+}
+
+/// The outages of the target, or only those of its checks from `zone`.
+fn outages(incidents: &[Incident], zone: Option<&str>, now: i64) -> Vec<Span> {
+    let mut shown = Vec::from_iter(incidents.iter().filter(|it| it.kind == "outage"));
+    if zone.is_some() {
+        shown.extend(incidents.iter().flat_map(|it| &it.zones));
+        shown.retain(|it| it.zone.as_deref() == zone);
+    }
+    let span = |it: &Incident| {
+        let ended = it.ended_at.as_deref().and_then(parse_rfc3339);
+        let time = (parse_rfc3339(&it.began_at)?.0, ended.map_or(now, |at| at.0));
+        let error = String::from_iter(it.error.lines().next()?.chars().take(TEXT_MAX));
+        Some(match it.zone.as_deref().filter(|_| zone.is_none()) {
+            Some(zone) => Span::new(
+                time,
+                "partial",
+                format!("Outage in {}: {error}", zone_title(zone)),
+            ),
+            None => Span::new(time, "failing", format!("Outage: {error}")),
+        })
+    };
+    shown.into_iter().filter_map(span).collect()
+}

@@ -1,0 +1,189 @@
+//! The targets that match the filter of the overview page, and one page of them in any order.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use agent::handle::latency::last_known;
+use base::Duration;
+use health::{Flags, Overview, Push, Row, State};
+
+use super::options::{Column, Order};
+use crate::api::inventory::Inventory;
+use crate::api::{AppState, Filter, Freshness};
+
+/// How many values [`rank`] has.
+pub(super) const RANKS: usize = 5;
+const UP: usize = 3;
+
+/// Worst first: outages, unknown, stale, up and paused.
+pub(super) const fn rank(flags: Flags) -> usize {
+    match flags.stored_state() {
+        State::Unknown if !flags.is_outage() => 1,
+        State::Down | State::Unknown => 0,
+        State::Up if flags.is_stale() => 2,
+        State::Up => UP,
+        State::Paused => 4,
+    }
+}
+
+/// The latency that the list shows. A heartbeat has none, unless its job reports one.
+pub(super) fn latency(handle: &NodeHandle, row: &Row) -> Option<Duration> {
+    last_known(handle, row).filter(|it| !it.is_zero() || row.probe_tag() != Push::TAG)
+}
+
+/// All targets at one time.
+#[derive(Clone, Debug)]
+pub(super) struct Fleet {
+    app: Arc<AppState>,
+    pub(super) overview: Arc<Overview>,
+    pub(super) inventory: Arc<Inventory>,
+}
+
+impl Fleet {
+    pub(super) async fn of(app: &Arc<AppState>) -> Self {
+        let inventory = app.inventories.get(&app.handle).await;
+        Self {
+            app: Arc::clone(app),
+            overview: app.overview(Freshness::ThisView),
+            inventory,
+        }
+    }
+
+    /// Calls `read` with the matching targets. That happens on another thread if the filter needs a
+    /// pass over the rows, or if `read` does.
+    pub(super) async fn find<T: Send + 'static>(
+        &self,
+        filter: &Filter,
+        reads_all: bool,
+        read: impl FnOnce(&Found<'_>) -> T + Send + 'static,
+    ) -> T {
+        if filter.is_by_state_only() && !reads_all {
+            return read(&Found::of(self, filter));
+        }
+        let permit = Arc::clone(&self.app.searches).acquire_owned().await;
+        let (fleet, filter) = (self.clone(), filter.clone());
+        let task = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            read(&Found::of(&fleet, &filter))
+        });
+        task.await.expect("a search does not panic")
+    }
+
+    /// All matching targets by name, or their number if it exceeds `limit`.
+    pub(super) async fn all(&self, filter: &Filter, limit: usize) -> Result<Vec<Row>, usize> {
+        let read = move |found: &Found<'_>| match found.count() {
+            count if count > limit => Err(count),
+            _ => Ok(found.by_name().map(|(row, _)| row.clone()).collect()),
+        };
+        self.find(filter, false, read).await
+    }
+}
+
+type Rows<'a, 'b> = Box<dyn Iterator<Item = (&'a Row, Flags)> + 'b>;
+
+#[derive(Debug)]
+pub(super) struct Found<'a> {
+    pub(super) fleet: &'a Fleet,
+    filter: &'a Filter,
+    /// The result of a search, by name. `None` if the flags decide, so that only the shown rows are read.
+    listed: Option<Vec<(&'a Row, Flags)>>,
+}
+
+impl<'a> Found<'a> {
+    fn of(fleet: &'a Fleet, filter: &'a Filter) -> Self {
+        let (app, overview) = (&fleet.app, &fleet.overview);
+        let search = || {
+            let addresses =
+                (filter.has_search()).then(|| app.inventories.addresses(&overview.view));
+            let (addresses, now) = (addresses.unwrap_or_default(), app.handle.clock.now());
+            let rows = filter.candidates(&overview.view, None);
+            let rows = rows.map(|row| (row, overview.flags(row)));
+            Vec::from_iter(rows.filter(|(row, flags)| {
+                filter.admits(*flags) && filter.describes(&app.handle, row, now, &addresses)
+            }))
+        };
+        Self {
+            fleet,
+            filter,
+            listed: (!filter.is_by_state_only()).then(search),
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        let by_flags = || (self.fleet.overview).count(&|flags| self.filter.admits(flags));
+        self.listed.as_ref().map_or_else(by_flags, Vec::len)
+    }
+
+    pub(super) fn by_name(&self) -> Rows<'a, '_> {
+        self.with_rank(None)
+    }
+
+    /// The targets at these positions of `order`.
+    pub(super) fn page(&self, order: Order, range: Range<usize>) -> Vec<Row> {
+        let sign = if order.is_reversed { -1 } else { 1 };
+        let rows = match order.column {
+            Column::State => self.worst_first(),
+            Column::Name => self.by_name(),
+            Column::Since => return self.lowest(range, |row| row.since().0.saturating_mul(-sign)),
+            Column::Latency => {
+                let latency = |row: &Row| latency(&self.fleet.app.handle, row);
+                let key =
+                    |row: &Row| latency(row).map_or(i64::MAX, |it| sign * it.as_micros() as i64);
+                return self.lowest(range, key);
+            }
+        };
+        let first = match order.is_reversed {
+            true => self.count() - range.end,
+            false => range.start,
+        };
+        let mut page = Vec::from_iter(rows.skip(first).take(range.len()).map(|it| it.0.clone()));
+        if order.is_reversed {
+            page.reverse();
+        }
+        page
+    }
+
+    /// Selects in linear time, and sorts only `range`. Equal keys are ordered by name.
+    fn lowest(&self, range: Range<usize>, key: impl Fn(&Row) -> i64) -> Vec<Row> {
+        let rows = self.by_name().enumerate();
+        let mut rows = Vec::from_iter(rows.map(|(at, (row, _))| ((key(row), at), row)));
+        if range.is_empty() {
+            return Vec::new();
+        }
+        rows.select_nth_unstable_by_key(range.end - 1, |it| it.0);
+        rows[..range.end].select_nth_unstable_by_key(range.start, |it| it.0);
+        let page = &mut rows[range];
+        page.sort_unstable_by_key(|it| it.0);
+        page.iter().map(|it| it.1.clone()).collect()
+    }
+
+    /// By [`rank`]. Of the targets that are up, those with a warning come first.
+    fn worst_first(&self) -> Rows<'a, '_> {
+        let (overview, warned) = (&self.fleet.overview, &self.fleet.inventory.warned);
+        let up = |is_warned| {
+            let rows = self.with_rank(Some(UP));
+            rows.filter(move |it| warned.contains(it.0.name()) == is_warned)
+        };
+        let with_warning: Rows<'a, '_> = match self.listed {
+            Some(_) => Box::new(up(true)),
+            None => {
+                let rows = warned.iter().filter_map(|name| overview.view.get(name));
+                let rows = rows.map(|row| (row, overview.flags(row)));
+                Box::new(rows.filter(|it| rank(it.1) == UP && self.filter.admits(it.1)))
+            }
+        };
+        let ranks = |ranks: Range<usize>| ranks.flat_map(|rank| self.with_rank(Some(rank)));
+        let worse = ranks(0..UP).chain(with_warning);
+        Box::new(worse.chain(up(false)).chain(ranks(UP + 1..RANKS)))
+    }
+
+    fn with_rank(&self, wanted: Option<usize>) -> Rows<'a, '_> {
+        let has_rank = move |flags| wanted.is_none_or(|wanted| rank(flags) == wanted);
+        let admits = |flags| self.filter.admits(flags) && has_rank(flags);
+        match &self.listed {
+            None => Box::new(self.fleet.overview.rows(None, &admits)),
+            Some(rows) => Box::new(rows.iter().copied().filter(move |it| has_rank(it.1))),
+        }
+    }
+}

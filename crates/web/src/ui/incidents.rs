@@ -1,0 +1,161 @@
+//! `/incidents`: ongoing incidents, then past ones. `incidents/entry.rs` shows each of them.
+
+mod entry;
+pub(super) mod recent;
+
+use std::sync::Arc;
+
+use api::Incidents;
+use axum::response::Response;
+use base::Wall;
+use health::journal::{IncidentKind, Selection};
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
+use maud::{Markup, html};
+use url::form_urlencoded::Serializer;
+
+use super::{Viewer, bad_request};
+use crate::api::incidents::{Part, find, parse_cursor, parse_kind};
+use crate::api::{Problem, Query};
+
+pub(super) use entry::list;
+
+const PAGE: usize = 20;
+/// The parameters of the filter. `tz` is the time zone of `from` and `to`.
+const FILTER: [&str; 5] = ["target", "kind", "from", "to", "tz"];
+
+/// `GET /incidents`.
+pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
+    let (selection, only) = match read(&query) {
+        Ok(read) => read,
+        Err(why) => return bad_request(&viewer, "Invalid filter", &why),
+    };
+    let search = async |part: Part| match only.is_none_or(|only| only == part) {
+        true => find(&viewer.app, &viewer.caller, selection.clone(), part).await,
+        false => Ok(Incidents::default()),
+    };
+    // One after the other, so that this page leaves a permit for the searches of other pages.
+    let (ongoing, past) = match (search(Part::Ongoing).await, search(Part::Past).await) {
+        (Ok(ongoing), Ok(past)) => (ongoing, past),
+        (Err(why), _) | (_, Err(why)) => return viewer.error(&why),
+    };
+    let now = viewer.app.handle.clock.wall();
+    let card = |id: &str, title: &str, found: &Incidents| {
+        html! {
+            @if !found.items.is_empty() || found.next.is_some() {
+                section.card id=(id) aria-label=(title) {
+                    h2 { (title) " " small { (time_zone()) } }
+                    (list(&found.items, now, true))
+                    @if let Some(next) = &found.next {
+                        p.more { a rel="next" href=(link(&query, &[("only", id), ("after", next)])) { "Older " (id) " incidents" } }
+                    }
+                }
+            }
+        }
+    };
+    let is_empty = ongoing.items.is_empty() && past.items.is_empty() && past.next.is_none();
+    let content = html! {
+        header.page {
+            h1 { "Incidents" }
+            p.quiet { "Outages, gaps in the checks, and lost nodes, zones and uplinks, each with its cause and who was notified." }
+        }
+        (filter(&query))
+        div data-live="incidents" {
+            @if only.is_some() { p.back { a href=(link(&query, &[])) { "← Newest incidents" } } }
+            (card("ongoing", "Ongoing", &ongoing))
+            (card("past", "Past", &past))
+            @if is_empty { div.empty { p { (nothing(&viewer, &selection)) } } }
+        }
+    };
+    viewer.live_page("Incidents", &content, query.get("fragment").is_some())
+}
+
+/// Names the time zone of the times in a list.
+pub(super) fn time_zone() -> Markup {
+    html! { "times in " span data-zone { "UTC" } }
+}
+
+/// The selection, and the only part to show on a later page.
+fn read(query: &Query) -> Result<(Selection, Option<Part>), Problem> {
+    query.allow(&[&FILTER[..], &["only", "after", "fragment"]].concat(), &[])?;
+    let expected = "a time zone such as Europe/Berlin";
+    let zone = query.parse("tz", expected, |name| TimeZone::get(name).ok())?;
+    let time = |key| {
+        query.parse(key, "a time such as 2026-01-31T12:00", |text| {
+            let zone = zone.clone().unwrap_or(TimeZone::UTC);
+            let at = zone.to_timestamp(text.parse::<DateTime>().ok()?).ok()?;
+            Some(Wall(at.as_millisecond()))
+        })
+    };
+    let only = query.parse("only", "'ongoing' or 'past'", |text| match text {
+        "ongoing" => Some(Part::Ongoing),
+        "past" => Some(Part::Past),
+        _ => None,
+    })?;
+    let selection = Selection {
+        kind: parse_kind(query)?,
+        target: query.get("target").map(|name| Arc::from(name.trim())),
+        since: time("from")?,
+        // The field has no seconds, so it includes its whole minute.
+        until: time("to")?.map(|at| Wall(at.0 + 59_999)),
+        after: query.parse("after", "taken from a link of this page", parse_cursor)?,
+        has_ended: false,
+        limit: PAGE,
+    };
+    Ok((selection, only))
+}
+
+/// A link that keeps the filter.
+fn link(query: &Query, more: &[(&str, &str)]) -> String {
+    let kept = FILTER.iter().filter_map(|key| Some((key, query.get(key)?)));
+    let mut text = Serializer::new(String::new());
+    text.extend_pairs(kept).extend_pairs(more);
+    format!("/incidents?{}", text.finish())
+}
+
+fn filter(query: &Query) -> Markup {
+    let field = |name: &str, label: &str, kind: &str| {
+        html! {
+            div.field {
+                label for=(name) { (label) }
+                input id=(name) name=(name) type=(kind) value=[query.get(name)]
+                    placeholder=[(kind == "search").then_some("All targets")];
+            }
+        }
+    };
+    html! {
+        form.period method="get" action="/incidents" role="search" aria-label="Filter incidents" {
+            (field("target", "Target", "search"))
+            div.field {
+                label for="kind" { "Kind" }
+                select #kind name="kind" {
+                    option value="" { "All kinds" }
+                    @for kind in IncidentKind::ALL {
+                        option value=(kind.name()) selected[query.get("kind") == Some(kind.name())] { (entry::label(kind)) }
+                    }
+                }
+            }
+            (field("from", "From", "datetime-local"))
+            (field("to", "To", "datetime-local"))
+            input type="hidden" name="tz" value=[query.get("tz")] data-zone-name;
+            p.buttons {
+                button { "Filter" }
+                @if FILTER[..4].iter().any(|key| query.get(key).is_some()) { a.button href="/incidents" { "Clear" } }
+            }
+        }
+    }
+}
+
+fn nothing(viewer: &Viewer, selection: &Selection) -> String {
+    let view = viewer.app.handle.view.load();
+    let is_filtered = selection.since.or(selection.until).is_some()
+        || selection.kind.is_some()
+        || selection.after.is_some();
+    match selection.target.as_deref() {
+        Some(name) if view.get(name).is_none() => {
+            format!("There is no target “{name}”. Enter its full name.")
+        }
+        None if !is_filtered => "No incidents yet. Each outage will be recorded here.".to_owned(),
+        _ => "No incidents match this filter.".to_owned(),
+    }
+}

@@ -1,0 +1,177 @@
+//! One incident, as the list of incidents and a target's page show it.
+
+use api::{Incident, IncidentObservation, Time};
+use base::{Duration, Wall};
+use config_reader::text::parse_rfc3339;
+use health::journal::IncidentKind;
+use maud::{Markup, html};
+
+use crate::api::zones::zone_title;
+use crate::ui::{actions, format, parts};
+
+/// The most lines of each kind of fact. `roundsman incidents` prints all.
+const LINES_MAX: usize = 8;
+/// A fact this soon after the start is shown without its date.
+const SAME_DAY: Duration = Duration::from_hours(12);
+
+/// With `has_names`, each incident links to its target, or to the nodes.
+pub(in crate::ui) fn list(incidents: &[Incident], now: Wall, has_names: bool) -> Markup {
+    html! {
+        @if !incidents.is_empty() {
+            ul.outages { @for incident in incidents { (one(incident, now, has_names)) } }
+        }
+    }
+}
+
+pub(super) fn wall(at: &Time) -> Wall {
+    parse_rfc3339(at).unwrap_or(Wall(0))
+}
+
+/// The kind of an incident that this node has described.
+pub(super) fn kind(incident: &Incident) -> IncidentKind {
+    IncidentKind::from_name(&incident.kind).unwrap_or(IncidentKind::Outage)
+}
+
+pub(super) const fn label(kind: IncidentKind) -> &'static str {
+    match kind {
+        IncidentKind::Outage => "Outage",
+        IncidentKind::Gap => "Cannot be checked",
+        IncidentKind::Node => "Node lost",
+        IncidentKind::Zone => "Zone lost",
+        IncidentKind::Uplink => "Uplink lost",
+    }
+}
+
+/// Marks an incident that is not an outage.
+pub(super) fn badge(kind: IncidentKind) -> Markup {
+    html! { @if kind != IncidentKind::Outage { span.badge { (label(kind)) } " " } }
+}
+
+/// A link to what the incident is about. `fragment` is a section of a target's page.
+pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
+    match kind(it) {
+        IncidentKind::Outage | IncidentKind::Gap => {
+            (actions::path(&it.target) + fragment, it.target.clone())
+        }
+        IncidentKind::Node | IncidentKind::Uplink => {
+            ("/nodes".into(), format!("node {}", it.target))
+        }
+        IncidentKind::Zone => ("/nodes".into(), format!("zone {}", it.target)),
+    }
+}
+
+fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
+    let (began, is_ongoing) = (wall(&it.began_at), it.ended_at.is_none());
+    let (kind, (href, name)) = (kind(it), subject(it, ""));
+    let path = (kind == IncidentKind::Uplink).then_some(&it.error);
+    let id = (&it.kind, &it.target, &it.zone, path, began.0);
+    let id = base::hash64(format!("{id:?}").as_bytes());
+    let clock = |at: &Time| match format::between(began, wall(at)) < SAME_DAY {
+        true => html! { time datetime=(at) data-as="clock" { (&format::moment(wall(at))[11..]) } },
+        false => parts::moment(wall(at)),
+    };
+    let later = it.observations.iter().skip(1).map(|seen| {
+        html! { (clock(&seen.at)) " " span.lines { (seen.error) } @if !seen.votes.is_empty() { div.quiet { (votes(seen)) } } }
+    });
+    let zones = it.zones.iter().map(|zone| {
+        html! {
+            b { (zone_title(zone.zone.as_deref().unwrap_or_default())) } " from " (clock(&zone.began_at))
+            @if let Some(at) = &zone.ended_at { " to " (clock(at)) }
+            @for (at, seen) in zone.observations.iter().take(LINES_MAX).enumerate() {
+                @if at == 0 { ": " } @else { ", then " } (seen.error)
+            }
+        }
+    });
+    let notified = it.notifications.iter().map(|sent| {
+        html! { b { (sent.sink) } " at " (clock(&sent.at)) @if sent.recovery { " (resolved)" } }
+    });
+    let acknowledged = it.acknowledgements.iter().map(|ack| {
+        html! {
+            @if !ack.by.is_empty() { "by " b { (ack.by) } " " } "at " (clock(&ack.at))
+            @if !ack.comment.is_empty() { ": " (ack.comment) }
+        }
+    });
+    let first = it.observations.first();
+    html! {
+        li.outage .ongoing[is_ongoing] .zonal[it.zone.is_some()] .gap[kind == IncidentKind::Gap] id=(format!("i{id:x}")) data-key=(format!("i{id:x}")) {
+            div.when {
+                @if has_name { a href=(href) data-row { (name) } }
+                (parts::moment(began))
+                span {
+                    @if let Some(at) = &it.ended_at {
+                        b { (format::span(Duration::from_millis(it.duration_ms))) }
+                        ", " (ending(kind, it.ending.as_deref())) " " (clock(at))
+                    } @else { b.down { "Ongoing for " (parts::ago(began, now)) } }
+                }
+            }
+            div.what {
+                p.cause.lines {
+                    (badge(kind))
+                    @if let Some(zone) = &it.zone { span.badge { "only from " (zone_title(zone)) } " " }
+                    (it.error)
+                }
+                @if let Some(excerpt) = &it.excerpt { pre.excerpt tabindex="0" { (excerpt) } }
+                dl {
+                    @if let Some(seen) = first.filter(|seen| !seen.votes.is_empty()) {
+                        dt { "Votes" } dd { (votes(seen)) }
+                    } @else if let Some(node) = first.and_then(|it| it.node.as_ref()).filter(|_| it.zones.is_empty()) {
+                        dt { @if kind == IncidentKind::Outage { "Checked by" } @else { "Seen by" } } dd { (node) }
+                    }
+                    (facts("Zones", zones))
+                    (facts("Later", later))
+                    (facts("Notified", notified))
+                    // The outage of one zone is notified as a warning, which the journal does not record.
+                    // Nor did it record the notifications of an incident that is known only from a status.
+                    @if it.notifications.is_empty() && it.zone.is_none() && it.observations.iter().any(|seen| seen.node.is_some()) {
+                        dt { "Notified" } dd { @if is_ongoing { "Nobody so far" } @else { "Nobody" } }
+                    }
+                    (facts("Acknowledged", acknowledged))
+                }
+            }
+        }
+    }
+}
+
+fn ending(kind: IncidentKind, ending: Option<&str>) -> &'static str {
+    match ending {
+        Some("recovered") if kind == IncidentKind::Gap => "checked again at",
+        Some("recovered") if !kind.is_of_target() => "back at",
+        Some("deleted") if !kind.is_of_target() => "removed at",
+        Some("down") => "down from",
+        Some("recovered") => "recovered at",
+        Some("paused") => "paused at",
+        Some("deleted") => "deleted at",
+        _ => "state unknown from",
+    }
+}
+
+fn facts(title: &str, lines: impl ExactSizeIterator<Item = Markup>) -> Markup {
+    let count = lines.len();
+    html! {
+        @if count > 0 {
+            dt { (title) }
+            dd {
+                @for line in lines.take(LINES_MAX) { div { (line) } }
+                @if count > LINES_MAX {
+                    div.quiet { "and " (count - LINES_MAX) " more, which " code { "roundsman incidents" } " lists" }
+                }
+            }
+        }
+    }
+}
+
+fn votes(seen: &IncidentObservation) -> Markup {
+    html! {
+        @for (at, vote) in seen.votes.iter().enumerate() {
+            @if at > 0 { " · " }
+            b { (vote.node) }
+            @if let Some(zone) = &vote.zone { " (" (zone) ")" }
+            ": "
+            @match vote.passed {
+                Some(true) => "passed",
+                Some(false) => (vote.error.as_deref().unwrap_or("failed")),
+                None => "no vote",
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The fields that state which targets a window covers, and the description of matchers in lists.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use agent::handle::NodeHandle;
+use health::Overview;
+use health::alerting::{Kind, Matcher, Patterns};
+use maud::{Markup, html};
+use notify::config::listed_values;
+use serde_json::Value;
+
+use crate::ui::document::{Document, line, take};
+use crate::ui::form::Field;
+use crate::ui::picker::{self, Options, Picker};
+use crate::ui::public::list;
+use crate::ui::{Form, actions};
+
+pub(super) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
+const SCOPES: [(&str, &str); 4] = [
+    ("all", "All targets"),
+    ("targets", "Some targets"),
+    ("groups", "Groups"),
+    ("labels", "Labels"),
+];
+const TARGETS: Picker = Picker {
+    field: Field::new("targets", "Targets", "shop", ""),
+    prefix: "target:",
+};
+const GROUPS: Picker = Picker {
+    field: Field::new("groups", "Groups", "web", ""),
+    prefix: "group:",
+};
+const LABELS: Picker = Picker {
+    field: Field::new(
+        "labels",
+        "Labels",
+        "team=pay",
+        "A target needs one of the chosen values of each label.",
+    ),
+    prefix: "label:",
+};
+/// The suggested labels are those of this many targets.
+const SAMPLED: usize = 2_000;
+const NAMES_SHOWN: usize = 5;
+
+/// Chooses these targets, or all targets if there are none.
+pub(super) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str>) {
+    form.set(SCOPE.name, "all");
+    for target in targets {
+        form.set(SCOPE.name, TARGETS.field.name);
+        TARGETS.tick(form, target);
+    }
+}
+
+/// Moves `match` from `rest` to the form, if the checkboxes can hold it.
+pub(super) fn fill(form: &mut Form, rest: &mut Value) {
+    take(rest, &["match"], |value| {
+        let keys = value.as_object()?;
+        let mut pairs = Vec::new();
+        for (key, values) in keys {
+            if key.is_empty() || key.contains(|c: char| c == '=' || c.is_control()) {
+                return None;
+            }
+            for value in values
+                .as_array()
+                .map_or(std::slice::from_ref(values), Vec::as_slice)
+            {
+                pairs.push((key, line(value)?));
+            }
+        }
+        for (key, value) in pairs {
+            let (picker, option) = match (keys.len(), key.as_str()) {
+                (1, "target") => (TARGETS, value),
+                (1, "group") => (GROUPS, value),
+                _ => (LABELS, format!("{key}={value}")),
+            };
+            form.set(SCOPE.name, picker.field.name);
+            picker.tick(form, &option);
+        }
+        Some(String::new())
+    });
+}
+
+/// The style sheet shows only the list of the chosen scope.
+pub(super) fn show(form: &Form, overview: &Overview) -> Markup {
+    let view = &*overview.view;
+    let mut targets = Options::of(view.rows(None).map(health::Row::name));
+    targets.advice = "To cover many targets, choose All targets, Groups or Labels above.";
+    let groups = Options::of(overview.groups.iter().filter_map(|it| it.name.as_deref()));
+    let labels = BTreeSet::from_iter(view.rows(None).take(SAMPLED).flat_map(health::Row::labels));
+    let mut labels = Options::of(labels.iter().map(|(key, value)| format!("{key}={value}")));
+    labels.has_more |= view.len() > SAMPLED;
+    html! {
+        (form.segments(SCOPE, &SCOPES))
+        @for (picker, options) in [(TARGETS, targets), (GROUPS, groups), (LABELS, labels)] {
+            div data-scope=(picker.field.name) { (picker.show(form, &options, |_| html! {})) }
+        }
+    }
+}
+
+/// Adds `match`, unless the window covers all targets.
+pub(super) fn read(form: &mut Form, document: &mut Document) {
+    let (picker, key) = match form.get(SCOPE.name) {
+        "all" => return,
+        "targets" => (TARGETS, Some("target")),
+        "groups" => (GROUPS, Some("group")),
+        "labels" => (LABELS, None),
+        _ => return form.fail(SCOPE.name, "choose the targets that the window applies to"),
+    };
+    let (chosen, name) = (picker.chosen(form), picker.field.name);
+    if chosen.is_empty() {
+        form.fail(
+            name,
+            format!("no {name} are chosen; choose some, or choose all targets"),
+        );
+    }
+    let mut values: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
+    for option in &chosen {
+        match key
+            .map(|key| (key, option.as_str()))
+            .or_else(|| option.split_once('='))
+        {
+            Some((key, value)) => values.entry(key).or_default().push(picker::value(value)),
+            None => form.fail(
+                name,
+                format!("'{option}' is not a label; use the form team=pay"),
+            ),
+        }
+    }
+    for (key, mut all) in values {
+        let value = if all.len() == 1 {
+            all.remove(0)
+        } else {
+            all.into()
+        };
+        document.set(form, picker.field, &["match", key], &value);
+    }
+}
+
+/// Describes the part of `matchers` that selects no target. This may visit every target.
+pub(super) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<String> {
+    let view = &*overview.view;
+    let is_group = |name: &str| {
+        overview
+            .groups
+            .iter()
+            .any(|it| it.name.as_deref() == Some(name))
+    };
+    for matcher in matchers {
+        let is_unknown = |value: &String| match &*matcher.name {
+            "target" => view.get(value).is_none(),
+            "group" => !is_group(value),
+            _ => false,
+        };
+        if let Some(value) = listed_values(matcher).into_iter().find(is_unknown) {
+            return Some(format!("there is no {} '{value}'", matcher.name));
+        }
+    }
+    let is_covered = |row: &health::Row| {
+        let (target, patterns) = (row.definition(), Patterns(notify::pattern_matches));
+        matchers
+            .iter()
+            .all(|it| it.selects(&target, Kind::Outage, patterns))
+    };
+    let is_unmatched = !matchers.is_empty() && !view.rows(None).any(is_covered);
+    is_unmatched.then(|| "no target has this combination of labels".to_owned())
+}
+
+/// "shop, blog" or "group=db and team=pay, shop".
+pub(super) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
+    html! {
+        @if matchers.is_empty() { "all targets" }
+        @for (index, matcher) in matchers.iter().enumerate() {
+            @if index > 0 { " and " }
+            @match (&*matcher.name, values(matcher)) {
+                ("target", Some(names)) => {
+                    @for (index, name) in names.iter().take(NAMES_SHOWN).enumerate() {
+                        @if index > 0 { ", " }
+                        (target(handle, name))
+                    }
+                    @if names.len() > NAMES_SHOWN { " and " (names.len() - NAMES_SHOWN) " more" }
+                },
+                (label, Some(values)) => { (label) "=" (list(values.iter().map(String::as_str), NAMES_SHOWN)) },
+                (label, None) => {
+                    (label)
+                    @match (matcher.is_equal, matcher.is_regex) { (true, _) => "=~", (_, true) => "!~", _ => "!=" }
+                    (matcher.value)
+                },
+            }
+        }
+    }
+}
+
+/// The accepted values, unless the matcher is a negation or a real pattern.
+fn values(matcher: &Matcher) -> Option<Vec<String>> {
+    let values = listed_values(matcher);
+    let mut characters = matcher.value.chars();
+    while let Some(character) = characters.next().filter(|_| matcher.is_regex) {
+        match character {
+            '\\' if characters.next()?.is_ascii_punctuation() => {}
+            '\\' | '.' | '*' | '+' | '?' | '(' | '[' | '{' | '^' | '$' => return None,
+            _ => {}
+        }
+    }
+    matcher.is_equal.then_some(values)
+}
+
+/// A link to a target, or a note that it does not exist.
+pub(super) fn target(handle: &NodeHandle, name: &str) -> Markup {
+    html! {
+        @if handle.view.load().get(name).is_some() { a href=(actions::path(name)) { (name) } }
+        @else { (name) " " span.badge.failing { "no such target" } }
+    }
+}

@@ -1,0 +1,241 @@
+//! The pages that create, edit, end and delete a maintenance window.
+//!
+//! A window's name is a parameter instead of a part of the path, because proxies rewrite slashes and dots.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use agent::handle::items::StoredItem;
+use axum::http::StatusCode;
+use axum::response::Response;
+use config::shared::Resolved;
+use health::section::MAINTENANCE;
+use maud::html;
+use notify::MaintenanceWindow;
+use serde_json::Value;
+
+use super::{PATH, coverage, schedule};
+use crate::api::items::WINDOWS;
+use crate::api::windows::{self, window_of};
+use crate::api::{Freshness, Problem, Query};
+use crate::ui::document::{self, Document};
+use crate::ui::form::Field;
+use crate::ui::{Form, Viewer, assets, yaml};
+
+const NAME: Field = Field::new("name", "Name", "", "");
+const TEXT: Field = Field::new(
+    "text",
+    "Public text",
+    "Optional",
+    "The status page announces a window that covers a public target, with this text.",
+);
+const YAML: Field = Field::new(
+    "settings",
+    "Other settings",
+    "",
+    "The keys that the fields above cannot hold, in YAML.",
+);
+/// The hidden field with the name of the window that is being edited.
+const ORIGINAL: &str = "original";
+/// Set once the user has been warned that no target matches.
+const ANYWAY: Field = Field::new(
+    "anyway",
+    "Save anyway, for targets that will be added later",
+    "",
+    "",
+);
+const UNMATCHED: &str = "unmatched";
+
+/// `GET /maintenance/new`.
+pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
+    let (handle, mut form) = (&*viewer.app.handle, Form::default());
+    let (taken, numbered) = (
+        WINDOWS.list(handle),
+        (2..).map(|n| format!("Maintenance {n}")),
+    );
+    let mut names = ["Maintenance".to_owned()].into_iter().chain(numbered);
+    let name = names.find(|name| taken.iter().all(|it| it.name != *name));
+    form.set(NAME.name, name.unwrap_or_default());
+    schedule::prefill(&mut form, handle.clock.wall());
+    coverage::prefill(&mut form, query.all("target"));
+    page(&viewer, &form, true)
+}
+
+/// `GET /maintenance/edit?name=NAME`.
+pub(in crate::ui) async fn edit(viewer: Viewer, query: Query) -> Response {
+    let (handle, name) = (&*viewer.app.handle, query.get("name").unwrap_or_default());
+    let item = match editable(handle, name) {
+        Ok(item) => item,
+        Err(problem) => return viewer.error(&problem),
+    };
+    let (mut form, mut rest) = (Form::default(), item.settings.clone());
+    form.set(ORIGINAL, name);
+    form.set("revision", viewer.revision(&item.settings));
+    form.set(NAME.name, name);
+    schedule::prefill(&mut form, handle.clock.wall());
+    coverage::prefill(&mut form, std::iter::empty());
+    coverage::fill(&mut form, &mut rest);
+    if let Some(window) = window_of(&item) {
+        schedule::fill(&mut form, &mut rest, window, handle.clock.wall());
+        let fits = |text: &&str| !text.contains(|c: char| c.is_control() && c != '\n');
+        let text = |_: &Value| window.text.as_deref().filter(fits).map(str::to_owned);
+        form.set(
+            TEXT.name,
+            document::take(&mut rest, &["text"], text).unwrap_or_default(),
+        );
+    }
+    form.set(YAML.name, yaml::write(&rest));
+    page(&viewer, &form, false)
+}
+
+fn editable(handle: &NodeHandle, name: &str) -> Result<Arc<StoredItem>, Problem> {
+    let is_from_api = WINDOWS.get(handle, name)?.source == "api";
+    let item = handle.items.load().get(MAINTENANCE, name).cloned();
+    item.filter(|_| is_from_api).ok_or_else(|| {
+        Problem::conflict(
+            "this window is defined in the config file; change 'maintenance' there and reload",
+        )
+    })
+}
+
+/// `is_fresh` lets the script replace the prefilled times and zone.
+fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
+    let (title, action) = match form.raw(ORIGINAL) {
+        "" => ("Schedule maintenance", "new"),
+        _ => ("Edit maintenance", "edit"),
+    };
+    let fields = html! {
+        (form.alert())
+        input type="hidden" name=(ORIGINAL) value=(form.raw(ORIGINAL)) data-fresh[is_fresh];
+        input type="hidden" name="revision" value=(form.get("revision"));
+        (form.input(NAME))
+        (schedule::show(form))
+        (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
+        @if !form.get(UNMATCHED).is_empty() { (form.checkbox(ANYWAY)) }
+        (form.textarea(TEXT, 2))
+        @if !form.get(YAML.name).is_empty() { (form.textarea(YAML, 4)) }
+        p.buttons { button.primary #save { "Save" } a.button href=(PATH) { "Cancel" } }
+    };
+    let content = html! {
+        div.window { (viewer.form(&format!("{PATH}/{action}"), &fields)) }
+        script defer src=(assets::MAINTENANCE.path()) {}
+    };
+    viewer.page(form.status(), title, &content)
+}
+
+/// `POST /maintenance/new` and `POST /maintenance/edit`.
+pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
+    let write = async |form: &mut Form| write(&viewer, form).await;
+    viewer
+        .submit(form, write, |form| page(&viewer, form, false))
+        .await
+}
+
+async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Problem> {
+    let (handle, original) = (&*viewer.app.handle, form.raw(ORIGINAL).to_owned());
+    let name = match form.raw(NAME.name) == original {
+        true => original.clone(),
+        false => form.get(NAME.name).to_owned(),
+    };
+    let Some((settings, window)) = read(form, &name) else {
+        return Ok(None);
+    };
+    if let Err(problem) = windows::reject_over(&window, handle.clock.wall()) {
+        form.reject(schedule::last_field(&window), &problem);
+    }
+    let previous = editable(handle, &original).ok();
+    let is_coverage_new = previous
+        .as_deref()
+        .and_then(window_of)
+        .is_none_or(|it| it.of != window.of);
+    if is_coverage_new && form.get(ANYWAY.name).is_empty() {
+        let overview = viewer.app.overview(Freshness::ThisView);
+        let search =
+            tokio::task::spawn_blocking(move || coverage::unmatched(&overview, &window.of));
+        if let Ok(Some(why)) = search.await {
+            form.fail(coverage::SCOPE.name, why);
+            form.set(UNMATCHED, "true");
+        }
+    }
+    let _lock = viewer.app.editing.lock().await;
+    let is_unchanged = |it: Arc<StoredItem>| form.get("revision") == viewer.revision(&it.settings);
+    if !original.is_empty() && !editable(handle, &original).is_ok_and(is_unchanged) {
+        return Err(Problem::conflict(
+            "this window was changed, ended or deleted after you opened this page, so nothing was \
+             saved; return to the list and start again",
+        ));
+    }
+    if name != original && WINDOWS.get(handle, &name).is_ok() {
+        form.fail(
+            NAME.name,
+            "another window has this name; choose a different one",
+        );
+    }
+    if !form.is_valid() {
+        return Ok(None);
+    }
+    WINDOWS
+        .put(handle, &name, settings, viewer.author())
+        .await?;
+    // The write may have deleted the original already, if that had ended.
+    if name != original && editable(handle, &original).is_ok() {
+        WINDOWS.delete(handle, &original, viewer.author()).await?;
+    }
+    Ok(Some(PATH.to_owned()))
+}
+
+/// Returns the settings and what they mean, or records the errors in `form`.
+fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> {
+    let mut document = Document::of(form, YAML)?;
+    if name.is_empty() {
+        form.fail(NAME.name, "this field is required");
+    }
+    schedule::read(form, &mut document);
+    coverage::read(form, &mut document);
+    if !form.get(TEXT.name).is_empty() {
+        let text = document::text(form.get(TEXT.name));
+        document.set(form, TEXT, &["text"], &text);
+    }
+    if !form.is_valid() {
+        return None;
+    }
+    match config::items::parse(MAINTENANCE, name, document.root.clone()) {
+        Ok(Resolved::Window(window)) => Some((document.root.into_value(), window)),
+        other => {
+            document.fail_all(form, &other.err().unwrap_or_default());
+            None
+        }
+    }
+}
+
+/// `POST /maintenance/end`.
+pub(in crate::ui) async fn end(viewer: Viewer, form: Form) -> Response {
+    let _lock = viewer.app.editing.lock().await;
+    let result = windows::end(&viewer.app.handle, form.raw("name"), viewer.author()).await;
+    viewer.finish(result, PATH)
+}
+
+/// `GET /maintenance/delete?name=NAME`.
+pub(in crate::ui) async fn confirm(viewer: Viewer, query: Query) -> Response {
+    let name = query.get("name").unwrap_or_default();
+    if let Err(problem) = editable(&viewer.app.handle, name) {
+        return viewer.error(&problem);
+    }
+    let fields = html! {
+        p { "The window is removed on all nodes. If it is in progress, notifications resume at once." }
+        p.buttons {
+            button.danger name="name" value=(name) { "Delete window" }
+            a.button href=(PATH) { "Cancel" }
+        }
+    };
+    let content = viewer.form(&format!("{PATH}/delete"), &fields);
+    viewer.page(StatusCode::OK, &format!("Delete {name}?"), &content)
+}
+
+/// `POST /maintenance/delete`.
+pub(in crate::ui) async fn delete(viewer: Viewer, form: Form) -> Response {
+    let result = WINDOWS
+        .delete(&viewer.app.handle, form.raw("name"), viewer.author())
+        .await;
+    viewer.finish(result, PATH)
+}

@@ -1,0 +1,290 @@
+//! `/notifications`: the sinks with their state, and the services that can be added.
+
+pub(super) mod editor;
+mod export;
+mod message;
+mod services;
+
+use agent::handle::NodeHandle;
+use axum::response::Response;
+use base::Wall;
+use config::Role;
+use config::items::sink::{filter_of, kind_of};
+use config::shared::ALERTS;
+use config_reader::text::encode_target;
+use health::alerting::{Kind, Patterns, Sink};
+use health::{Audience, OpenRow};
+use maud::{Markup, html};
+use notify::config::listed_values;
+use serde_json::Value;
+
+use super::{Viewer, format, parts};
+use crate::api::items::SINKS;
+use crate::api::sinks::survey::Survey;
+use crate::api::{Name, Query, alerts};
+use services::{SERVICES, SWITCH};
+
+const PATH: &str = "/notifications";
+/// The most sinks that [`recipients`] names.
+const NAMED_MAX: usize = 8;
+
+/// A sink in effect, without its secrets.
+struct Listed {
+    settings: Value,
+    kind: &'static str,
+    filter: Sink,
+    is_from_file: bool,
+    /// Why no node can use the sink.
+    error: Option<String>,
+}
+
+fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
+    let describe = |item: api::Item| {
+        let (settings, is_from_file) = (Value::from(item.settings), item.source == "file");
+        let applied = handle.applied.get(ALERTS, &item.name);
+        let is_usable = applied.is_some_and(|it| !it.nodes.is_empty());
+        Listed {
+            kind: kind_of(&settings),
+            filter: filter_of(&item.name, &settings),
+            error: item.error.filter(|_| !is_usable),
+            settings,
+            is_from_file,
+        }
+    };
+    SINKS
+        .list_for(handle, audience)
+        .into_iter()
+        .map(describe)
+        .collect()
+}
+
+/// The path of an action on a sink. The action comes last, so that no name collides with a page.
+fn path(name: &str, action: &str) -> String {
+    format!("{PATH}/{}/{action}", encode_target(name))
+}
+
+/// A sentence that says which sinks an outage of this target notifies.
+pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
+    let patterns = Patterns(notify::pattern_matches);
+    let mut sinks = listed(handle, Audience::Visitor);
+    sinks.retain(|sink| {
+        let mut matchers = sink.filter.of.iter();
+        sink.kind != SWITCH
+            && sink.error.is_none()
+            && sink.filter.subscriptions.down
+            && matchers.all(|it| it.selects(&row.definition, Kind::Outage, patterns))
+    });
+    sinks.sort_by_key(|sink| sink.filter.after);
+    let (named, others) = sinks.split_at(sinks.len().min(NAMED_MAX));
+    html! {
+        @if sinks.is_empty() {
+            span.recipients.nobody {
+                b { "Nobody would be notified" } " of an outage. " a href=(PATH) { "Add a notification" }
+            }
+        } @else {
+            span.recipients {
+                "An outage notifies "
+                @for (at, Listed { filter, .. }) in named.iter().enumerate() {
+                    @if at + 1 == sinks.len() && at > 0 { " and " } @else if at > 0 { ", " }
+                    a href=(PATH) { (filter.name) }
+                    @if !filter.after.is_zero() { " (after " (format::exact(filter.after)) ")" }
+                }
+                @if !others.is_empty() { " and " (others.len()) " more" }
+                "."
+            }
+        }
+    }
+}
+
+/// `GET /notifications`.
+pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
+    if let Err(problem) = query.allow(&["fragment", "tested"], &[]) {
+        return viewer.error(&problem);
+    }
+    let (app, sinks) = (&viewer.app, listed(&viewer.app.handle, viewer.audience()));
+    let filters = sinks.iter().map(|it| it.filter.of.clone()).collect();
+    let survey = app.survey.get(&app.handle, filters).await;
+    let is_tested = |it: &&Listed| query.get("tested") == Some(&*it.filter.name);
+    let may_add = viewer.may(Role::Admin);
+    let content = html! {
+        header.page {
+            h1 { "Notifications" }
+            p.quiet { "Where outages, warnings and recoveries are sent." }
+            div.buttons {
+                @if may_add && !sinks.is_empty() { a.button.primary href="#add" { "Add a notification" } }
+            }
+        }
+        div.sinks data-live="notifications" {
+            @if let Some(sink) = sinks.iter().find(is_tested) {
+                p.why.up role="status" { "The test notification was delivered to " b { (sink.filter.name) } "." }
+            }
+            @if sinks.is_empty() {
+                p.why.unknown {
+                    b { "Nobody is notified of outages yet." } " "
+                    @if may_add { "Choose a service below. It applies to all targets unless you add a filter." }
+                    @else { "An administrator can add a notification here, or under " code { "alerts" } " in the config file." }
+                }
+            } @else {
+                section.card aria-label="Configured notifications" {
+                    ul.rows { @for sink in &sinks { (row(&viewer, sink, &survey)) } }
+                }
+            }
+        }
+        @if may_add { (offer()) }
+    };
+    viewer.live_page("Notifications", &content, query.get("fragment").is_some())
+}
+
+fn offer() -> Markup {
+    html! {
+        section.card #add {
+            h2 { "Add a notification" }
+            ul.kinds {
+                @for service in &SERVICES {
+                    li {
+                        a href={ (PATH) "/new?kind=" (service.kind) } {
+                            b { (service.label) } " " span.quiet { (service.summary) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
+    let (handle, name) = (&*viewer.app.handle, &*sink.filter.name);
+    let has_token = viewer.caller.token.is_some();
+    let (state, error) = state(handle, sink, survey, viewer.audience());
+    let label = |action: &str| format!("{action} {name}");
+    html! {
+        li id={ "sink-" (encode_target(name)) } {
+            div {
+                p {
+                    b { (name) } " " span.badge { (services::label(sink.kind)) }
+                    @if sink.is_from_file { " " span.badge.file title="Read-only here" { "config file" } }
+                }
+                @if has_token { p.quiet { (scope(handle, sink, survey)) } }
+            }
+            div.delivery { (state) }
+            div.buttons {
+                @if viewer.may(Role::Operate) {
+                    (viewer.form(&path(name, "test"), &html! { button aria-label=(label("Test")) { "Test" } }))
+                }
+                @if viewer.may(Role::Admin) && !sink.is_from_file {
+                    a.button href=(path(name, "edit")) aria-label=(label("Edit")) { "Edit" }
+                    a.button href=(path(name, "delete")) aria-label=(label("Delete")) { "Delete" }
+                }
+            }
+            @if let Some(error) = error { (failure(&error)) }
+            @if has_token { (export::show(name, &sink.settings)) }
+        }
+    }
+}
+
+/// The targets and alerts that a sink receives.
+fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
+    if sink.kind == SWITCH {
+        return html! { "Called regularly, unless another notification is failing" };
+    }
+    let (filter, wants) = (&sink.filter, sink.filter.subscriptions);
+    let states = [
+        ("down", wants.down),
+        ("unknown", wants.unknown),
+        ("warning", wants.warning),
+        ("up", wants.up),
+    ];
+    let wanted = Vec::from_iter(states.iter().filter(|it| it.1).map(|it| it.0));
+    html! {
+        @match survey.count(&filter.of) {
+            None => { "All targets (" (handle.view.load().len()) ")" }
+            Some(0) if survey.is_complete => span.unknown { "No target" },
+            Some(count) => {
+                @if !survey.is_complete { "At least " }
+                (count) " target" @if count != 1 { "s" }
+            }
+        }
+        @for (at, matcher) in filter.of.iter().enumerate() {
+            @if at == 0 { " with " } @else { " and " }
+            code { (matcher.name) "=" (listed_values(matcher).join("|")) }
+        }
+        @if wanted.len() < states.len() { " · only " (wanted.join(", ")) }
+        @if wants.down && !wants.unchecked { " · skips targets that cannot be checked" }
+        @if !filter.after.is_zero() { " · after " (format::exact(filter.after)) }
+        @if let Some(remind) = filter.remind { " · reminds every " (format::exact(remind)) }
+    }
+}
+
+/// Whether the sink works and when it last did, and its error.
+fn state(
+    handle: &NodeHandle,
+    sink: &Listed,
+    survey: &Survey,
+    audience: Audience,
+) -> (Markup, Option<String>) {
+    let (name, board) = (&sink.filter.name, handle.board.load());
+    let own = handle.applied.deliveries.of(name);
+    let delivered = own.delivered.max(survey.notified.get(name).copied());
+    let standing = board.sinks.iter().find(|it| it.name == *name);
+    let pending = standing.and_then(|it| it.failure.as_ref().or(it.rejected.as_ref()));
+    // The cluster forgets a failure once nothing is pending, although the sink may still be broken.
+    let last = own.failure.filter(|it| Some(it.0) > delivered);
+    let failing = match pending {
+        Some(it) => Some((
+            it.since,
+            format!("delivery failed: {}", it.why.show_error(audience)),
+        )),
+        None => last.map(|(since, why)| {
+            let why = why.show_error(audience);
+            (since, format!("this node's last attempt failed: {why}"))
+        }),
+    };
+    let now = handle.clock.wall();
+    let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };
+    let sign = |look: &str, text: Markup| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };
+    let has_problem = sink.error.is_some() || failing.is_some();
+    let state = html! {
+        @if sink.error.is_some() { (sign("down", html! { "No node can use it" })) }
+        @else if let Some((since, _)) = &failing { (sign("down", html! { "Failing since " (parts::moment(*since)) })) }
+        @match delivered {
+            Some(at) if has_problem => p.quiet { "Last delivery " (ago(at)) },
+            Some(at) => (sign("up", html! { "Last delivery " (ago(at)) })),
+            None => p.quiet { "No delivery yet" },
+        }
+    };
+    (state, sink.error.clone().or(failing.map(|it| it.1)))
+}
+
+/// An error. A config line at its end can be copied.
+fn failure(message: &str) -> Markup {
+    let line = message.find("api: { allow_targets: [");
+    html! {
+        div.why.down.failure {
+            @match line.map(|at| message.split_at(at)) {
+                Some((text, line)) => {
+                    p { (format::sentence(text).trim_end_matches(['.', ' '])) }
+                    (parts::copyable("Copy", line))
+                }
+                None => p { (format::sentence(message)) },
+            }
+        }
+    }
+}
+
+/// `POST /notifications/{name}/test`.
+pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
+    let handle = &*viewer.app.handle;
+    let Err(problem) = alerts::test_sink(handle, &name).await else {
+        let name = url::form_urlencoded::byte_serialize(name.as_bytes());
+        return viewer.redirect(&format!("{PATH}?tested={}", String::from_iter(name)));
+    };
+    let is_editable = SINKS.get(handle, &name).is_ok_and(|it| it.source == "api");
+    let content = html! {
+        div role="alert" { (failure(problem.detail())) }
+        p.buttons {
+            @if is_editable && viewer.may(Role::Admin) { a.button.primary href=(path(&name, "edit")) { "Edit" } }
+            a.button href=(PATH) { "All notifications" }
+        }
+    };
+    viewer.page(editor::page_status(&problem), "The test failed", &content)
+}

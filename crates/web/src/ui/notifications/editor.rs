@@ -1,0 +1,372 @@
+//! The pages that add, test, edit and delete a sink. They write through the API's own functions.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use config::items::sink::{kind_of, long_form, shorten};
+use config_reader::Node;
+use health::redact::HIDDEN;
+use maud::{Markup, html};
+use serde_json::Value;
+
+use super::services::{self, SWITCH, Service};
+use super::{PATH, failure, message, path};
+use crate::api::items::SINKS;
+use crate::api::{Name, Problem, Query, sinks};
+use crate::ui::document::{Control, Document, Setting, line, take, text};
+use crate::ui::form::Field;
+use crate::ui::{Form, Viewer, yaml};
+
+const NAME: Field = Field::new("name", "Name", "", "");
+const MATCH: Field = Field::new(
+    "match",
+    "Only for these targets",
+    "group: shop\nteam: pay, search",
+    "One label per line, with its values. 'target' and 'group' work too. Empty means all targets.",
+);
+const STATES: Field = Field::new(
+    "states",
+    "Only these states",
+    "",
+    "With none selected, all are sent. 'unknown' is an unconfirmed outage or a lost node, and 'up' is a recovery. \
+     Both 'down' and 'unknown' include targets that cannot be checked.",
+);
+/// The prefix of each state's checkbox.
+const STATE: &str = "state:";
+const ALL_STATES: [&str; 4] = ["down", "unknown", "warning", "up"];
+const UNCHECKED: Setting = Setting {
+    field: Field::new(
+        "skip_gaps",
+        "Skip targets that cannot be checked",
+        "",
+        "An outage may then go unnoticed.",
+    ),
+    keys: &["unchecked"],
+    control: Control::Flag(false),
+};
+const TIMING: [Setting; 2] = [
+    Setting {
+        field: Field::new(
+            "after",
+            "Notify after",
+            "0s",
+            "Shorter problems are not sent.",
+        ),
+        keys: &["after"],
+        control: Control::Text,
+    },
+    Setting {
+        field: Field::new("remind", "Remind every", "never", "For example, 1h."),
+        keys: &["remind"],
+        control: Control::Text,
+    },
+];
+const REST: Field = Field::new(
+    "settings",
+    "Other settings",
+    "timeout: 30s",
+    "YAML with the other keys of a sink, such as timeout, proxy and tls.",
+);
+
+/// `GET /notifications/new`.
+pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
+    let Some(service) = query.get("kind").and_then(services::find) else {
+        return viewer.redirect(PATH);
+    };
+    let taken = SINKS.list(&viewer.app.handle);
+    let mut names = (1..=taken.len() + 1).map(|n| match n {
+        1 => service.kind.to_owned(),
+        _ => format!("{}-{n}", service.kind),
+    });
+    let name = names.find(|name| taken.iter().all(|it| it.name != *name));
+    let mut form = Form::default();
+    form.set(NAME.name, name.unwrap_or_default());
+    page(&viewer, (service, None), &form, &html! {})
+}
+
+/// `POST /notifications/new`.
+pub(in crate::ui) async fn create(viewer: Viewer, query: Query, form: Form) -> Response {
+    submit(&viewer, query.get("kind").unwrap_or_default(), None, form).await
+}
+
+/// `GET /notifications/{name}/edit`.
+pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
+    let filled = editable(&viewer, &name).and_then(|item| {
+        let mut form = Form::default();
+        form.set("revision", revision(&item));
+        let settings = Value::from(item.settings);
+        let service = services::find(kind_of(&settings)).ok_or_else(|| {
+            Problem::conflict("this release does not know the sink's service; upgrade this node")
+        })?;
+        fill(&mut form, service, long_form(&settings));
+        Ok(page(&viewer, (service, Some(&name)), &form, &html! {}))
+    });
+    filled.unwrap_or_else(|problem| viewer.error(&problem))
+}
+
+/// `POST /notifications/{name}/edit`.
+pub(in crate::ui) async fn update(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    let kind = form.get("kind").to_owned();
+    submit(&viewer, &kind, Some(&name), form).await
+}
+
+fn editable(viewer: &Viewer, name: &str) -> Result<api::Item, Problem> {
+    SINKS.reject_from_file(&viewer.app.handle, name)?;
+    SINKS.get(&viewer.app.handle, name)
+}
+
+fn revision(item: &api::Item) -> String {
+    serde_json::to_string(&item.updated_at).unwrap_or_default()
+}
+
+fn settings(service: &Service) -> impl Iterator<Item = &'static Setting> {
+    let shared = TIMING.iter().chain(message::settings(service.kind));
+    service.settings().chain(shared)
+}
+
+fn fill(form: &mut Form, service: &Service, mut rest: Value) {
+    let values = |value: &Value| {
+        let all = value
+            .as_array()
+            .map_or(std::slice::from_ref(value), Vec::as_slice);
+        let plain = all.iter().map(|it| line(it).filter(|it| !it.contains(',')));
+        Some(plain.collect::<Option<Vec<_>>>()?.join(", "))
+    };
+    let labels = |value: &Value| {
+        let label = |(key, value): (&String, _)| {
+            let is_plain = !key.contains(':') && line(&Value::from(&**key)).as_ref() == Some(key);
+            Some(format!("{key}: {}", values(value).filter(|_| is_plain)?))
+        };
+        let lines = value.as_object()?.iter().map(label);
+        Some(lines.collect::<Option<Vec<_>>>()?.join("\n"))
+    };
+    for setting in settings(service) {
+        setting.fill(form, &mut rest);
+    }
+    UNCHECKED.fill(form, &mut rest);
+    form.set(
+        MATCH.name,
+        take(&mut rest, &["match"], labels).unwrap_or_default(),
+    );
+    let states = take(&mut rest, &["states"], values);
+    for state in states.iter().flat_map(|it| it.split(", ")) {
+        form.set(&format!("{STATE}{}", state.to_lowercase()), "on");
+    }
+    form.set(REST.name, yaml::write(&rest));
+}
+
+/// The inverse of [`fill`]. Errors are recorded in the form.
+fn read(form: &mut Form, service: &Service) -> Option<Document> {
+    let mut document = Document::of(form, REST)?;
+    if !document.has(service.kind) {
+        for Setting { field, .. } in service.required {
+            if form.get(field.name).is_empty() {
+                form.fail(field.name, "this field is required");
+            }
+        }
+    }
+    for setting in settings(service) {
+        document.add(form, setting);
+    }
+    document.add(form, &UNCHECKED);
+    let labels = form.get(MATCH.name).to_owned();
+    for label in labels.lines().filter(|it| !it.trim().is_empty()) {
+        let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
+            form.fail(MATCH.name, "each line must have the form 'label: value'");
+            continue;
+        };
+        let values = match values.contains(',') {
+            true => values
+                .split(',')
+                .filter(|it| !it.trim().is_empty())
+                .map(text)
+                .collect(),
+            false => text(values),
+        };
+        document.set(form, MATCH, &["match", key.trim()], &values);
+    }
+    let states = Vec::from_iter(form.checked(STATE).map(text));
+    if !states.is_empty() {
+        document.set(form, STATES, &["states"], &states.into());
+    }
+    shorten(&mut document.root);
+    form.is_valid().then_some(document)
+}
+
+/// Previews, tests or saves a form. `edited` is the name of the sink that it replaces.
+async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: Form) -> Response {
+    let Some(service) = services::find(kind) else {
+        return viewer.error(&Problem::bad_request("no service was chosen"));
+    };
+    if form.get("action") == "preview" {
+        let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
+        let result = message::preview(viewer, (service.kind, name), &mut form, REST).await;
+        let mut response = page(viewer, (service, edited), &form, &result);
+        *response.status_mut() = form.status();
+        return response;
+    }
+    let (result, status) = match apply(viewer, (service, edited), &mut form).await {
+        Ok(Applied::Saved) => return viewer.redirect(PATH),
+        Ok(Applied::Invalid) => (html! {}, form.status()),
+        Ok(Applied::Tested) => {
+            let text = html! { b { "The test notification was delivered." } " Nothing has been saved yet." };
+            (
+                html! { p.why.up #result role="status" { (text) } },
+                StatusCode::OK,
+            )
+        }
+        Err(problem) => {
+            let result = html! { div #result role="alert" { (failure(problem.detail())) } };
+            (result, page_status(&problem))
+        }
+    };
+    let mut response = page(viewer, (service, edited), &form, &result);
+    *response.status_mut() = status;
+    response
+}
+
+/// A reverse proxy may replace a page with the status 502 by its own.
+pub(super) fn page_status(problem: &Problem) -> StatusCode {
+    match problem.status() {
+        StatusCode::BAD_GATEWAY => StatusCode::UNPROCESSABLE_ENTITY,
+        other => other,
+    }
+}
+
+enum Applied {
+    /// The form has the errors.
+    Invalid,
+    Tested,
+    Saved,
+}
+
+async fn apply(
+    viewer: &Viewer,
+    (service, edited): (&Service, Option<&str>),
+    form: &mut Form,
+) -> Result<Applied, Problem> {
+    let handle = &*viewer.app.handle;
+    let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
+    let lock = viewer.app.editing.lock().await;
+    if edited.is_some() {
+        if form.get("revision") != revision(&editable(viewer, &name)?) {
+            return Err(Problem::conflict(format!(
+                "'{name}' was changed after you opened this page, so nothing was saved; open it again"
+            )));
+        }
+    } else if name.is_empty() {
+        form.fail(NAME.name, "this field is required");
+    } else if SINKS.get(handle, &name).is_ok() {
+        let taken = format!("a notification named '{name}' already exists; choose another name");
+        form.reject(NAME.name, &Problem::conflict(taken));
+    }
+    let Some(document) = read(form, service) else {
+        return Ok(Applied::Invalid);
+    };
+    let (sink, settings) = match sinks::parse(handle, &name, Node::clone(&document.root)).await {
+        Ok(parsed) => parsed,
+        Err(errors) => {
+            document.fail_all(form, &errors);
+            return Ok(Applied::Invalid);
+        }
+    };
+    if form.get("action") != "test" {
+        SINKS.put(handle, &name, settings, viewer.author()).await?;
+        return Ok(Applied::Saved);
+    }
+    drop(lock);
+    sinks::check_addresses(handle, &sink).await?;
+    let trial = sinks::trial(&viewer.app, sink).await;
+    trial.map(|_| Applied::Tested)
+}
+
+fn page(
+    viewer: &Viewer,
+    (service, edited): (&Service, Option<&str>),
+    form: &Form,
+    result: &Markup,
+) -> Response {
+    let (title, action) = match edited {
+        Some(name) => (format!("Edit {name}"), path(name, "edit")),
+        None => (
+            format!("Add a notification: {}", service.label),
+            format!("{PATH}/new?kind={}", service.kind),
+        ),
+    };
+    let is_set = |field: &Field| !form.get(field.name).is_empty();
+    let is_open = [
+        MATCH,
+        UNCHECKED.field,
+        TIMING[0].field,
+        TIMING[1].field,
+        REST,
+    ]
+    .iter()
+    .any(is_set)
+        || form.checked(STATE).next().is_some();
+    let has_hidden = service
+        .settings()
+        .any(|it| form.get(it.field.name).contains(HIDDEN));
+    let fields = html! {
+        (form.alert())
+        (result)
+        @if edited.is_some() {
+            input type="hidden" name="kind" value=(service.kind);
+            input type="hidden" name="revision" value=(form.get("revision"));
+            @if has_hidden { p.quiet { "Stored secrets are shown as ***. Leave them as they are to keep them." } }
+        }
+        @for setting in service.settings() {
+            @if setting.field.name == "password" { (form.masked(setting.field)) } @else { (setting.show(form)) }
+        }
+        @if edited.is_none() { (form.input(NAME)) }
+        (message::fields(service.kind, form))
+        details.filters open[is_open] {
+            @if service.kind == SWITCH {
+                summary { "Other settings" }
+                div { (form.textarea(REST, 3)) }
+            } @else {
+                summary { "Filters and timing" @if !is_open { span.quiet { " · all targets, without delay" } } }
+                div {
+                    (form.textarea(MATCH, 3))
+                    (form.checkboxes(STATES, STATE, &ALL_STATES))
+                    (UNCHECKED.show(form))
+                    div.fields { @for setting in &TIMING { (setting.show(form)) } }
+                    (form.textarea(REST, form.raw(REST.name).lines().count().clamp(2, 16) + 1))
+                }
+            }
+        }
+        p.buttons {
+            button.primary #save name="action" value="save" { "Save" }
+            button #test name="action" value="test" title="Send a test notification without saving" { "Test" }
+            @if notify::has_message(service.kind) {
+                button #preview name="action" value="preview" title="Show sample messages without sending or saving" { "Preview" }
+            }
+            a.button href=(PATH) { "Cancel" }
+        }
+    };
+    viewer.page(StatusCode::OK, &title, &viewer.form(&action, &fields))
+}
+
+/// `GET /notifications/{name}/delete`.
+pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response {
+    if let Err(problem) = editable(&viewer, &name) {
+        return viewer.error(&problem);
+    }
+    let fields = html! {
+        p { "It receives no more notifications, not even the recoveries of current outages. Its secrets are deleted too." }
+        p.buttons {
+            button.danger { "Delete" }
+            a.button href=(PATH) { "Cancel" }
+        }
+    };
+    let form = viewer.form(&path(&name, "delete"), &fields);
+    viewer.page(StatusCode::OK, &format!("Delete {name}?"), &form)
+}
+
+/// `POST /notifications/{name}/delete`.
+pub(in crate::ui) async fn delete(viewer: Viewer, Name(name): Name) -> Response {
+    let _lock = viewer.app.editing.lock().await;
+    let result = SINKS
+        .delete(&viewer.app.handle, &name, viewer.author())
+        .await;
+    viewer.finish(result, PATH)
+}

@@ -1,0 +1,193 @@
+//! `/`: counts, groups, the search, the list of targets and the wall.
+
+use agent::handle::{NodeHandle, latency};
+use agent::storage::history::slice;
+use axum::Extension;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use config::Role;
+use health::{Overview, Row, State};
+use maud::{Markup, html};
+
+use super::found::{Fleet, Found};
+use super::incidents::recent;
+use super::list::Shown;
+use super::options::{Column, ListOptions, Order};
+use super::{Viewer, bad_request, bulk, first_steps, groups, list, parts, wall};
+use crate::api::inventory::term;
+use crate::api::{Filter, Query};
+
+/// The most targets whose latencies are requested from other nodes in order to sort them.
+const LATENCIES_MAX: usize = 1_000;
+/// The most groups that the search offers.
+const GROUPS_MAX: usize = 500;
+
+/// `GET /`.
+pub(super) async fn show(
+    viewer: Viewer,
+    Extension(cache): Extension<recent::Cache>,
+    query: Query,
+    headers: HeaderMap,
+) -> Response {
+    let mut options = match ListOptions::read(query) {
+        Ok(options) => options,
+        Err(why) => return bad_request(&viewer, "Invalid query", &why),
+    };
+    let handle = &*viewer.app.handle;
+    let fleet = Fleet::of(&viewer.app).await;
+    let view = &*fleet.overview.view;
+    let is_unsortable = options.order.column == Column::Latency
+        && !fetch_latencies(handle, &fleet, &options.filter).await;
+    if is_unsortable {
+        options.order = Order::default();
+    }
+    let (order, page, seen) = (
+        options.order,
+        options.page,
+        options.given("wall").to_owned(),
+    );
+    let read = move |found: &Found<'_>| (Shown::of(found, order, page), wall::show(found, &seen));
+    let reads_all = order != Order::default() || page > 1;
+    let (shown, wall) = fleet.find(&options.filter, reads_all, read).await;
+    let rows: Vec<&Row> = shown.rows.iter().collect();
+    let slices = vec![slice(list::WINDOW, handle.clock.wall())];
+    let (incidents, (), history) = tokio::join!(
+        recent::show(&viewer, &cache),
+        latency::refresh(handle, view, &rows, latency::TIMEOUT),
+        handle.recall((view, &rows), slices)
+    );
+    let table = html! {
+        div data-live="list" {
+            @if is_unsortable {
+                p.why.unknown { "A cluster can sort at most " (LATENCIES_MAX) " targets by latency. Narrow the search." }
+            }
+            @if !view.is_empty() { (list::show(&viewer, &shown, &history.histories, &options)) }
+        }
+    };
+    let content = html! {
+        header.page.overview {
+            h1 { "Targets" }
+            @if viewer.may(Role::Admin) { div.buttons { a #add.button.primary href="/new-target" { "Add target" } } }
+        }
+        (bulk::done(options.given("done")))
+        (first_steps::show(&viewer, view, &headers))
+        (tiles(&fleet, &options))
+        (groups::strip(&fleet.overview, &options))
+        div.floor {
+            section.list aria-label="Targets" {
+                @if !options.is_fragment { (search(&fleet, &options)) }
+                @if viewer.may(Role::Operate) { (viewer.form("/selection/pause", &table)) } @else { (table) }
+                p.keys {
+                    kbd { "/" } " search " kbd { "j" } kbd { "k" } " next and previous " kbd { "Enter" } " open "
+                    @if viewer.may(Role::Operate) { kbd { "x" } " select " }
+                    kbd { "Esc" } " back"
+                }
+            }
+            (wall)
+        }
+        (incidents)
+    };
+    viewer.live_page("", &content, options.is_fragment)
+}
+
+/// Requests the latencies of all matching targets. Returns `false` if there are too many.
+async fn fetch_latencies(handle: &NodeHandle, fleet: &Fleet, filter: &Filter) -> bool {
+    let view = &fleet.overview.view;
+    if view.cluster_view().is_some() {
+        let Ok(rows) = fleet.all(filter, LATENCIES_MAX).await else {
+            return false;
+        };
+        latency::refresh(handle, view, &Vec::from_iter(&rows), latency::TIMEOUT).await;
+    }
+    true
+}
+
+fn tiles(fleet: &Fleet, options: &ListOptions) -> Markup {
+    let (overview, counts) = (&fleet.overview, fleet.overview.counts);
+    let by_state = |it: State| tile(it.name(), counts.of(it), ("state", it.name()), options);
+    html! {
+        nav.tiles data-live="tiles" aria-label="Targets by state" {
+            @if !overview.view.is_empty() {
+                (by_state(State::Down))
+                @if overview.unconfirmed > 0 { (unconfirmed(overview, options)) } @else { (by_state(State::Unknown)) }
+                (tile("warning", fleet.inventory.warned.len(), ("warning", "true"), options))
+                (by_state(State::Up))
+                (by_state(State::Paused))
+                (tile("stale", overview.stale, ("stale", "true"), options))
+            }
+        }
+    }
+}
+
+/// A count that links to its targets, or clears the filter if it is already selected.
+fn tile(name: &str, count: usize, chooses: (&str, &str), options: &ListOptions) -> Markup {
+    let title = match name {
+        "stale" => Some("The next check is overdue"),
+        "warning" => {
+            Some("Slow, flapping, down from some zones, or the certificate or domain expires soon")
+        }
+        _ => None,
+    };
+    let look = [name, if count == 0 { " none" } else { "" }];
+    let word = html! { (parts::shape(name)) (name) };
+    tile_of(&look.concat(), title, (count, &word), chooses, options)
+}
+
+/// The tile for unknown targets, styled as an outage because some of them are failing.
+fn unconfirmed(overview: &Overview, options: &ListOptions) -> Markup {
+    let title = Some("Failing, but too few members respond to confirm it");
+    let word = html! { (parts::shape("down")) "unknown, " (overview.unconfirmed) " unconfirmed" };
+    let count = overview.counts.unknown;
+    tile_of("down", title, (count, &word), ("state", "unknown"), options)
+}
+
+fn tile_of(
+    look: &str,
+    title: Option<&str>,
+    (count, word): (usize, &Markup),
+    (key, value): (&str, &str),
+    options: &ListOptions,
+) -> Markup {
+    let is_chosen = options.given(key) == value;
+    // One tile at a time, so that a tile's count is that of its list.
+    let changes =
+        ["state", "warning", "stale"].map(|it| (it, (it == key && !is_chosen).then_some(value)));
+    html! {
+        a class={ "tile " (look) } href=(options.address(&changes))
+            aria-current=[is_chosen.then_some("true")] title=[title] {
+            span.number { (count) } " "
+            span.word { (word) }
+        }
+    }
+}
+
+fn search(fleet: &Fleet, options: &ListOptions) -> Markup {
+    let groups = fleet.overview.groups.iter();
+    let groups = Vec::from_iter(groups.filter_map(|it| it.name.as_deref()).take(GROUPS_MAX));
+    html! {
+        form #search role="search" method="get" action="/" {
+            input #q type="search" name="q" value=(options.given("q")) list="terms" autocomplete="off"
+                autocapitalize="none" spellcheck="false" maxlength="200" aria-label="Search targets"
+                aria-keyshortcuts="/" placeholder="Search, such as: shop team=pay kind:http";
+            datalist #terms {
+                @for term in fleet.inventory.terms.iter() { option value=(term) {} }
+                @for state in State::ALL.map(State::name).iter().chain(&["warning", "stale"]) {
+                    option value=(term("state:", state)) {}
+                }
+                @for group in &groups { option value=(term("group:", group)) {} }
+            }
+            @if !groups.is_empty() {
+                select name="group" aria-label="Group" {
+                    option value="" { "All groups" }
+                    @for group in &groups {
+                        option value=(group) selected[options.given("group") == *group] { (group) }
+                    }
+                }
+            }
+            @for key in ["state", "stale", "warning", "label", "sort"] {
+                @for value in options.query.all(key) { input type="hidden" name=(key) value=(value); }
+            }
+            button type="submit" { "Search" }
+        }
+    }
+}

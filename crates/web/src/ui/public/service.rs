@@ -1,0 +1,121 @@
+//! Which targets are public, and the state of those that share a public name.
+
+use std::collections::BTreeMap;
+
+use agent::handle::NodeHandle;
+use base::Wall;
+use config::status_page::StatusPage;
+use health::{Reason, Row, State, View};
+
+use crate::api::published::{is_degraded, public_group, public_name};
+
+/// The public state of a target. A service has the greatest of its targets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Condition {
+    #[default]
+    Paused,
+    Up,
+    Maintenance,
+    Degraded,
+    Waiting,
+    Unknown,
+    Stale,
+    Down,
+}
+
+impl Condition {
+    pub(super) const fn word(self) -> &'static str {
+        match self {
+            Self::Paused => "not checked",
+            Self::Up => "up",
+            Self::Maintenance => "in maintenance",
+            Self::Degraded => "degraded",
+            Self::Waiting => health::FIRST_HEARTBEAT,
+            Self::Unknown => "unknown",
+            Self::Stale => "no recent result",
+            Self::Down => "down",
+        }
+    }
+}
+
+/// The targets with one public name.
+#[derive(Debug, Default)]
+pub(super) struct Service<'a> {
+    pub(super) rows: Vec<&'a Row>,
+    /// The group that the first of its targets with such a label specifies.
+    group: Option<&'a str>,
+    pub(super) condition: Condition,
+    pub(super) is_any_up: bool,
+    /// The start of the oldest current outage.
+    pub(super) down_since: Option<Wall>,
+}
+
+pub(super) type Services<'a> = BTreeMap<&'a str, Service<'a>>;
+
+/// The services of `page`.
+pub(super) fn services<'a>(
+    handle: &NodeHandle,
+    view: &'a View,
+    page: &'a StatusPage,
+    wall: Wall,
+) -> Services<'a> {
+    let now = handle.clock.now();
+    let mut services = Services::new();
+    for row in view.rows(None) {
+        let Some(name) = public_name(page, row) else {
+            continue;
+        };
+        let condition = match handle.state(row, now) {
+            State::Paused => Condition::Paused,
+            _ if handle.is_maintained(row, wall) => Condition::Maintenance,
+            _ if row.is_outage() => Condition::Down,
+            _ if row.awaits_first_heartbeat() => Condition::Waiting,
+            State::Up if is_degraded(handle, row, wall) => Condition::Degraded,
+            State::Up => Condition::Up,
+            _ if handle.status(row, now).reason == Reason::Unchecked => Condition::Stale,
+            State::Unknown | State::Down => Condition::Unknown,
+        };
+        let service = services.entry(name).or_default();
+        service.rows.push(row);
+        service.group = service.group.or_else(|| public_group(row));
+        service.condition = service.condition.max(condition);
+        service.is_any_up |= matches!(condition, Condition::Up | Condition::Degraded);
+        if condition == Condition::Down {
+            let since = row.since();
+            service.down_since = Some(service.down_since.map_or(since, |other| other.min(since)));
+        }
+    }
+    services
+}
+
+/// A group's name, unless its services have no group, and its services with their names.
+pub(super) type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
+
+/// Sorts the services into groups. Outages come first; then the config's order applies, then names.
+pub(super) fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
+    let (mut ranks, mut listed) = (BTreeMap::new(), BTreeMap::new());
+    for (group, names) in &config.groups {
+        ranks.insert(&**group, ranks.len());
+        for name in names {
+            listed.insert(&**name, (listed.len(), &**group));
+        }
+    }
+    let mut groups: BTreeMap<Option<&str>, Vec<(&str, &Service<'_>)>> = BTreeMap::new();
+    for (name, service) in services {
+        let group = listed.get(name).map(|(_, group)| *group).or(service.group);
+        groups.entry(group).or_default().push((*name, service));
+    }
+    let mut groups = Vec::from_iter(groups);
+    for (_, members) in &mut groups {
+        members.sort_by_key(|(name, service)| {
+            let rank = listed.get(name).map_or(usize::MAX, |(rank, _)| *rank);
+            (service.condition != Condition::Down, rank)
+        });
+    }
+    groups.sort_by_key(|(group, members)| {
+        let rank = group.and_then(|group| ranks.get(group).copied());
+        let has_outage = members[0].1.condition == Condition::Down;
+        (!has_outage, group.is_none(), rank.unwrap_or(usize::MAX))
+    });
+    groups
+}

@@ -1,0 +1,62 @@
+//! Checks the layering of this crate, and the one that `agent`'s `lib.rs` describes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// The top-level modules of `agent`, lowest layer first.
+const LAYERS: [&[&str]; 3] = [
+    &["storage", "telemetry"],
+    &["handle"],
+    &["discover", "driver"],
+];
+
+fn layer(module: &str) -> Option<usize> {
+    LAYERS.iter().position(|layer| layer.contains(&module))
+}
+
+fn sources(path: PathBuf) -> Vec<PathBuf> {
+    match fs::read_dir(&path) {
+        Ok(entries) => entries
+            .flat_map(|entry| sources(entry.expect("a readable directory").path()))
+            .collect(),
+        Err(_) if path.extension().is_some_and(|kind| kind == "rs") => vec![path],
+        Err(_) => Vec::new(),
+    }
+}
+
+#[test]
+fn modules_import_only_from_lower_layers() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/src");
+    for file in sources(root.clone()) {
+        let relative = file.strip_prefix(&root).unwrap().with_extension("");
+        let module = relative.iter().next().unwrap().to_str().unwrap();
+        if module == "lib" {
+            continue;
+        }
+        let own = layer(module).expect("add the new module to LAYERS");
+        let text = fs::read_to_string(&file).unwrap();
+        for path in text.split("crate::").skip(1) {
+            let imported = path.split(|c: char| !c.is_alphanumeric()).next().unwrap();
+            assert!(
+                imported == module || layer(imported).is_some_and(|other| other < own),
+                "{} imports crate::{imported}, which is not in a lower layer",
+                file.display()
+            );
+        }
+    }
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    for file in sources(root.clone()) {
+        let text = fs::read_to_string(&file).unwrap();
+        let drives = text.contains("agent::driver") || text.contains("agent::discover");
+        assert!(!drives, "{} bypasses the handle", file.display());
+        let api_imports_ui =
+            file.with_extension("").starts_with(root.join("api")) && text.contains("ui::");
+        assert!(!api_imports_ui, "{} imports the UI", file.display());
+        let other_readers = ["for_node", "for_sink", "for_log"];
+        assert!(
+            !other_readers.iter().any(|it| text.contains(it)),
+            "{} reads private text without the caller's audience",
+            file.display()
+        );
+    }
+}
