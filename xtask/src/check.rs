@@ -1,5 +1,11 @@
 //! Static checks.
 
+mod dependency_comments;
+pub(crate) mod file_names;
+pub(crate) mod layers;
+#[cfg(test)]
+mod log_events;
+
 use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
@@ -7,7 +13,7 @@ use anyhow::{Result, bail, ensure};
 use crate::process::{cargo, root, run};
 use crate::steps::Steps;
 use crate::tools::on_workspace;
-use crate::{floors, names, python, reasons, tools};
+use crate::{python, tools};
 
 const CLIPPY: [&str; 2] = ["clippy", "--all-targets"];
 
@@ -16,9 +22,9 @@ const CLIPPY: [&str; 2] = ["clippy", "--all-targets"];
 pub(crate) fn check(strict: bool, quick: bool) -> Result<()> {
     let mut steps = Steps::default();
     steps.run("format", || run(&mut cargo(&["fmt", "--all", "--check"])));
-    steps.run("floors", floors::run);
-    steps.run("reasons", reasons::run);
-    steps.run("names", names::run);
+    steps.run("layers", layers::run);
+    steps.run("dependency comments", dependency_comments::run);
+    steps.run("file names", file_names::run);
     steps.run("scripts", || scripts(strict));
     steps.run("python", || python::check(strict));
     if !quick {

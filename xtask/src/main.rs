@@ -11,16 +11,11 @@ mod bench;
 mod campaign;
 mod check;
 mod dist;
-mod floors;
 mod fuzz;
 mod kubernetes;
-#[cfg(test)]
-mod log_events;
-mod names;
 mod packaged;
 mod process;
 mod python;
-mod reasons;
 mod simulations;
 mod specs;
 mod steps;
@@ -55,7 +50,8 @@ enum Command {
     /// Automatically fix the problems found by `check`, where possible
     Fix,
     /// Check the crate layering rules and the dependencies of the pure crates
-    Floors,
+    #[command(visible_alias = "floors")]
+    Layers,
     /// Run all tests required before merging. Installs missing Debian packages if run as root
     Test {
         /// Run only the unit tests and a few seeds of each simulation (about a minute)
@@ -118,7 +114,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Check { strict, quick } => check::check(strict, quick),
         Command::Fix => check::fix(),
-        Command::Floors => floors::run(),
+        Command::Layers => check::layers::run(),
         Command::Test { quick: true, .. } => test::run_quick(),
         Command::Test {
             strict,

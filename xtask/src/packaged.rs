@@ -83,7 +83,7 @@ mod tests {
     fn tests_locate_the_programs_only_through_testkit() {
         let mut files = Vec::new();
         for folder in ["crates/cli/tests", "crates/rebalanser-cli/tests"] {
-            crate::names::collect(&root().join(folder), &mut files).unwrap();
+            crate::check::file_names::collect(&root().join(folder), &mut files).unwrap();
         }
         files.retain(|file| {
             std::fs::read_to_string(file).is_ok_and(|text| text.contains("CARGO_BIN_EXE_"))

@@ -209,7 +209,7 @@ pub(crate) fn run() -> Result<()> {
     for package in &metadata.packages {
         if allowed_imports(&package.name).is_none() {
             errors.push(format!(
-                "{} has no layer; add it to xtask/src/floors.rs",
+                "{} has no layer; add it to xtask/src/check/layers.rs",
                 package.name
             ));
         }
@@ -217,7 +217,7 @@ pub(crate) fn run() -> Result<()> {
     errors.extend(differing(&root(), &PURE_FOLDERS));
     if errors.is_empty() {
         println!(
-            "floors: {} crates, all imports are allowed",
+            "layers: {} crates, all imports are allowed",
             metadata.packages.len()
         );
         return Ok(());

@@ -36,7 +36,7 @@ pub(crate) fn collect(folder: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
     for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str());
-        if name.is_none_or(|name| name.starts_with('.') || name == "target") {
+        if name.is_none_or(|name| name.starts_with('.')) || path == root().join("target") {
             continue;
         }
         if path.is_dir() {

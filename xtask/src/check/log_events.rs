@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use crate::names::collect;
+use super::file_names::collect;
 use crate::process::root;
 
 const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
