@@ -1,35 +1,16 @@
 //! The `rebalanser` program, which runs one process per resource on a group of machines.
 //!
-//! Start reading at [`perform`], which has one arm for each subcommand. [`child`] runs one process
-//! for each resource, and [`multiplex`] one for all. A [`guard`] process enforces each command's
+//! Start reading at [`perform`], which has one arm for each subcommand. `run/child.rs` runs one process
+//! for each resource, and `run/multiplex.rs` one for all. A [`guard`] process enforces each command's
 //! deadline, even if this program is killed or paused. The library assigns resources to members.
 
 mod arguments;
-mod backup;
-mod catalog;
-mod child;
-mod deadline;
-mod declared;
-mod drain;
-mod environment;
-mod guard;
-mod guarded;
-mod member;
+mod commands;
 mod monitor;
-mod multiplex;
 mod names;
-mod observe;
-mod operate;
 mod out;
-mod predecessor;
-mod processes;
-mod progress;
-mod reaper;
 mod run;
-mod serve;
-mod servers;
 mod spool;
-mod status;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -40,6 +21,8 @@ use registry::Registry;
 use tokio::runtime::{Builder, Runtime};
 
 use arguments::{Arguments, Command, Connection, Location};
+use commands::{backup, catalog, drain, operate, serve, servers, status};
+use run::{guard, reaper};
 
 /// An error message and the exit code for it.
 #[derive(Debug)]

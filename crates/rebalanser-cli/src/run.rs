@@ -1,4 +1,18 @@
-//! `rebalanser run`: checks the arguments and sets up the process. The member itself is in [`crate::member`].
+//! `rebalanser run`: checks the arguments and sets up the process. The member itself is in [`member`].
+
+mod child;
+mod deadline;
+mod declared;
+mod environment;
+pub(crate) mod guard;
+mod guarded;
+mod member;
+mod multiplex;
+mod observe;
+mod predecessor;
+mod processes;
+mod progress;
+pub(crate) mod reaper;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -9,10 +23,11 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::warn;
 
 use crate::arguments::{LogTls, Run, Serve};
-use crate::member::Setup;
+use crate::commands::serve;
 use crate::monitor::Monitor;
-use crate::observe::Observer;
-use crate::{Failure, environment, group, member, processes, serve};
+use crate::{Failure, group};
+use member::Setup;
+use observe::Observer;
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, Failure> {
     let group = group(&run.location)?;

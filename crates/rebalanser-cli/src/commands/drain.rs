@@ -10,8 +10,8 @@ use serde::Serialize;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
+use super::operate::{explain, no_member};
 use crate::arguments::Drain;
-use crate::operate::{explain, no_member};
 use crate::{Failure, group, out};
 
 /// How often `--wait` reads the group.

@@ -18,8 +18,8 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, interval, sleep, sleep_until};
 use tracing::{error, info, warn};
 
-use crate::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
-use crate::observe::Counters;
+use super::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
+use super::observe::Counters;
 use ledger::Ledger;
 use protocol::{Response, Responses};
 
@@ -61,7 +61,7 @@ pub(crate) async fn supervise(
         let crashed = match template.start_piped().await {
             Ok((guarded, stream)) => supervisor.run(Child::new(guarded, stream)).await,
             Err(error) => {
-                error!(event = "command_start_failed", %error, "cannot start the command");
+                error!(target: "rebalanser::multiplex", event = "command_start_failed", %error, "cannot start the command");
                 Instant::now()
             }
         };
@@ -175,7 +175,7 @@ impl Supervisor {
                 report = child.guarded.next() => match report {
                     Report::Started(pid) => {
                         self.counters.started();
-                        info!(event = "command_started", pid, "started");
+                        info!(target: "rebalanser::multiplex", event = "command_started", pid, "started");
                     }
                     Report::Read(bytes) => self.ledger.record_read(bytes),
                     Report::Exited(code) => break code,
@@ -203,7 +203,7 @@ impl Supervisor {
             deadline = deadline.min(closed + EXIT_GRACE + self.timeouts.stop);
             if now >= closed + EXIT_GRACE && !std::mem::replace(&mut child.is_terminated, true) {
                 warn!(
-                    event = "command_terminating",
+                    target: "rebalanser::multiplex", event = "command_terminating",
                     reason, "sending SIGTERM to the command"
                 );
                 child.guarded.terminate().await;
@@ -257,7 +257,7 @@ impl Supervisor {
         let error = error.map(|error| format!("{:.1024}", error.to_string()));
         if work.is_stopped() {
             info!(
-                event = "resource_stopped",
+                target: "rebalanser::multiplex", event = "resource_stopped",
                 resource, token, error, "stopped"
             );
         } else if completed {
@@ -265,13 +265,13 @@ impl Supervisor {
             work.mark_started();
             work.mark_completed();
             info!(
-                event = "resource_completed",
+                target: "rebalanser::multiplex", event = "resource_completed",
                 resource, token, error, "the work completed and will be restarted"
             );
         } else {
             work.mark_failed();
             warn!(
-                event = "resource_failed",
+                target: "rebalanser::multiplex", event = "resource_failed",
                 resource, token, error, "the work failed and will be restarted"
             );
         }
@@ -286,7 +286,7 @@ impl Supervisor {
         if self.logged.0 < limit {
             self.logged.0 += 1;
             warn!(
-                event = "command_line_ignored",
+                target: "rebalanser::multiplex", event = "command_line_ignored",
                 reason,
                 "ignored a line from the command; it may write only `stopped` and `progress` \
                      messages to standard output"
@@ -301,16 +301,16 @@ impl Supervisor {
             let overdue = self.ledger.most_urgent().filter(|work| work.is_stopped());
             let overdue = overdue.map(|work| work.resource());
             warn!(
-                event = "command_killed",
+                target: "rebalanser::multiplex", event = "command_killed",
                 overdue, resources, "the command missed a deadline and was killed"
             );
         } else if self.events.is_some() {
             warn!(
-                event = "command_failed",
+                target: "rebalanser::multiplex", event = "command_failed",
                 code, resources, "the command exited and will be restarted"
             );
         } else {
-            info!(event = "command_exited", code, "the command exited");
+            info!(target: "rebalanser::multiplex", event = "command_exited", code, "the command exited");
         }
     }
 }

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use rebalanser::{Deletion, Group, GroupSummary};
 use serde_json::json;
 
+use super::operate::{announce_wait, explain};
 use crate::arguments::Connection;
-use crate::operate::{announce_wait, explain};
 use crate::{Failure, open, out};
 
 pub(crate) async fn groups(connection: &Connection, json: bool) -> Result<ExitCode, Failure> {

@@ -8,9 +8,9 @@ use rebalanser::{Event, Events, Work};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
-use crate::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
-use crate::observe::Counters;
-use crate::progress::{ProgressFile, ProgressFiles};
+use super::guarded::{Guarded, KILLED, RENEW_INTERVAL, Report, Template};
+use super::observe::Counters;
+use super::progress::{ProgressFile, ProgressFiles};
 
 /// Runs the command for each resource, until the member has ended.
 pub(crate) async fn supervise(
@@ -49,7 +49,7 @@ impl Supervisor {
             Ok(started) => started,
             Err(error) => {
                 work.mark_failed();
-                return error!(event = "command_start_failed", resource = work.resource(), %error, "cannot start the command");
+                return error!(target: "rebalanser::child", event = "command_start_failed", resource = work.resource(), %error, "cannot start the command");
             }
         };
         let Some(file) = file else {
@@ -99,7 +99,7 @@ impl Supervisor {
                         work.mark_started();
                         work.report_progress();
                         self.counters.started();
-                        info!(event = "command_started", resource, token, pid, "started");
+                        info!(target: "rebalanser::child", event = "command_started", resource, token, pid, "started");
                     }
                     Report::Read(_) => {}
                     Report::Exited(code) => break code,
@@ -134,18 +134,20 @@ fn log_exit(work: &Work, is_stopping: bool, code: Option<u8>, counters: &Counter
         (true, Some(KILLED)) => {
             counters.killed();
             warn!(
-                event = "command_killed",
+                target: "rebalanser::child", event = "command_killed",
                 resource, token, "the command did not stop in time and was killed"
             );
         }
-        (true, Some(code)) => info!(event = "command_stopped", resource, token, code, "stopped"),
+        (true, Some(code)) => {
+            info!(target: "rebalanser::child", event = "command_stopped", resource, token, code, "stopped")
+        }
         (false, Some(0)) => info!(
-            event = "command_exited",
+            target: "rebalanser::child", event = "command_exited",
             resource, token, "the command exited and will be restarted"
         ),
         (false, Some(code)) => {
             warn!(
-                event = "command_failed",
+                target: "rebalanser::child", event = "command_failed",
                 resource, token, code, "the command failed and will be restarted"
             );
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rebalanser::{Member, ResourceList};
 use tracing::{info, warn};
 
-use crate::observe::Observer;
+use super::observe::Observer;
 use crate::{Failure, names};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -77,10 +77,10 @@ impl ResourceFile {
             match list {
                 Ok(list) => {
                     member.declare(list);
-                    info!(event = "resource_file_changed", %file, "declaring the new list of resources");
+                    info!(target: "rebalanser::declared", event = "resource_file_changed", %file, "declaring the new list of resources");
                 }
                 Err(Failure { text: error, .. }) => {
-                    warn!(event = "resource_file_invalid", %file, error, "keeping the previous list of resources");
+                    warn!(target: "rebalanser::declared", event = "resource_file_invalid", %file, error, "keeping the previous list of resources");
                 }
             }
         }

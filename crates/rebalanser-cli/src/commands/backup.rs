@@ -8,8 +8,8 @@ use std::process::{self, ExitCode};
 use rebalanser::{Backup, Group, Restored};
 use serde_json::json;
 
+use super::operate::explain;
 use crate::arguments::BackupFile;
-use crate::operate::explain;
 use crate::{Failure, open, out};
 
 /// The maximum size of a backup that is read.

@@ -10,15 +10,15 @@ use rebalanser::{Config, ConfigError, Ending, Events, Group, Member};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+use super::declared::ResourceFile;
+use super::guarded::Template;
+use super::multiplex::Timeouts;
+use super::observe::Observer;
+use super::predecessor::{self, Predecessor};
+use super::progress::{ProgressDeadline, ProgressFiles};
+use super::{Signals, child, environment, multiplex, raise_files};
+use crate::Failure;
 use crate::arguments::Run;
-use crate::declared::ResourceFile;
-use crate::guarded::Template;
-use crate::multiplex::Timeouts;
-use crate::observe::Observer;
-use crate::predecessor::{self, Predecessor};
-use crate::progress::{ProgressDeadline, ProgressFiles};
-use crate::run::{Signals, raise_files};
-use crate::{Failure, child, environment, multiplex};
 
 /// The group with this member's settings, and the files that they need.
 pub(crate) struct Setup {
@@ -116,7 +116,7 @@ pub(crate) async fn run(
         };
     if is_signaled {
         info!(
-            event = "member_leaving",
+            target: "rebalanser::member", event = "member_leaving",
             "leaving the group; send a second signal to exit immediately"
         );
     }
@@ -136,7 +136,7 @@ async fn leave(
             (other, Ok(())) => Err(Failure::other(other)),
         },
         () = signals.next() => {
-            warn!(event = "forced_exit", "exiting immediately; other members will treat this as a crash");
+            warn!(target: "rebalanser::member", event = "forced_exit", "exiting immediately; other members will treat this as a crash");
             Ok(ExitCode::from(1))
         }
     }
@@ -169,7 +169,7 @@ async fn join(
     let registry = registry::without_login(&run.location.registry);
     // `cargo xtask timeline` matches this message.
     info!(
-        event = "member_joining",
+        target: "rebalanser::member", event = "member_joining",
         member = member.name(),
         group = run.location.group,
         registry,
@@ -192,7 +192,7 @@ async fn wait_until_joined(
             session = predecessor.gone(known) => session,
         };
         info!(
-            event = "predecessor_replaced",
+            target: "rebalanser::member", event = "predecessor_replaced",
             "the previous process with this name is gone; replacing it"
         );
         member.replace(session);

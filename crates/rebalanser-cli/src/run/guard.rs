@@ -5,7 +5,7 @@
 //! means that `run` is gone. The guard responds with the command's process id, and then with the
 //! number of bytes that a piped command has read. It adopts the command's orphans and exits only
 //! after all of them, so its exit proves that nothing uses the resource any more. The other side is
-//! in [`crate::guarded`].
+//! in [`super::guarded`].
 
 use std::ffi::OsString;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write, stdin, stdout};
@@ -25,10 +25,10 @@ use rustix::process::{
 };
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::deadline::Deadline;
-use crate::guarded::{KILLED, own_program};
-use crate::processes::{MARK_VARIABLE, Mark};
-use crate::run::ignores_hangup;
+use super::deadline::Deadline;
+use super::guarded::{KILLED, own_program};
+use super::ignores_hangup;
+use super::processes::{MARK_VARIABLE, Mark};
 use crate::{Failure, out};
 
 /// A suspension of the machine is noticed within this time.
@@ -225,7 +225,7 @@ fn terminate_orphans(terminated: &mut Vec<Pid>) {
 /// The command and the orphans that the guard has adopted.
 fn children() -> Vec<Pid> {
     // The ids in the `/proc` of another PID namespace would refer to other processes here.
-    if !crate::processes::are_visible() {
+    if !super::processes::are_visible() {
         return Vec::new();
     }
     let tasks = std::fs::read_dir("/proc/self/task")

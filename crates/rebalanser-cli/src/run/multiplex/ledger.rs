@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::protocol::Request;
 use super::suspects::{Suspects, WINDOW};
-use crate::guarded::{KILL_MARGIN, time_left};
+use crate::run::guarded::{KILL_MARGIN, time_left};
 
 /// Requests are encoded in batches of about this size, as late as possible, so that the time in a stop is current.
 const BATCH_BYTES: usize = 4096;

@@ -8,8 +8,8 @@ use rebalanser::protocol::{Name, View};
 use rebalanser::{Group, Silence};
 use serde::Serialize;
 
-use crate::drain::{Progress, Silent};
-use crate::operate::explain;
+use super::drain::{Progress, Silent};
+use super::operate::explain;
 use crate::{Failure, out};
 
 /// This many exits in a row are reported, unless the command has run for [`RECENTLY`] since.

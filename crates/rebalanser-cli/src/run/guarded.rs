@@ -1,4 +1,4 @@
-//! A command and its guard, as `run` controls them. The guard's side is in [`crate::guard`].
+//! A command and its guard, as `run` controls them. The guard's side is in [`super::guard`].
 
 use std::ffi::OsString;
 use std::io;
@@ -18,9 +18,9 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
-use crate::deadline::Deadline;
-use crate::processes::{self, MARK_VARIABLE, Mark, Process};
-use crate::reaper;
+use super::deadline::Deadline;
+use super::processes::{self, MARK_VARIABLE, Mark, Process};
+use super::reaper;
 
 /// A command is killed this long before other members may take over, so that it is gone by then.
 pub(crate) const KILL_MARGIN: Duration = Duration::from_millis(100);
@@ -193,7 +193,7 @@ impl Guarded {
         }
         let pid = self.guard.as_raw_pid();
         warn!(
-            event = "guard_died",
+            target: "rebalanser::guarded", event = "guard_died",
             pid, "the process that supervises a command exited unexpectedly; killing the command"
         );
         let (mark, group) = (self.mark, self.command);

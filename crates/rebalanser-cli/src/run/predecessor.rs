@@ -16,7 +16,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::processes::{self, Mark, Process, RUN_ID};
+use super::processes::{self, Mark, Process, RUN_ID};
 
 /// How often the registry is read while the name is taken.
 const READ_INTERVAL: Duration = Duration::from_secs(3);
@@ -107,7 +107,7 @@ impl Identity {
             {
                 let pid = process.pid.as_raw_pid();
                 warn!(
-                    event = "orphan_killed",
+                    target: "rebalanser::predecessor", event = "orphan_killed",
                     pid, "killed a process that the previous run left behind"
                 );
             }
@@ -191,13 +191,13 @@ impl Predecessor {
 fn report(member: &str, identity: Option<&Identity>) {
     match identity {
         Some(identity) => info!(
-            event = "predecessor_running",
+            target: "rebalanser::predecessor", event = "predecessor_running",
             member,
             pid = identity.pid.as_raw_pid(),
             "waiting for the local process with this name, and its commands, to exit"
         ),
         None => warn!(
-            event = "predecessor_unknown",
+            target: "rebalanser::predecessor", event = "predecessor_unknown",
             member,
             "this member's name is held by a process that cannot be inspected (another \
                  machine, container or user, or before a reboot); if that process is gone, \
