@@ -1,41 +1,22 @@
 //! The web UI. Start reading at `routes`.
 //!
+//! Imports between pages point one way, and what several of them need is in `common`.
+//!
 //! Pages are rendered on the server and work without JavaScript. A small script keeps them current
 //! by fetching the same URL with `fragment=1` and patching the differences. Nothing is inline,
 //! which allows a strict content security policy.
 
 mod access;
-mod actions;
-mod assets;
-mod banners;
-mod bulk;
-mod detail;
-mod document;
-mod editor;
-mod first_steps;
-mod form;
-mod format;
-mod found;
-mod groups;
+mod common;
 mod incidents;
-mod layout;
-mod list;
 mod maintenance;
 mod nodes;
-mod notices;
 mod notifications;
-mod options;
 mod overview;
-mod page_settings;
-mod parts;
-mod picker;
-mod public;
 mod reports;
 mod sign_in;
-mod timeline;
-mod viewer;
-mod wall;
-mod yaml;
+mod status_page;
+mod target;
 
 use agent::handle::NodeHandle;
 use axum::Extension;
@@ -49,18 +30,22 @@ use crate::api::Problem;
 use crate::oidc::{CALLBACK, START};
 use crate::route::{Route, routes};
 
-pub(crate) use assets::is_asset;
-pub(crate) use form::Form;
-pub(crate) use public::{FEED, File, LOGO, PublicPages, Visit};
+pub(crate) use common::assets::is_asset;
+pub(crate) use common::form::Form;
+pub(crate) use common::viewer::Viewer;
 pub(crate) use sign_in::{kept, refused};
-pub(crate) use viewer::Viewer;
+pub(crate) use status_page::public::{FEED, File, LOGO, PublicPages, Visit};
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
     img-src 'self' data:; connect-src 'self'; base-uri 'none'; form-action 'self'; \
     frame-ancestors 'none'";
 
 pub(super) fn routes() -> Vec<Route> {
-    use bulk::Action;
+    use common::{assets, layout};
+    use overview::bulk::{self, Action};
+    use overview::first_steps;
+    use status_page::{notices, page_settings, public};
+    use target::{actions, detail, editor};
     routes! {
         GET    "/"                             READ    overview::show.layer(Extension(incidents::recent::Cache::default())),
         POST   "/selection/pause"              OPERATE bulk::submit.layer(Extension(Action::Pause)),

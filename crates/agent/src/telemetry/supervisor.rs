@@ -1,7 +1,7 @@
 //! Sends `sd_notify` messages to systemd or a compatible service manager.
 //!
 //! Each message is one datagram to `NOTIFY_SOCKET`; without that variable, nothing is sent.
-//! `run/report.rs` decides what to send.
+//! The binary's `node/report.rs` decides what to send.
 //!
 //! The `sd-notify` crate is not used: it supports neither abstract sockets nor a send timeout.
 

@@ -11,8 +11,9 @@ use config_reader::text::{encode_segment, parse_rfc3339};
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::form::Field;
-use super::{Form, Viewer, parts};
+use super::common::form::Field;
+use super::common::parts;
+use super::{Form, Viewer};
 use crate::api::Query;
 use crate::api::access::tokens::READER;
 use crate::api::access::{links, named};

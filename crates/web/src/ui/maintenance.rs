@@ -8,15 +8,13 @@ mod schedule;
 
 use agent::handle::NodeHandle;
 use axum::response::Response;
-use base::Wall;
 use config::Role;
-use health::alerting::{Kind, Patterns, Quiet, Silence};
-use health::{Definition, OpenRow};
+use health::OpenRow;
 use maud::{Markup, html};
-use notify::MaintenanceWindow;
 
 use super::Viewer;
-use super::public::notice::time;
+use super::common::parts::time;
+use super::common::period::Period;
 use crate::api::Query;
 
 const PATH: &str = "/maintenance";
@@ -53,48 +51,6 @@ fn card(id: &str, heading: &str, mut rows: impl Iterator<Item = Markup>, empty: 
             @if shown.is_empty() { p.quiet { (empty) } } @else { ul.rows { @for row in shown { (row) } } }
             @if rows.next().is_some() { p.quiet { "Only the first " (SHOWN) " are shown. The API lists all of them." } }
         }
-    }
-}
-
-/// The current or next period of a window. Occurrences that touch are one period.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Period<'a> {
-    pub(super) from: Wall,
-    pub(super) until: Wall,
-    window: &'a Silence,
-}
-
-impl<'a> Period<'a> {
-    /// One period for each window that has not ended.
-    pub(super) fn next(quiet: &'a Quiet, now: Wall) -> impl Iterator<Item = Self> {
-        // The occurrences of a window are adjacent and sorted.
-        let windows = quiet
-            .windows
-            .chunk_by(|a, b| a.id == b.id && a.from < b.from);
-        windows.filter_map(move |occurrences| {
-            let mut rest = occurrences.iter().filter(|one| one.until > now);
-            let window = &**rest.next()?;
-            let until = rest.fold(window.until, |until, one| match one.from <= until {
-                true => until.max(one.until),
-                false => until,
-            });
-            Some(Self {
-                from: window.from,
-                until,
-                window,
-            })
-        })
-    }
-
-    pub(super) fn covers(&self, target: &Definition) -> bool {
-        let patterns = Patterns(notify::pattern_matches);
-        let mut matchers = self.window.of.iter();
-        matchers.all(|it| it.selects(target, Kind::Outage, patterns))
-    }
-
-    /// The window's public text.
-    pub(super) fn text(&self) -> Option<&'a str> {
-        Some(&*self.window.why).filter(|text| *text != MaintenanceWindow::NO_TEXT)
     }
 }
 

@@ -9,7 +9,8 @@ use axum::response::Response;
 use health::{ClusterView, MemberView, Overview};
 use maud::{Markup, html};
 
-use super::{Viewer, bad_request, format, parts};
+use super::common::{format, parts};
+use super::{Viewer, bad_request};
 use crate::api::zones::owned;
 use crate::api::{Freshness, Query};
 

@@ -18,7 +18,8 @@ use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
 
-use super::{Viewer, format, parts};
+use super::Viewer;
+use super::common::{format, parts};
 use crate::api::items::SINKS;
 use crate::api::sinks::survey::Survey;
 use crate::api::{Name, Query, alerts};

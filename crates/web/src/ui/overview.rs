@@ -1,5 +1,13 @@
 //! `/`: counts, groups, the search, the list of targets and the wall.
 
+pub(super) mod bulk;
+pub(super) mod first_steps;
+mod found;
+mod groups;
+mod list;
+mod options;
+mod wall;
+
 use agent::handle::{NodeHandle, latency};
 use agent::storage::history::slice;
 use axum::Extension;
@@ -9,13 +17,14 @@ use config::Role;
 use health::{Overview, Row, State};
 use maud::{Markup, html};
 
-use super::found::{Fleet, Found};
+use super::common::parts;
 use super::incidents::recent;
-use super::list::Shown;
-use super::options::{Column, ListOptions, Order};
-use super::{Viewer, bad_request, bulk, first_steps, groups, list, parts, wall};
+use super::{Viewer, bad_request};
 use crate::api::inventory::term;
 use crate::api::{Filter, Query};
+use found::{Fleet, Found};
+use list::Shown;
+use options::{Column, ListOptions, Order};
 
 /// The most targets whose latencies are requested from other nodes in order to sort them.
 const LATENCIES_MAX: usize = 1_000;

@@ -8,8 +8,9 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
-use super::layout::Frame;
-use super::{Viewer, format, respond};
+use super::common::format;
+use super::common::layout::Frame;
+use super::{Viewer, respond};
 use crate::api::Query;
 use crate::api::report::{Request, generate};
 

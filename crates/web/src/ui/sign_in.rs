@@ -9,8 +9,9 @@ use config::Token;
 use config_reader::text::encode_segment;
 use maud::{Markup, html};
 
-use super::form::Field;
-use super::{Form, Viewer, access, parts};
+use super::common::form::Field;
+use super::common::parts;
+use super::{Form, Viewer, access};
 use crate::api::access::links::{Kind, Link};
 use crate::api::access::named::for_browsers;
 use crate::api::access::tokens::Tokens;

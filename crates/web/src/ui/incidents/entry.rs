@@ -7,7 +7,7 @@ use health::journal::IncidentKind;
 use maud::{Markup, html};
 
 use crate::api::zones::zone_title;
-use crate::ui::{actions, format, parts};
+use crate::ui::common::{format, parts};
 
 /// The most lines of each kind of fact. `roundsman incidents` prints all.
 const LINES_MAX: usize = 8;
@@ -51,7 +51,7 @@ pub(super) fn badge(kind: IncidentKind) -> Markup {
 pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
     match kind(it) {
         IncidentKind::Outage | IncidentKind::Gap => {
-            (actions::path(&it.target) + fragment, it.target.clone())
+            (parts::target_path(&it.target) + fragment, it.target.clone())
         }
         IncidentKind::Node | IncidentKind::Uplink => {
             ("/nodes".into(), format!("node {}", it.target))

@@ -14,7 +14,8 @@ use crate::api::AppState;
 use crate::api::access::Caller;
 use crate::api::incidents::{Part, find};
 use crate::api::zones::zone_title;
-use crate::ui::{Viewer, format, parts};
+use crate::ui::Viewer;
+use crate::ui::common::{format, parts};
 
 const SHOWN: usize = 5;
 /// A result is reused for at least this many times as long as its search took.

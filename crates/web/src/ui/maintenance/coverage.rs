@@ -9,11 +9,12 @@ use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
 
-use crate::ui::document::{Document, line, take};
-use crate::ui::form::Field;
-use crate::ui::picker::{self, Options, Picker};
-use crate::ui::public::list;
-use crate::ui::{Form, actions};
+use crate::ui::Form;
+use crate::ui::common::document::{Document, line, take};
+use crate::ui::common::form::Field;
+use crate::ui::common::format::list;
+use crate::ui::common::parts;
+use crate::ui::common::picker::{self, Options, Picker};
 
 pub(super) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
 const SCOPES: [(&str, &str); 4] = [
@@ -208,7 +209,7 @@ fn values(matcher: &Matcher) -> Option<Vec<String>> {
 /// A link to a target, or a note that it does not exist.
 pub(super) fn target(handle: &NodeHandle, name: &str) -> Markup {
     html! {
-        @if handle.view.load().get(name).is_some() { a href=(actions::path(name)) { (name) } }
+        @if handle.view.load().get(name).is_some() { a href=(parts::target_path(name)) { (name) } }
         @else { (name) " " span.badge.failing { "no such target" } }
     }
 }

@@ -18,9 +18,10 @@ use super::{PATH, coverage, schedule};
 use crate::api::items::WINDOWS;
 use crate::api::windows::{self, window_of};
 use crate::api::{Freshness, Problem, Query};
-use crate::ui::document::{self, Document};
-use crate::ui::form::Field;
-use crate::ui::{Form, Viewer, assets, yaml};
+use crate::ui::common::document::{self, Document};
+use crate::ui::common::form::Field;
+use crate::ui::common::{assets, yaml};
+use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
 const TEXT: Field = Field::new(

@@ -11,8 +11,9 @@ use serde_json::{Value, json};
 use super::{PATH, card, coverage, schedule};
 use crate::api::items::WINDOWS;
 use crate::api::windows::window_of;
-use crate::ui::public::notice::time;
-use crate::ui::{Viewer, format, parts};
+use crate::ui::Viewer;
+use crate::ui::common::parts::time;
+use crate::ui::common::{format, parts};
 
 /// In the order of the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -148,7 +149,10 @@ fn buttons(viewer: &Viewer, entry: &Entry<'_>) -> Markup {
 
 fn as_yaml(item: &api::Item) -> Markup {
     let mut settings = serde_json::Map::new();
-    settings.insert("name".to_owned(), crate::ui::picker::value(&item.name));
+    settings.insert(
+        "name".to_owned(),
+        crate::ui::common::picker::value(&item.name),
+    );
     settings.extend(item.settings.clone());
     parts::as_yaml(&json!({ MAINTENANCE: [Value::Object(settings)] }))
 }

@@ -10,8 +10,9 @@ use maud::{Markup, html};
 
 use super::{PATH, card, coverage};
 use crate::api::{self, Problem};
-use crate::ui::public::notice::time;
-use crate::ui::{Form, Viewer, parts};
+use crate::ui::common::parts;
+use crate::ui::common::parts::time;
+use crate::ui::{Form, Viewer};
 
 pub(super) fn silences(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;

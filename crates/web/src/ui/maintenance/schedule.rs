@@ -5,9 +5,10 @@ use maud::{Markup, html};
 use notify::MaintenanceWindow;
 use serde_json::{Map, Value};
 
-use crate::ui::document::{Control, Document, Setting};
-use crate::ui::form::Field;
-use crate::ui::{Form, format};
+use crate::ui::Form;
+use crate::ui::common::document::{Control, Document, Setting};
+use crate::ui::common::form::Field;
+use crate::ui::common::format;
 
 const REPEAT: Field = Field::new("repeat", "Repeat", "", "");
 const REPEATS: [(&str, &str); 4] = [

@@ -12,9 +12,10 @@ use super::services::{self, SWITCH, Service};
 use super::{PATH, failure, message, path};
 use crate::api::items::SINKS;
 use crate::api::{Name, Problem, Query, sinks};
-use crate::ui::document::{Control, Document, Setting, line, take, text};
-use crate::ui::form::Field;
-use crate::ui::{Form, Viewer, yaml};
+use crate::ui::common::document::{Control, Document, Setting, line, take, text};
+use crate::ui::common::form::Field;
+use crate::ui::common::yaml;
+use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
 const MATCH: Field = Field::new(

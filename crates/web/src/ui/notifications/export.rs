@@ -7,7 +7,7 @@ use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
 
-use crate::ui::{parts, yaml};
+use crate::ui::common::{parts, yaml};
 
 pub(super) fn show(name: &str, settings: &Value) -> Markup {
     let kind = kind_of(settings);

@@ -5,8 +5,8 @@ use notify::Preview;
 use tokio::task::spawn_blocking;
 
 use super::services::SWITCH;
-use crate::ui::document::{Control, Document, Setting};
-use crate::ui::form::Field;
+use crate::ui::common::document::{Control, Document, Setting};
+use crate::ui::common::form::Field;
 use crate::ui::{Form, Viewer};
 
 static SETTINGS: [Setting; 3] = [

@@ -1,7 +1,7 @@
 //! The services that the form offers, with their fields.
 
-use crate::ui::document::{Control, Setting};
-use crate::ui::form::Field;
+use crate::ui::common::document::{Control, Setting};
+use crate::ui::common::form::Field;
 
 /// The kind of a dead man's switch, which receives no notifications.
 pub(super) const SWITCH: &str = "alive";

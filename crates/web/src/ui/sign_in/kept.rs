@@ -16,7 +16,8 @@ use super::{reason, refused};
 use crate::api::Problem;
 use crate::api::access::tokens::random;
 use crate::api::session::{attributes, cookies};
-use crate::ui::{Form, Viewer, format};
+use crate::ui::common::format;
+use crate::ui::{Form, Viewer};
 
 const FIELD: &str = "kept_input";
 const COOKIE: &str = "roundsman_input";

@@ -1,0 +1,106 @@
+//! The problems of the checker itself, which every page of the bar shows above its content.
+
+use agent::handle::NodeHandle;
+use health::alerting::AlertStatus;
+use health::{Audience, ClusterView, Private};
+use maud::{Markup, html};
+
+use super::parts;
+
+/// The most nodes, sinks or addresses that are named.
+const NAMED: usize = 3;
+const WARNINGS_MAX: usize = 50;
+
+pub(crate) fn show(handle: &NodeHandle, audience: Audience) -> Markup {
+    let view = handle.view.load();
+    html! {
+        section.banners data-live="banners" aria-label="Problems" {
+            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) }
+            (sinks(&handle.board.load(), audience))
+            (config(&handle.applied.config_warnings.load(), audience))
+        }
+    }
+}
+
+fn banner(look: &str, text: &Markup, link: Option<(&str, &str)>) -> Markup {
+    html! {
+        div class={ "banner " (look) } {
+            (parts::shape(look))
+            div { (text) @if let Some((path, label)) = link { " " a href=(path) { (label) } } }
+        }
+    }
+}
+
+/// "a, b, c and 4 more".
+fn some(names: &[&str]) -> String {
+    match names.split_at_checked(NAMED) {
+        Some((named, rest @ [_, ..])) => format!("{} and {} more", named.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
+fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
+    let (link, joining) = (Some(("/nodes", "Show nodes")), handle.joining.load());
+    let (mut dead, mut differing) = (Vec::new(), Vec::new());
+    for member in cluster.members.iter() {
+        match (member.state, member.file) {
+            ("dead", _) => dead.push(&*member.name),
+            ("alive", Some(false)) => differing.push(&*member.name),
+            _ => {}
+        }
+    }
+    html! {
+        @if joining.is_alone {
+            (banner("down", &html! {
+                b { "This node has not joined its cluster." }
+                @for failure in joining.failures.iter().take(NAMED) { " Cannot join " (failure) "." }
+            }, link))
+        }
+        @if !dead.is_empty() {
+            (banner("down", &html! {
+                @if let [name] = dead[..] { b { "Node " (name) " is unreachable." } }
+                @else { b { (dead.len()) " nodes are unreachable:" } " " (some(&dead)) "." }
+            }, link))
+        }
+        @if !differing.is_empty() {
+            (banner("warning", &html! { b { "The config file of " (some(&differing)) " is not in effect." } }, link))
+        }
+    }
+}
+
+fn sinks(board: &AlertStatus, audience: Audience) -> Markup {
+    let sinks = board.sinks.iter();
+    let failing = sinks.filter_map(|it| Some((it, it.failure.as_ref().or(it.rejected.as_ref())?)));
+    let failing = Vec::from_iter(failing);
+    let link = Some(("/notifications", "Show notifications"));
+    html! {
+        @for (sink, failure) in failing.iter().take(NAMED) {
+            (banner("down", &html! {
+                b { "Notifications to " (sink.name) " are failing" } " since " (parts::moment(failure.since)) ": " (failure.why.show_error(audience).trim_end_matches('.')) "."
+            }, link))
+        }
+        @if failing.len() > NAMED {
+            (banner("down", &html! { b { "Notifications to " (failing.len() - NAMED) " more are failing." } }, link))
+        }
+        @if board.sinks.is_empty() {
+            (banner("warning", &html! { "Nobody is notified of outages." }, Some(("/notifications", "Set up notifications"))))
+        }
+    }
+}
+
+fn config(all: &[Private], audience: Audience) -> Markup {
+    let warnings = Vec::from_iter(all.iter().filter_map(|it| it.show(audience)));
+    let text = match &warnings[..] {
+        [] if all.is_empty() => return html! {},
+        [] => html! { b { "The config has warnings." } " Sign in to see them." },
+        [warning] => html! { b { "Config warning:" } " " (warning) },
+        _ => html! {
+            details #config-warnings {
+                summary { b { (warnings.len()) " config warnings" } }
+                @for warning in warnings.iter().take(WARNINGS_MAX) { p { (warning) } }
+                @if warnings.len() > WARNINGS_MAX { p { code { "roundsman validate" } " lists all." } }
+            }
+        },
+    };
+    banner("warning", &text, None)
+}

@@ -1,0 +1,142 @@
+//! The layout shared by all pages: the head, the top bar and the elements that the script updates.
+
+use axum::response::Response;
+use config::Role;
+use config_reader::text::rfc3339;
+use maud::{DOCTYPE, Markup, html};
+
+use super::{assets, banners, format, parts};
+use crate::api::Freshness;
+use crate::ui::{Viewer, respond};
+
+/// The navigation bar: each page's path and label, and the other paths that belong to it.
+const PAGES: [(&str, &str, &[&str]); 7] = [
+    ("/", "Targets", &["/targets/", "/new-target", "/selection/"]),
+    ("/incidents", "Incidents", &["/incidents/"]),
+    ("/reports", "Reports", &[]),
+    ("/notifications", "Notifications", &["/notifications/"]),
+    ("/maintenance", "Maintenance", &["/maintenance/"]),
+    ("/page", "Status page", &["/page/", "/notices"]),
+    ("/nodes", "Nodes", &[]),
+];
+
+#[derive(Debug)]
+pub(crate) struct Frame<'a> {
+    pub(crate) viewer: &'a Viewer,
+    pub(crate) title: &'a str,
+    /// Whether the script keeps it up to date.
+    pub(crate) is_live: bool,
+}
+
+/// `GET /pulse`: only what a tab in the background shows.
+pub(crate) async fn pulse(viewer: Viewer) -> Response {
+    let down = viewer.app.overview(Freshness::ThisView).outages();
+    respond(
+        &viewer.app.handle,
+        html! { (icon(down)) (stamp(&viewer, down)) },
+    )
+}
+
+impl Frame<'_> {
+    /// The whole document, or only the fragment that the script's updates need.
+    pub(crate) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
+        let (viewer, may_read) = (self.viewer, self.viewer.may(Role::Read));
+        let down = match may_read {
+            true => viewer.app.overview(Freshness::ThisView).outages(),
+            false => 0,
+        };
+        let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
+        let banners =
+            html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience())) } };
+        if is_fragment {
+            return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
+        }
+        html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    meta name="color-scheme" content="light dark";
+                    (title(down, self.title))
+                    (icon(down))
+                    link rel="stylesheet" href=(assets::STYLE.path());
+                    script defer src=(assets::CLOCK.path()) {}
+                    @if self.is_live {
+                        script defer src=(assets::IDIOMORPH.path()) {}
+                        script defer src=(assets::SCRIPT.path()) {}
+                    }
+                }
+                body {
+                    (parts::shapes())
+                    (self.bar(down))
+                    (banners)
+                    main { (content) }
+                    p #said .unseen role="status" aria-live="polite" {}
+                }
+            }
+        }
+    }
+
+    fn bar(&self, down: usize) -> Markup {
+        let viewer = self.viewer;
+        let current = |path: &str, below: &[&str]| match viewer.path == path {
+            true => Some("page"),
+            false => (below.iter().any(|it| viewer.path.starts_with(it))).then_some("true"),
+        };
+        html! {
+            header.bar {
+                a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; span { "roundsman" } }
+                @if viewer.may(Role::Read) {
+                    nav aria-label="Main" {
+                        @for (path, label, below) in PAGES { a href=(path) aria-current=[current(path, below)] { (label) } }
+                    }
+                    span.node { "node " b { (viewer.app.handle.identity.name) } }
+                }
+                @if self.is_live { (stamp(viewer, down)) }
+                div.account {
+                    @if let Some(session) = &viewer.caller.session {
+                        @let (name, role) = (&*session.token.name, session.token.role.name());
+                        @if viewer.may(Role::Admin) {
+                            a.user href="/access" aria-current=[current("/access", &["/access/"])] { span { (name) } " " b { "Access" } }
+                        } @else {
+                            span.user { span { (name) } @if name != role { " " span.badge title="Role" { (role) } } }
+                        }
+                        (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
+                    } @else {
+                        a href="/sign-in" { "Sign in" }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The time of the page, which the script replaces with the state of its updates.
+fn stamp(viewer: &Viewer, down: usize) -> Markup {
+    let now = viewer.app.handle.clock.wall();
+    html! {
+        span #pulse data-now=(rfc3339(now)) data-down=(down) {
+            "as of " (&format::moment(now)[11..]) " UTC"
+        }
+    }
+}
+
+fn icon(down: usize) -> Markup {
+    let icon = if down > 0 {
+        &assets::ICON_DOWN
+    } else {
+        &assets::ICON
+    };
+    html! { link rel="icon" href=(icon.path()); }
+}
+
+fn title(down: usize, title: &str) -> Markup {
+    html! {
+        title {
+            @if down > 0 { "(" (down) " down) " }
+            @if !title.is_empty() { (title) " · " }
+            "roundsman"
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Small pieces that several pages show.
+
+use base::Wall;
+use config_reader::text::{encode_target, parse_rfc3339, rfc3339};
+use health::{State, Status};
+use maud::{Markup, html};
+
+use super::format;
+
+/// A state as shape, colour and word.
+pub(crate) fn state(state: State) -> Markup {
+    sign(state.name(), state.name())
+}
+
+/// Like [`state`], but an unconfirmed outage is styled as an outage.
+pub(crate) fn status(status: &Status) -> Markup {
+    match status.is_unconfirmed() {
+        true => sign(look(status), "unconfirmed"),
+        false => state(status.state),
+    }
+}
+
+fn sign(look: &str, word: &str) -> Markup {
+    html! { span class={ "state " (look) } { (shape(look)) (word) } }
+}
+
+/// The state whose colour and shape a status has.
+pub(crate) fn look(status: &Status) -> &'static str {
+    match status.is_unconfirmed() {
+        true => State::Down.name(),
+        false => status.state.name(),
+    }
+}
+
+/// The icon of a state (or of "stale", "warning", "open" or "done"), so that colour is not the only indicator.
+pub(crate) fn shape(name: &str) -> Markup {
+    html! { svg class={ "shape " (name) } aria-hidden="true" { use href={ "#s-" (name) }; } }
+}
+
+/// The shapes, once per page.
+pub(crate) fn shapes() -> Markup {
+    html! {
+        svg.sprite aria-hidden="true" {
+            symbol id="s-down" viewBox="0 0 12 12" { path d="M.6 1.6h10.8L6 11.2z"; }
+            symbol id="s-unknown" viewBox="0 0 12 12" { path d="M6 .2 11.8 6 6 11.8.2 6z"; }
+            symbol id="s-up" viewBox="0 0 12 12" { circle cx="6" cy="6" r="5"; }
+            symbol id="s-paused" viewBox="0 0 12 12" { path d="M2 1.2h3v9.6H2zM7 1.2h3v9.6H7z"; }
+            symbol id="s-warning" viewBox="0 0 12 12" {
+                path d="M6 .4 12 11.2H0zM5.3 4v3.7h1.4V4zM5.3 8.5v1.4h1.4V8.5z" fill-rule="evenodd";
+            }
+            symbol id="s-open" viewBox="0 0 12 12" { circle cx="6" cy="6" r="5.4" fill="none" stroke="currentColor"; }
+            symbol id="s-done" viewBox="0 0 12 12" {
+                path d="M6 0a6 6 0 1 0 0 12A6 6 0 0 0 6 0zM2.7 6.3l.9-.9 1.5 1.5 3.3-3.3.9.9-4.2 4.2z" fill-rule="evenodd";
+            }
+            symbol id="s-stale" viewBox="0 0 12 12" {
+                path d="M6 .8a5.2 5.2 0 1 0 0 10.4A5.2 5.2 0 0 0 6 .8zM5.2 2.8h1.5v3l2.2 1.7-.9 1.2-2.8-2.2z"
+                    fill-rule="evenodd";
+            }
+        }
+    }
+}
+
+/// The time since `at`, which the script keeps updating.
+pub(crate) fn ago(at: Wall, now: Wall) -> Markup {
+    html! {
+        time datetime=(rfc3339(at)) data-span title={ (format::moment(at)) " UTC" } {
+            (format::span(format::between(at, now)))
+        }
+    }
+}
+
+/// A time, which the script converts to the reader's time zone.
+pub(crate) fn moment(at: Wall) -> Markup {
+    html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) } }
+}
+
+/// A text of the API, with each time after "since" or "until" as a [`moment`]. Other times may be
+/// quoted from a response, so they stay as they are.
+pub(crate) fn with_moments(text: &str) -> Markup {
+    const LENGTH: usize = "2026-01-31T12:00:00.000Z".len();
+    let (mut pieces, mut from) = (Vec::new(), 0);
+    for (space, _) in text.match_indices(' ') {
+        let is_ours = ["since", "until"]
+            .iter()
+            .any(|it| text[..space].ends_with(it));
+        let stamp = text.get(space + 1..=space + LENGTH).filter(|_| is_ours);
+        if let Some(at) = stamp.and_then(|it| parse_rfc3339(it).filter(|at| rfc3339(*at) == it)) {
+            pieces.push((&text[from..=space], at));
+            from = space + 1 + LENGTH;
+        }
+    }
+    html! {
+        @for (before, at) in pieces { (before) (moment(at)) " " span data-zone { "UTC" } }
+        (&text[from..])
+    }
+}
+
+/// A bar of segments, each with its class and width.
+pub(crate) fn shares(class: &str, segments: &[(&str, u64)]) -> Markup {
+    let sum = |count| segments[..count].iter().map(|it| it.1).sum::<u64>();
+    html! {
+        svg class=(class) viewBox={ "0 0 " (sum(segments.len()).max(1)) " 1" } preserveAspectRatio="none" aria-hidden="true" {
+            @for (at, (name, width)) in segments.iter().enumerate() {
+                @if *width > 0 { rect class=(name) x=(sum(at)) width=(width) height="1" {} }
+            }
+        }
+    }
+}
+
+/// A block of text with a button that copies it. Without the script, the button is hidden.
+pub(crate) fn copyable(button: &str, text: &str) -> Markup {
+    html! {
+        div.copyable {
+            pre tabindex="0" { code { (text) } }
+            button type="button" data-copy { (button) }
+        }
+    }
+}
+
+/// An item as it would appear in a config file, collapsed. `file` is the whole file, such as `{"alerts": [..]}`.
+pub(crate) fn as_yaml(file: &serde_json::Value) -> Markup {
+    html! {
+        details.yaml {
+            summary { "Show as YAML" }
+            (copyable("Copy as YAML", &super::yaml::write(file)))
+        }
+    }
+}
+
+/// The path of a target's page.
+pub(crate) fn target_path(name: &str) -> String {
+    format!("/targets/{}", encode_target(name))
+}
+
+/// A time with its zone: UTC, or the reader's if scripts run.
+pub(crate) fn time(at: Wall) -> Markup {
+    html! { time datetime=(rfc3339(at)) data-as="zoned" { (&format::moment(at)[..16]) " UTC" } }
+}

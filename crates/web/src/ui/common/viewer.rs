@@ -1,0 +1,139 @@
+//! The user of a request, and the pages and redirects that are built for that user.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Redirect, Response};
+use config::Role;
+use health::Audience;
+use maud::{Markup, html};
+
+use super::format;
+use super::layout::Frame;
+use crate::api::access::Caller;
+use crate::api::session::sign;
+use crate::api::{AppState, Problem};
+use crate::ui::{Form, respond};
+
+/// An extractor. The middleware has already checked the route's role and the form token.
+#[derive(Debug)]
+pub(crate) struct Viewer {
+    pub(crate) app: Arc<AppState>,
+    pub(crate) caller: Caller,
+    /// The path of the request, without the external prefix.
+    pub(crate) path: String,
+}
+
+impl FromRequestParts<Arc<AppState>> for Viewer {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        app: &Arc<AppState>,
+    ) -> Result<Self, Self::Rejection> {
+        let caller = parts.extensions.get().cloned().unwrap_or_default();
+        let (app, path) = (Arc::clone(app), parts.uri.path().to_owned());
+        Ok(Self { app, caller, path })
+    }
+}
+
+impl Viewer {
+    pub(crate) fn may(&self, role: Role) -> bool {
+        self.caller.may(role)
+    }
+
+    pub(crate) const fn audience(&self) -> Audience {
+        self.caller.audience()
+    }
+
+    /// The name of the user's token, as the author of a write.
+    pub(crate) fn author(&self) -> &str {
+        self.caller.token.as_ref().map_or("", |token| &token.name)
+    }
+
+    /// Identifies the settings that a form was opened with. It is keyed so that their secrets cannot be guessed.
+    pub(crate) fn revision(&self, settings: &serde_json::Value) -> String {
+        let (token, text) = (self.caller.token.as_ref(), settings.to_string());
+        token.map_or_else(String::new, |token| sign(token, "revision", &text))
+    }
+
+    /// A form that posts to the path `action`, with the session's form token.
+    pub(crate) fn form(&self, action: &str, content: &Markup) -> Markup {
+        html! {
+            form method="post" action=(action) {
+                @if let Some(session) = &self.caller.session {
+                    input type="hidden" name=(Form::TOKEN) value=(session.form_token());
+                }
+                (content)
+            }
+        }
+    }
+
+    /// A page that the script keeps up to date.
+    pub(crate) fn live_page(&self, title: &str, content: &Markup, is_fragment: bool) -> Response {
+        let frame = Frame {
+            viewer: self,
+            title,
+            is_live: true,
+        };
+        respond(&self.app.handle, frame.render(content, is_fragment))
+    }
+
+    /// A page that is never refreshed, such as a form. `title` is also its heading.
+    pub(crate) fn page(&self, status: StatusCode, title: &str, content: &Markup) -> Response {
+        let frame = Frame {
+            viewer: self,
+            title,
+            is_live: false,
+        };
+        let markup = frame.render(&html! { section.sheet { h1 { (title) } (content) } }, false);
+        (status, respond(&self.app.handle, markup)).into_response()
+    }
+
+    /// A page whose heading is the problem, and whose text is the remedy.
+    pub(crate) fn error(&self, problem: &Problem) -> Response {
+        let detail = problem.detail();
+        let (what, remedy) = detail.split_once("; ").unwrap_or((detail, ""));
+        let remedy = (!remedy.is_empty()).then(|| format::sentence(remedy));
+        let title = format::sentence(what);
+        self.message(
+            problem.status(),
+            title.trim_end_matches('.'),
+            &remedy.unwrap_or_default(),
+        )
+    }
+
+    pub(crate) fn message(&self, status: StatusCode, title: &str, text: &str) -> Response {
+        let content =
+            html! { @if !text.is_empty() { p { (text) } } p { a href="/" { "All targets" } } };
+        self.page(status, title, &content)
+    }
+
+    /// Redirects to `path` after a write, so that reloading the page does not repeat the write.
+    pub(crate) fn redirect(&self, path: &str) -> Response {
+        Redirect::to(&format!("{}{path}", self.app.handle.prefix())).into_response()
+    }
+
+    /// Responds to a button: goes on to the path `next`, or shows the error.
+    pub(crate) fn finish<T>(&self, result: Result<T, Problem>, next: &str) -> Response {
+        result.map_or_else(|problem| self.error(&problem), |_| self.redirect(next))
+    }
+
+    /// Responds to a form: goes on to the path that `write` returns, or shows `page` with the input and its
+    /// errors. `write` returns `None` if it has recorded errors in the form.
+    pub(crate) async fn submit(
+        &self,
+        mut form: Form,
+        write: impl AsyncFnOnce(&mut Form) -> Result<Option<String>, Problem>,
+        page: impl FnOnce(&Form) -> Response,
+    ) -> Response {
+        match write(&mut form).await {
+            Ok(Some(next)) => return self.redirect(&next),
+            Ok(None) => {}
+            Err(problem) => form.reject("", &problem),
+        }
+        page(&form)
+    }
+}

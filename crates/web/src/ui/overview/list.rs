@@ -1,0 +1,228 @@
+//! The table of targets, a hundred to a page.
+
+use std::fmt::Write as _;
+
+use agent::handle::NodeHandle;
+use agent::handle::latency::{last_known, recent};
+use agent::handle::recent::{Mark, Recent};
+use agent::storage::history::Uptime;
+use base::{Duration, Time, Wall};
+use config::Role;
+use config_reader::text::{self, encode_target};
+use health::alerting::Warning;
+use health::history::TargetHistory;
+use health::{Audience, CheckResult, OpenRow, Row, State};
+use maud::{Markup, html};
+
+use super::bulk;
+use super::found::{self, Found};
+use super::options::{Column, ListOptions, Order};
+use crate::api::alerts::is_flapping;
+use crate::api::zones::zone_title;
+use crate::api::{Filter, error_of, suppression, suppression_label};
+use crate::ui::Viewer;
+use crate::ui::common::{format, parts};
+
+const ROWS: usize = 100;
+
+/// The window of each row's uptime.
+pub(super) const WINDOW: Duration = Duration::from_hours(24);
+
+#[derive(Debug)]
+pub(super) struct Shown {
+    pub(super) rows: Vec<Row>,
+    found: usize,
+    page: usize,
+    pages: usize,
+}
+
+impl Shown {
+    pub(super) fn of(matches: &Found<'_>, order: Order, page: usize) -> Self {
+        let found = matches.count();
+        let pages = found.div_ceil(ROWS).max(1);
+        let page = page.min(pages);
+        Self {
+            rows: matches.page(order, (page - 1) * ROWS..found.min(page * ROWS)),
+            found,
+            page,
+            pages,
+        }
+    }
+}
+
+/// Renders the table with its pagination links and the actions on selected rows.
+pub(super) fn show(
+    viewer: &Viewer,
+    shown: &Shown,
+    histories: &[TargetHistory],
+    options: &ListOptions,
+) -> Markup {
+    let handle = &*viewer.app.handle;
+    let times = (handle.clock.now(), handle.clock.wall());
+    let may_select = viewer.may(Role::Operate);
+    html! {
+        @if shown.found == 0 {
+            section.empty {
+                h2 { "Nothing matches" }
+                p { a href="/" { "Show all targets" } }
+            }
+        } @else {
+            table.targets {
+                caption.unseen { "Targets" }
+                thead { tr {
+                    @if may_select { td.pick { (bulk::all_checkbox(shown.found, options)) } }
+                    (heading(Column::State, "state-cell", "State", options))
+                    (heading(Column::Name, "name", "Target", options))
+                    (heading(Column::Since, "since", "For", options))
+                    th.beats scope="col" { "Recent checks" }
+                    (heading(Column::Latency, "latency", "Latency", options))
+                    th.error scope="col" { "Problem" }
+                } }
+                tbody { @for (row, periods) in shown.rows.iter().zip(histories) {
+                    (line(handle, &row.open(), periods, times, may_select, viewer.audience()))
+                } }
+            }
+            (paging(options, shown))
+            @if may_select { (bulk::bar(viewer, shown.found, options)) }
+        }
+    }
+}
+
+/// A column's heading, which sorts by it or reverses its order.
+fn heading(column: Column, class: &str, label: &str, options: &ListOptions) -> Markup {
+    let current = Some(options.order).filter(|order| order.column == column);
+    // The slowest targets are the interesting ones.
+    let is_reversed = current.map_or(column == Column::Latency, |order| !order.is_reversed);
+    let next = Order {
+        column,
+        is_reversed,
+    };
+    let next = (next != Order::default()).then(|| next.text());
+    let direction = current.map(|_| {
+        if is_reversed {
+            "ascending"
+        } else {
+            "descending"
+        }
+    });
+    html! {
+        th class=(class) scope="col" aria-sort=[direction] {
+            a href=(options.address(&[("sort", next.as_deref())])) { (label) }
+        }
+    }
+}
+
+fn line(
+    handle: &NodeHandle,
+    row: &OpenRow,
+    periods: &TargetHistory,
+    (now, wall): (Time, Wall),
+    may_select: bool,
+    audience: Audience,
+) -> Markup {
+    let reading = handle.reading(row);
+    let name = row.name();
+    let inconclusive = match reading.last.map(|last| last.result) {
+        Some(CheckResult::Inconclusive(inconclusive)) => Some(inconclusive.description()),
+        _ => None,
+    };
+    let status = handle.status(row, now);
+    let has_checks = status.state != State::Paused && !row.awaits_first_heartbeat();
+    html! {
+        tr data-key=(name) class=(parts::look(&status)) {
+            @if may_select { td.pick { (bulk::checkbox(name)) } }
+            td.state-cell {
+                (parts::status(&status))
+                @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
+                @if let Some(quiet) = suppression(handle, row) {
+                    " " span.badge title=(quiet.text) { (suppression_label(&quiet)) }
+                }
+            }
+            th scope="row" {
+                a href={ "/targets/" (encode_target(name)) } data-row { (name) }
+                span.address { (probes::safe_address(&row.definition.probe)) }
+                @if row.is_overall() { (zones(handle, row, now)) }
+            }
+            td.since { (parts::ago(row.status.since, wall)) }
+            @let uptime = Uptime::of(periods, WINDOW, wall);
+            td.beats {
+                (checks(if has_checks { recent(handle, row) } else { Recent::default() }))
+                @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) " in 24 h" } }
+            }
+            td.latency { @if let Some(latency) = found::latency(handle, row).filter(|_| has_checks) { (text::latency(latency)) } }
+            td.error {
+                @if let Some(error) = error_of(row, &reading, audience) { (error) " " }
+                @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } " " }
+                @for text in warnings(handle, row, wall) { span.badge.warning { (parts::shape("warning")) (text) } " " }
+            }
+        }
+    }
+}
+
+/// Short forms of a target's warnings.
+fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String> {
+    let text = |warning: &Warning| match *warning {
+        Warning::Expiry(ends, _) if ends.at <= now => format!("{} has expired", ends.of.noun()),
+        Warning::Expiry(ends, _) => {
+            let left = format::span(format::between(now, ends.at));
+            format!("{} expires in {left}", ends.of.noun())
+        }
+        Warning::Slow(_, _, limit) => format!("slower than {}", format::exact(limit)),
+        Warning::Partial(_) => "down from some zones".to_owned(),
+    };
+    let flapping = is_flapping(handle, row).then(|| "flapping".to_owned());
+    let stored = handle.warnings(row.name());
+    stored.iter().map(text).chain(flapping).collect()
+}
+
+/// One stroke per check, the newest on the right. The stylesheet dashes each run into strokes.
+fn checks(recent: Recent) -> Markup {
+    const STEP: usize = 6;
+    const CLASSES: [&str; 4] = ["missing", "passed", "failed", "doubtful"];
+    let (marks, mut paths, mut x) = (recent.marks(), [const { String::new() }; 4], 0);
+    for run in marks.chunk_by(PartialEq::eq) {
+        let _ = write!(paths[run[0] as usize], "M{x} 9h{}", run.len() * STEP);
+        x += run.len() * STEP;
+    }
+    let count = |wanted| marks.iter().filter(|mark| **mark == wanted).count();
+    let label = match marks.len() - count(Mark::Missing) {
+        0 => "No recent checks".to_owned(),
+        known => format!("{} of {known} checks passed", count(Mark::Passed)),
+    };
+    html! {
+        svg.checks viewBox={ "0 0 " (x) " 18" } preserveAspectRatio="none" role="img" aria-label=(label) {
+            @for (class, path) in CLASSES.iter().zip(&paths) {
+                @if !path.is_empty() { path class=(class) d=(path) {} }
+            }
+        }
+    }
+}
+
+/// The state and latency from each zone.
+fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
+    let view = handle.view.load();
+    html! {
+        ul.from { @for (zone, row) in view.zone_rows(row) {
+            @let is_stale = !row.has_no_live_node() && handle.is_stale(row, now);
+            @let look = if is_stale { "stale" } else { parts::look(&row.status()) };
+            li {
+                (parts::shape(look)) (zone_title(zone)) span.unseen { " " (look) }
+                @if let Some(latency) = last_known(handle, row).filter(|_| !is_stale) { " " (text::latency(latency)) }
+            }
+        } }
+    }
+}
+
+fn paging(options: &ListOptions, shown: &Shown) -> Markup {
+    let (page, pages, found) = (shown.page, shown.pages, shown.found);
+    let to = |page: usize| options.address(&[("page", Some(&page.to_string()))]);
+    let (first, last) = ((page - 1) * ROWS + 1, (page * ROWS).min(found));
+    html! {
+        nav.paging aria-label="Pages" {
+            span { (first) "–" (last) " of " (found) }
+            @if page > 1 { a rel="prev" href=(to(page - 1)) { "← Previous" } }
+            @if page < pages { a rel="next" href=(to(page + 1)) { "Next →" } }
+            @if options.filter != Filter::default() { a href="/" { "Show all targets" } }
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! `/notices`: the pages for posting, updating, resolving and deleting incident notices.
+
+use std::collections::BTreeSet;
+
+use axum::response::Response;
+use config::Role;
+use config::status_page::DEFAULT;
+use health::notice::{Notice, Progress};
+use maud::{Markup, html};
+
+use super::public::notice::{Shown, article, label};
+use crate::api::published::public_name;
+use crate::api::{Name, Problem, Query, notices};
+use crate::ui::common::form::Field;
+use crate::ui::common::parts;
+use crate::ui::{Form, Viewer};
+
+const PATH: &str = "/notices";
+/// The prefix of each service's checkbox.
+const SERVICE: &str = "service:";
+const PAGE: &str = "page:";
+const PAGES: Field = Field::new(
+    "pages",
+    "Pages",
+    "",
+    "Each page shows the whole text, but only its own services. The pages cannot be changed later.",
+);
+const TITLE: Field = Field {
+    name: "title",
+    label: "Title",
+    hint: "",
+    example: "Checkout is unavailable",
+};
+const STATE: Field = Field {
+    name: "state",
+    label: "State",
+    hint: "",
+    example: "",
+};
+const TEXT: Field = Field {
+    name: "text",
+    label: "Text",
+    hint: "The text is public. URLs and [text](URL) become links. Your name is not published.",
+    example: "",
+};
+const SERVICES: Field = Field {
+    name: "services",
+    label: "Affected services",
+    hint: "",
+    example: "",
+};
+
+/// `GET /notices`.
+pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
+    let mut form = Form::default();
+    form.set(
+        &format!("{PAGE}{}", query.get("page").unwrap_or(DEFAULT)),
+        "on",
+    );
+    index_page(&viewer, &form)
+}
+
+fn index_page(viewer: &Viewer, form: &Form) -> Response {
+    let view = viewer.app.handle.view.load();
+    let all = &view.notices;
+    let (open, resolved) = all.split_at(all.partition_point(Notice::is_open));
+    let list = |heading: &str, notices: &[Notice]| {
+        html! { @if !notices.is_empty() { h2 { (heading) } (list(viewer, notices)) } }
+    };
+    let content = html! {
+        p {
+            "Notices appear on the " a href="/status" { "public status page" } " and in its feed. "
+            a href="/page" { "Back to its settings" }
+        }
+        (list("Open: select a notice to update or resolve it", open))
+        h2 { "New notice" }
+        (editor(viewer, None, form))
+        (list("Resolved", resolved))
+    };
+    viewer.page(form.status(), "Notices", &content)
+}
+
+/// Links each notice to its editor, or to the public page for those who cannot edit it.
+pub(super) fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
+    let now = viewer.app.handle.clock.wall();
+    let link = |notice: &Notice| match links(viewer, notice).first() {
+        Some((url, _)) if !viewer.may(Role::Operate) => url.clone(),
+        _ => format!("{PATH}/{}", notice.id),
+    };
+    html! {
+        @if !notices.is_empty() {
+            ul.rows.notices {
+                @for notice in notices {
+                    li data-key=(&*notice.id) {
+                        div.title {
+                            a href=(link(notice)) { (notice.title()) }
+                            span.badge.active[notice.is_open()] { (label(notice.latest().progress)) }
+                            @for page in notice.pages() { span.badge { (page) } }
+                        }
+                        span.quiet { (parts::ago(notice.updated(), now)) " ago" }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The URL of a notice on each of its pages that exists, with a label.
+fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
+    let (items, pages) = (viewer.app.handle.items.load(), viewer.app.handle.pages());
+    let pages = pages
+        .iter()
+        .filter(|page| notices::is_on(&items, page.id(), notice));
+    let links = pages.map(|page| {
+        let name = page.name.as_ref().map(|name| format!("Status page {name}"));
+        let label = name.unwrap_or_else(|| "Public status page".to_owned());
+        (format!("{}#notice-{}", page.path, notice.id), label)
+    });
+    links.collect()
+}
+
+/// `GET /notices/{id}`.
+pub(in crate::ui) async fn show(viewer: Viewer, Name(id): Name) -> Response {
+    let notice = match notices::find(&viewer.app.handle, &id) {
+        Ok(notice) => notice,
+        Err(problem) => return viewer.error(&problem),
+    };
+    let mut form = Form::default();
+    form.set(TITLE.name, notice.title());
+    form.set(STATE.name, notice.latest().progress.name());
+    for service in notice.services() {
+        form.set(&format!("{SERVICE}{service}"), "on");
+    }
+    notice_page(&viewer, &notice, &form)
+}
+
+fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
+    let delete = html! {
+        p { "The notice and all its updates are removed permanently." }
+        p.buttons { button.danger { "Delete notice" } }
+    };
+    let content = html! {
+        (article(&Shown::whole(notice), true))
+        p {
+            @for (url, label) in links(viewer, notice) { a href=(url) { (label) } " · " }
+            a href=(PATH) { "All notices" }
+        }
+        h2 { "New update" }
+        (editor(viewer, Some(notice), form))
+        details.delete {
+            summary { "Delete this notice" }
+            (viewer.form(&format!("{PATH}/{}/delete", notice.id), &delete))
+        }
+    };
+    viewer.page(form.status(), "Notice", &content)
+}
+
+fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
+    let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
+    let view = viewer.app.handle.view.load();
+    let mut pages = viewer.app.handle.pages();
+    let items = viewer.app.handle.items.load();
+    pages.retain(|page| notice.is_none_or(|it| notices::is_on(&items, page.id(), it)));
+    let names = Vec::from_iter(pages.iter().map(|page| page.id()));
+    let public = pages.iter();
+    let public = public.flat_map(|page| {
+        view.rows(None)
+            .filter_map(move |row| public_name(page, row))
+    });
+    let services = Vec::from_iter(BTreeSet::from_iter(public.chain(form.checked(SERVICE))));
+    let fields = html! {
+        (form.alert())
+        (form.input(TITLE))
+        (form.select(STATE, &Progress::ALL.map(|state| (state.name(), label(state)))))
+        (form.textarea(TEXT, 5))
+        @if notice.is_none() && (names.len() > 1 || form.invalid(PAGES.name).is_some()) {
+            (form.checkboxes(PAGES, PAGE, &names))
+        }
+        @if !services.is_empty() { (form.checkboxes(SERVICES, SERVICE, &services)) }
+        p.buttons {
+            button.primary { "Publish " @if notice.is_some() { "update" } @else { "notice" } }
+            @if notice.is_some_and(Notice::is_open) {
+                button name="resolve" value="true" { "Publish and resolve" }
+            }
+        }
+    };
+    viewer.form(&path, &fields)
+}
+
+/// Returns the path of the notice, or records the errors in `form`.
+async fn publish(
+    viewer: &Viewer,
+    notice: Option<&Notice>,
+    form: &mut Form,
+) -> Result<Option<String>, Problem> {
+    let state = match form.get("resolve") {
+        "" => form.get(STATE.name),
+        _ => Progress::Resolved.name(),
+    };
+    let handle = &*viewer.app.handle;
+    let pages = Vec::from_iter(form.checked(PAGE).map(str::to_owned));
+    // Where there is a choice, a notice must not become public because no page was ticked.
+    let has_choice = !pages.is_empty() || !handle.named_pages.load().is_empty();
+    let draft = api::NoticeDraft {
+        pages: (notice.is_none() && has_choice).then_some(pages),
+        title: Some(form.get(TITLE.name).to_owned()),
+        text: form.get(TEXT.name).to_owned(),
+        state: Some(state.into()),
+        services: Some(form.checked(SERVICE).map(str::to_owned).collect()),
+    };
+    match notices::validate(&draft, handle, notice, viewer.author()) {
+        Ok(update) => {
+            let id = notices::post(handle, notice, update).await?;
+            Ok(Some(format!("{PATH}/{id}")))
+        }
+        Err(errors) => {
+            for (field, error) in errors {
+                form.fail(field, error.replace(&format!("'{field}'"), "this field"));
+            }
+            Ok(None)
+        }
+    }
+}
+
+/// `POST /notices`.
+pub(in crate::ui) async fn create(viewer: Viewer, form: Form) -> Response {
+    let write = async |form: &mut Form| publish(&viewer, None, form).await;
+    viewer
+        .submit(form, write, |form| index_page(&viewer, form))
+        .await
+}
+
+/// `POST /notices/{id}`.
+pub(in crate::ui) async fn update(viewer: Viewer, Name(id): Name, mut form: Form) -> Response {
+    match notices::find(&viewer.app.handle, &id) {
+        Ok(notice) => {
+            let write = async |form: &mut Form| publish(&viewer, Some(&notice), form).await;
+            viewer
+                .submit(form, write, |form| notice_page(&viewer, &notice, form))
+                .await
+        }
+        // The notice was deleted meanwhile. The text is kept, so that it can become a new notice.
+        Err(problem) => {
+            form.reject("", &problem);
+            index_page(&viewer, &form)
+        }
+    }
+}
+
+/// `POST /notices/{id}/delete`.
+pub(in crate::ui) async fn delete(viewer: Viewer, Name(id): Name) -> Response {
+    let result = notices::remove(&viewer.app.handle, &id, viewer.author()).await;
+    viewer.finish(result, PATH)
+}

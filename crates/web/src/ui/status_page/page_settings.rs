@@ -1,0 +1,303 @@
+//! `/page`: the list of status pages, and the address, settings and notices of one of them.
+
+mod fields;
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use axum::http::HeaderMap;
+use axum::response::{IntoResponse, Response};
+use config::Role;
+use config::shared::{STATUS_PAGE, STATUS_PAGES};
+use config::status_page::{Access, DEFAULT, StatusPage};
+use config_reader::text::thousands;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::notices;
+use crate::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
+use crate::api::notices::is_on;
+use crate::api::published::public_name;
+use crate::api::{Problem, Query};
+use crate::ui::common::picker::LISTED_MAX;
+use crate::ui::common::{assets, format, parts};
+use crate::ui::{Form, Viewer};
+
+const PATH: &str = "/page";
+const TITLE: &str = "Status page";
+const NOTICES_SHOWN: usize = 10;
+
+/// The page that a request is about.
+#[derive(Debug)]
+enum Subject {
+    Default,
+    Named(String),
+    /// A named page that does not exist yet, with the name that was entered.
+    New(String),
+}
+
+impl Subject {
+    fn of(form: &Form) -> Self {
+        match (form.get("new"), form.get("name")) {
+            ("", "") => Self::Default,
+            ("", name) => Self::Named(name.to_owned()),
+            (_, name) => Self::New(name.to_owned()),
+        }
+    }
+
+    /// The section and the name of its item.
+    fn item(&self) -> (Section, &str) {
+        match self {
+            Self::Default => (PAGES, PAGE),
+            Self::Named(name) | Self::New(name) => (NAMED_PAGES, name),
+        }
+    }
+
+    /// The settings in effect. Right after a write, those of a new page may not be yet.
+    fn page(&self, handle: &NodeHandle) -> Option<Arc<StatusPage>> {
+        match self {
+            Self::Default => Some(handle.status_page.load_full()),
+            Self::Named(name) => {
+                let found = handle
+                    .pages()
+                    .into_iter()
+                    .find(|it| it.name.as_deref() == Some(&**name));
+                found.or_else(|| fields::saved(handle, self).1)
+            }
+            Self::New(_) => None,
+        }
+    }
+}
+
+/// `GET /page`, with `name` for a named page or `new` for an empty form.
+pub(in crate::ui) async fn show(viewer: Viewer, query: Query) -> Response {
+    let subject = match (query.get("new"), query.get("name")) {
+        (Some(_), _) => Subject::New(String::new()),
+        (None, Some(name)) => Subject::Named(name.to_owned()),
+        (None, None) => Subject::Default,
+    };
+    if query.get("fragment").is_some() {
+        return viewer.live_page(TITLE, &notices_card(&viewer, &subject), true);
+    }
+    if let Subject::Named(name) = &subject
+        && let Err(problem) = NAMED_PAGES.get(&viewer.app.handle, name)
+    {
+        return viewer.error(&problem);
+    }
+    // In this order, a write in between causes a conflict instead of being undone.
+    let revision = revision(&viewer, &subject);
+    let mut form = fields::filled(&viewer.app.handle, &subject);
+    form.set("revision", revision);
+    page(&viewer, &subject, &form, query.get("saved").is_some())
+}
+
+fn revision(viewer: &Viewer, subject: &Subject) -> String {
+    viewer.revision(&fields::saved(&viewer.app.handle, subject).0)
+}
+
+/// `POST /page`.
+pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
+    let (handle, subject) = (&*viewer.app.handle, Subject::of(&form));
+    let (section, name) = subject.item();
+    let write = async |form: &mut Form| {
+        let _lock = viewer.app.editing.lock().await;
+        if matches!(subject, Subject::New(_)) && section.get(handle, name).is_ok() {
+            form.fail("name", "a page with this name exists; choose another");
+            return Ok(None);
+        }
+        section.reject_from_file(handle, name)?;
+        if form.get("revision") != revision(&viewer, &subject) {
+            return Err(Problem::conflict(
+                "the settings were changed after you opened this page, so nothing was saved; open \
+                 Status page again and repeat your changes",
+            ));
+        }
+        let Some(settings) = fields::read(handle, &subject, form, &headers) else {
+            return Ok(None);
+        };
+        section.put(handle, name, settings, viewer.author()).await?;
+        Ok(Some(match subject {
+            Subject::Default => format!("{PATH}?saved=1"),
+            _ => format!("{PATH}?name={name}&saved=1"),
+        }))
+    };
+    viewer
+        .submit(form, write, |form| page(&viewer, &subject, form, false))
+        .await
+}
+
+/// `POST /page/delete`.
+pub(in crate::ui) async fn delete(viewer: Viewer, form: Form) -> Response {
+    let (handle, _lock) = (&*viewer.app.handle, viewer.app.editing.lock().await);
+    let deletion = NAMED_PAGES.delete(handle, form.get("name"), viewer.author());
+    viewer.finish(deletion.await, PATH)
+}
+
+fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Response {
+    let current = subject.page(&viewer.app.handle);
+    let content = html! {
+        header.page {
+            h1 {
+                @match subject {
+                    Subject::Default => (TITLE),
+                    Subject::Named(name) => { (TITLE) " " (name) },
+                    Subject::New(_) => "New status page",
+                }
+            }
+            p.quiet { "A public page that shows the state of the targets that you choose, and nothing else." }
+            @if let Some(page) = &current { div.buttons { a.button #open-page href=(page.path) { "Open" } } }
+        }
+        div.publishing {
+            @if let Some(page) = &current { (address(viewer, page, is_saved)) }
+            (settings(viewer, subject, current.as_deref(), form))
+            (pages_card(viewer, current.as_deref()))
+            (notices_card(viewer, subject))
+        }
+        script defer src=(assets::MAINTENANCE.path()) {}
+    };
+    (form.status(), viewer.live_page(TITLE, &content, false)).into_response()
+}
+
+fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form: &Form) -> Markup {
+    let (handle, (section, name)) = (&*viewer.app.handle, subject.item());
+    let item = page.and_then(|_| section.get_for(handle, name, viewer.audience()).ok());
+    let is_in_file = item.as_ref().is_some_and(|it| it.source == "file");
+    let may_edit = viewer.may(Role::Admin) && !is_in_file;
+    let has_key = |key: &str| {
+        item.as_ref()
+            .is_some_and(|it| it.settings.contains_key(key))
+    };
+    let omits_logo = is_in_file
+        && page.is_some_and(|it| it.logo.is_some())
+        && !has_key("logo")
+        && !has_key("logo_file");
+    let deletion = html! {
+        input type="hidden" name="name" value=(name);
+        p { "Visitors can no longer open the page. Its targets are kept." }
+        p.buttons { button.danger { "Delete page" } }
+    };
+    html! {
+        section.card #page-settings {
+            h2 { "Settings" }
+            @if let Some(error) = item.as_ref().and_then(|it| it.error.as_ref()) {
+                p.why.down { "This node cannot serve the page as it is configured: " (error) }
+            }
+            @if may_edit {
+                (viewer.form(PATH, &fields::show(handle, subject, form)))
+            } @else {
+                (form.alert())
+                @if let Some(page) = page { (summary(handle, page)) }
+                p.quiet {
+                    @if is_in_file { "Read-only: these settings are in the config file. Change " code { (section.key) } " there and reload." }
+                    @else { "Changing these settings requires the role admin." }
+                }
+            }
+            @if let Some(item) = &item { (parts::as_yaml(&as_file(subject, item))) }
+            @if omits_logo { p.quiet { "The YAML leaves out the logo, which is too large for it. Add " code { "logo_file" } " to a copy." } }
+            @if may_edit && matches!(subject, Subject::Named(_)) {
+                details.delete { summary { "Delete this page" } (viewer.form("/page/delete", &deletion)) }
+            }
+        }
+    }
+}
+
+fn as_file(subject: &Subject, item: &api::Item) -> Value {
+    let mut settings = Value::from(item.settings.clone());
+    if matches!(subject, Subject::Default) {
+        return json!({ STATUS_PAGE: settings });
+    }
+    settings["name"] = (*item.name).into();
+    json!({ STATUS_PAGES: [settings] })
+}
+
+fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
+    let (handle, settings) = (&*viewer.app.handle, viewer.app.handle.settings.load());
+    let known = [
+        &page.url,
+        &page.host,
+        &handle.status_page.load().url,
+        &settings.url,
+    ]
+    .map(Option::is_some);
+    // The node only knows the address that it listens on. The script knows the browser's.
+    let is_guess = !known.contains(&true);
+    html! {
+        section.card #public-address data-guess[is_guess] {
+            h2 { "Public address" }
+            @if is_saved { p.why.up role="status" { "Saved. The public page shows the changes." } }
+            (parts::copyable("Copy", &handle.url_of(page)))
+            @match page.access {
+                Access::Open => p.quiet { "Visitors do not need to sign in." },
+                Access::Password(_) if settings.readers.is_none() => p.why.unknown {
+                    "Visitors need the password, but this web UI and the API show all targets and notices without one. Set "
+                    code { "api.read" } " in the config file."
+                },
+                Access::Password(_) => p.quiet { "Visitors need the password of the page." },
+                Access::Unavailable => p.quiet { "This node refuses all visitors." },
+            }
+        }
+    }
+}
+
+/// The settings for those who cannot change them.
+fn summary(handle: &NodeHandle, page: &StatusPage) -> Markup {
+    let view = handle.view.load();
+    let names = view.rows(None).filter_map(|row| public_name(page, row));
+    let names = std::collections::BTreeSet::from_iter(names);
+    html! {
+        dl {
+            dt { "Title" } dd { (page.title) }
+            dt { "Services" }
+            dd { @if names.is_empty() { "none" } @else { (format::list(names.iter().copied(), LISTED_MAX)) } }
+            @if !page.groups.is_empty() {
+                dt { "Groups" } dd { (format::list(page.groups.iter().map(|it| &*it.0), LISTED_MAX)) }
+            }
+        }
+    }
+}
+
+fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Markup {
+    let named = NAMED_PAGES.list(&viewer.app.handle);
+    let state = |name: &str| current.filter(|it| it.id() == name).map(|_| "true");
+    html! {
+        section.card #pages {
+            h2 { "All pages" }
+            ul.rows {
+                li { div.title { a href=(PATH) aria-current=[state(DEFAULT)] { "Default page" } } }
+                @for item in &named {
+                    @let has = |key: &str| item.settings.contains_key(key);
+                    li {
+                        div.title {
+                            a href={ (PATH) "?name=" (item.name) } aria-current=[state(&item.name)] { (item.name) }
+                            @if has("password") || has("password_file") { span.badge { "password" } }
+                            @if item.error.is_some() { span.badge.failing { "unavailable" } }
+                        }
+                    }
+                }
+            }
+            @if viewer.may(Role::Admin) { p.buttons { a.button #new-page href={ (PATH) "?new=1" } { "Add a page" } } }
+        }
+    }
+}
+
+fn notices_card(viewer: &Viewer, subject: &Subject) -> Markup {
+    let (name, editor) = match subject {
+        Subject::Default => (DEFAULT, "/notices".to_owned()),
+        Subject::Named(name) => (&**name, format!("/notices?page={name}")),
+        Subject::New(_) => return html! {},
+    };
+    let view = viewer.app.handle.view.load();
+    let items = viewer.app.handle.items.load();
+    let own = view.notices.iter().filter(|it| is_on(&items, name, it));
+    let own = Vec::from_iter(own.cloned());
+    let (shown, more) = own.split_at(own.len().min(NOTICES_SHOWN));
+    html! {
+        section.card #notices data-live="notices" {
+            h2 { "Incident notices" }
+            @if shown.is_empty() { p.quiet { "A notice tells visitors what is wrong and how the repair is going." } }
+            (notices::list(viewer, shown))
+            @if !more.is_empty() { p.quiet { (thousands(more.len())) " more not shown." } }
+            @if viewer.may(Role::Operate) { p.buttons { a.button #new-notice href=(editor) { "Post a notice" } } }
+        }
+    }
+}

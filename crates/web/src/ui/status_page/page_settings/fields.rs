@@ -1,0 +1,383 @@
+//! Converts between the form of a status page and its keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use axum::http::{HeaderMap, header};
+use config::items::without_secrets;
+use config::shared::Resolved;
+use config::status_page::StatusPage;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::Subject;
+use crate::api::pages::restore_password;
+use crate::api::published::public_name;
+use crate::ui::Form;
+use crate::ui::common::document::{self, Control, Document, Setting};
+use crate::ui::common::form::Field;
+use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
+use crate::ui::common::yaml;
+
+const TITLE: Setting = Setting {
+    field: Field::new("title", "Title", "Status", ""),
+    keys: &["title"],
+    control: Control::Text,
+};
+const URL: Setting = Setting {
+    field: Field::new(
+        "url",
+        "Public URL",
+        "https://status.example.org",
+        "Only if a proxy publishes the page at another address than this web UI.",
+    ),
+    keys: &["url"],
+    control: Control::Text,
+};
+const LOGO: Setting = Setting {
+    field: Field::new("logo", "Logo", "data:image/png;base64,…", ""),
+    keys: &["logo"],
+    control: Control::Text,
+};
+const DAYS: Setting = Setting {
+    field: Field::new("days", "History", "", ""),
+    keys: &["days"],
+    control: Control::Choice(&[("", "30 days"), ("90", "90 days")]),
+};
+const EMBED: Setting = Setting {
+    field: Field::new(
+        "embed",
+        "Sites that may embed the page",
+        "https://www.example.org",
+        "Origins, separated by commas, that may show the page in a frame.",
+    ),
+    keys: &["embed"],
+    control: Control::List,
+};
+const NEW_NAME: Field = Field::new(
+    "name",
+    "Name",
+    "acme",
+    "Lower-case letters, digits, - and _. The page is at /status/NAME.",
+);
+const MATCH: Setting = Setting {
+    field: Field::new(
+        "match",
+        "Also show targets with these labels",
+        "customer: acme",
+        "One label per line, or group: NAME. These targets appear under their own names.",
+    ),
+    keys: &["match"],
+    control: Control::Pairs,
+};
+const PASSWORD: Setting = Setting {
+    field: Field::new(
+        "password",
+        "Password",
+        "",
+        "If this is empty, everyone can open the page.",
+    ),
+    keys: &["password"],
+    control: Control::Text,
+};
+const HOST: Setting = Setting {
+    field: Field::new(
+        "host",
+        "Host name",
+        "status.example.org",
+        "At this host name, the node serves the page and nothing else.",
+    ),
+    keys: &["host"],
+    control: Control::Text,
+};
+const PATH: Setting = Setting {
+    field: Field::new(
+        "path",
+        "Path",
+        "/customers/acme",
+        "Instead of /status/NAME.",
+    ),
+    keys: &["path"],
+    control: Control::Text,
+};
+const TARGETS: Picker = Picker {
+    field: Field::new(
+        "targets",
+        "Targets to show",
+        "shop = Web shop",
+        "Targets with the same public name share one row.",
+    ),
+    prefix: "target:",
+};
+/// The prefix of the field with each target's public name.
+const NAME: &str = "name:";
+const GROUPS: Field = Field::new(
+    "groups",
+    "Groups",
+    "Shop: Website, Checkout",
+    "One group per line, followed by the public names in it. The page keeps this order.",
+);
+const YAML: Field = Field::new(
+    "settings",
+    "Other settings",
+    "",
+    "The keys that the fields above cannot hold, in YAML.",
+);
+
+fn settings(subject: &Subject) -> &'static [Setting] {
+    match subject {
+        Subject::Default => &[TITLE, URL, LOGO, DAYS, EMBED],
+        _ => &[TITLE, URL, LOGO, DAYS, EMBED, MATCH, PASSWORD, HOST, PATH],
+    }
+}
+
+/// The settings that were saved through the API, and their meaning.
+pub(super) fn saved(handle: &NodeHandle, subject: &Subject) -> (Value, Option<Arc<StatusPage>>) {
+    let (items, (section, name)) = (handle.items.load(), subject.item());
+    let item = items.get(section.key, name);
+    match item.map(|it| (it.settings.clone(), &it.resolved)) {
+        Some((settings, Some(Ok(Resolved::Page(page))))) => (settings, Some(Arc::clone(page))),
+        Some((settings, _)) => (settings, None),
+        None => (json!({ "title": &*StatusPage::default().title }), None),
+    }
+}
+
+pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
+    let (mut form, (rest, page)) = (Form::default(), saved(handle, subject));
+    let mut rest = without_secrets(subject.item().0.key, &rest);
+    // An empty field stands for these values.
+    document::take(&mut rest, DAYS.keys, |it| {
+        document::line(it).filter(|it| it == "30")
+    });
+    document::take(&mut rest, EMBED.keys, |it| {
+        (*it == json!([])).then(String::new)
+    });
+    for setting in settings(subject) {
+        setting.fill(&mut form, &mut rest);
+    }
+    if let Some(page) = page {
+        document::take(&mut rest, &["targets"], |_| Some(String::new()));
+        for (target, name) in &page.targets {
+            TARGETS.tick(&mut form, target);
+            form.set(
+                &format!("{NAME}{target}"),
+                name.as_deref().unwrap_or_default(),
+            );
+        }
+        let lines = document::take(&mut rest, &["groups"], |_| group_lines(&page));
+        form.set(GROUPS.name, lines.unwrap_or_default());
+    }
+    form.set(YAML.name, yaml::write(&rest));
+    form
+}
+
+/// `None` if a name contains a separator.
+fn group_lines(page: &StatusPage) -> Option<String> {
+    let line = |(name, services): &(Arc<str>, Vec<Arc<str>>)| {
+        let fits = !name.contains(':') && !services.iter().any(|it| it.contains(','));
+        fits.then(|| format!("{name}: {}\n", services.join(", ")))
+    };
+    page.groups.iter().map(line).collect()
+}
+
+fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
+    let is_default = matches!(subject, Subject::Default);
+    // The label publishes only on the page without a name.
+    let name = (!is_default).then(|| subject.item().1.into());
+    let (view, by_label) = (
+        handle.view.load(),
+        StatusPage {
+            name,
+            ..StatusPage::default()
+        },
+    );
+    let unlabelled = view
+        .rows(None)
+        .filter(|row| public_name(&by_label, row).is_none());
+    let labelled = view.rows(None).filter_map(|row| {
+        let name = public_name(&by_label, row)?;
+        Some((
+            row.name().to_owned(),
+            format!("Published by its label as {name}"),
+        ))
+    });
+    let mut options = Options::of(unlabelled.map(health::Row::name));
+    options.fixed = labelled.take(LISTED_MAX).collect();
+    options.advice = match is_default {
+        true => {
+            "A public name may follow, as in shop = Web shop. To publish many targets, give them the label status_page."
+        }
+        false => "A public name may follow, as in shop = Web shop.",
+    };
+    // Their rows have no fields, but their entries must survive a save.
+    let overridden = options
+        .fixed
+        .iter()
+        .flat_map(|(target, _)| [TARGETS.prefix, NAME].map(|prefix| format!("{prefix}{target}")));
+    let public_name = |target: &str| {
+        let name = format!("{NAME}{target}");
+        html! {
+            @if view.get(target).is_none() { span.badge.failing { "no such target" } }
+            input type="text" name=(name) value=(form.raw(&name)) placeholder="Public name (optional)"
+                aria-label={ "Public name of " (target) } autocomplete="off";
+        }
+    };
+    html! {
+        @for name in overridden.filter(|it| !form.raw(it).is_empty()) {
+            input type="hidden" name=(name) value=(form.raw(&name));
+        }
+        (TARGETS.show(form, &options, public_name))
+    }
+}
+
+pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
+    let is_named = !matches!(subject, Subject::Default);
+    let logo = Some(form.get(LOGO.field.name)).filter(|url| url.starts_with("data:image/"));
+    let has_more = [GROUPS, URL.field, EMBED.field, HOST.field, PATH.field, YAML]
+        .iter()
+        .any(|it| !form.get(it.name).is_empty());
+    html! {
+        (form.alert())
+        input type="hidden" name="revision" value=(form.get("revision"));
+        @match subject {
+            Subject::Default => {},
+            Subject::Named(name) => { input type="hidden" name="name" value=(name); },
+            Subject::New(_) => { input type="hidden" name="new" value="1"; (form.input(NEW_NAME)) },
+        }
+        (TITLE.show(form))
+        (targets_field(handle, subject, form))
+        @if is_named { (MATCH.show(form)) (form.masked(PASSWORD.field)) }
+        (DAYS.show(form))
+        div.logo {
+            (LOGO.show(form))
+            div.buttons {
+                img #logo-preview src=[logo] alt="The current logo" hidden[logo.is_none()];
+                input #logo-file type="file" accept="image/*" hidden;
+                button #logo-choose type="button" { "Choose image" }
+                button #logo-remove type="button" hidden[form.get(LOGO.field.name).is_empty()] { "Remove" }
+                span #logo-error .invalid role="status" {}
+            }
+        }
+        details.optional open[has_more] {
+            summary { "Groups, address and embedding" }
+            (form.textarea(GROUPS, form.get(GROUPS.name).lines().count().clamp(2, 12) + 1))
+            @if is_named { (HOST.show(form)) (PATH.show(form)) }
+            (URL.show(form))
+            (EMBED.show(form))
+            @if !form.get(YAML.name).is_empty() { (form.textarea(YAML, 6)) }
+        }
+        p.buttons { button.primary #save { "Save" } }
+    }
+}
+
+/// Returns the settings, or records the errors in `form`.
+pub(super) fn read(
+    handle: &NodeHandle,
+    subject: &Subject,
+    form: &mut Form,
+    headers: &HeaderMap,
+) -> Option<Value> {
+    let (mut document, (section, name)) = (Document::of(form, YAML)?, subject.item());
+    if let Subject::New(name) = subject
+        && let Err(error) = config::status_page::check_name(name)
+    {
+        form.fail(NEW_NAME.name, error);
+        return None;
+    }
+    for setting in settings(subject) {
+        match form.raw(setting.field.name) {
+            // Spaces may be part of a password.
+            text if setting.keys == PASSWORD.keys && !text.is_empty() => {
+                let mut given = json!({ "password": picker::value(text) });
+                restore_password(handle, name, &mut given);
+                document.set(form, setting.field, setting.keys, &given["password"]);
+            }
+            _ => document.add(form, setting),
+        }
+    }
+    let targets = targets(handle, form);
+    let lines = form
+        .get(GROUPS.name)
+        .lines()
+        .filter(|it| !it.trim().is_empty());
+    let groups = Vec::from_iter(lines.map(group));
+    for (field, values) in [(TARGETS.field, targets), (GROUPS, groups)] {
+        if !values.is_empty() {
+            document.set(form, field, &[field.name], &values.into());
+        }
+    }
+    match config::items::parse(section.key, name, document.root.clone()) {
+        Ok(Resolved::Page(page)) => {
+            reject_unknown_names(handle, subject, form, &page);
+            let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
+            if host.is_some_and(|host| page.has_host(host)) {
+                let message = "you reach the web UI at this host name, and the page would replace it; use another";
+                form.fail(HOST.field.name, message);
+            }
+        }
+        other => document.fail_all(form, &other.err().unwrap_or_default()),
+    }
+    form.is_valid().then(|| document.root.into_value())
+}
+
+/// The entries for the ticked targets, and for lines such as "shop" or "shop = Web shop".
+fn targets(handle: &NodeHandle, form: &Form) -> Vec<Value> {
+    let view = handle.view.load();
+    let beside = |target: &str| form.get(&format!("{NAME}{target}"));
+    let mut names = BTreeMap::from_iter(form.checked(TARGETS.prefix).map(|it| (it, beside(it))));
+    for line in TARGETS.typed(form) {
+        // The name of a target may contain the separator.
+        let pair = line.split_once(" = ").or_else(|| line.split_once('='));
+        let pair = pair.filter(|_| view.get(line).is_none());
+        let (target, name) = pair.unwrap_or_else(|| (line, beside(line)));
+        names.insert(target.trim(), name.trim());
+    }
+    let entries = names.into_iter().map(|(target, name)| match name {
+        "" => picker::value(target),
+        name => json!({ "target": picker::value(target), "name": document::text(name) }),
+    });
+    entries.collect()
+}
+
+/// Reads "Shop: Website, Checkout".
+fn group(line: &str) -> Value {
+    let (name, services) = line.split_once(':').unwrap_or((line, ""));
+    let services = services.split(',').filter(|it| !it.trim().is_empty());
+    match Vec::from_iter(services.map(document::text)) {
+        services if services.is_empty() => json!({ "name": document::text(name) }),
+        services => json!({ "name": document::text(name), "services": services }),
+    }
+}
+
+/// Names that were saved earlier are accepted, because a discovered target may be absent for a while.
+fn reject_unknown_names(
+    handle: &NodeHandle,
+    subject: &Subject,
+    form: &mut Form,
+    page: &StatusPage,
+) {
+    let (view, before) = (
+        handle.view.load(),
+        saved(handle, subject).1.unwrap_or_default(),
+    );
+    let is_unknown =
+        |name: &&Arc<str>| !before.targets.contains_key(*name) && view.get(name).is_none();
+    if let Some(name) = page.targets.keys().find(is_unknown) {
+        form.fail(
+            TARGETS.field.name,
+            format!("there is no target '{name}'; correct or remove it"),
+        );
+    }
+    let mut unknown = BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
+    let known = before.groups.iter().flat_map(|it| &it.1).map(|it| &**it);
+    for name in known.chain(view.rows(None).filter_map(|row| public_name(page, row))) {
+        unknown.remove(name);
+    }
+    if let Some(name) = unknown.first() {
+        form.fail(
+            GROUPS.name,
+            format!("no target is shown as '{name}'; tick the target, and use its public name"),
+        );
+    }
+}

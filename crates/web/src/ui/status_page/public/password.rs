@@ -1,0 +1,201 @@
+//! The password of a page: its form, its cookie, and HTTP Basic for feed readers.
+//!
+//! The cookie is `EXPIRY.TAG`, where the tag is an HMAC of the page's name, its password and the expiry.
+//! It is therefore valid for one page, until the password changes. The key is random and replicated. If
+//! the password were the key, forged cookies would test guesses without a limit.
+
+use std::sync::{LazyLock, Mutex, PoisonError};
+
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
+use base::{Duration, Time};
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use config::status_page::StatusPage;
+use config_reader::Secret;
+use maud::html;
+use ring::hmac;
+use serde_json::json;
+
+use super::{link_base, page, visit};
+use crate::api::access::tokens::fresh_secret;
+use crate::api::items::store;
+use crate::api::session::cookies;
+use crate::api::{AppState, Problem};
+use crate::ui::common::form::Field;
+use crate::ui::{Form, with_base};
+
+/// The section of the items with the keys. Each is named after the node that made it, so that two nodes
+/// cannot overwrite each other's.
+const KEYS: &str = "status_page_keys";
+/// The key that this process offers to the cluster, and uses until one is stored.
+static OWN_KEY: LazyLock<Secret> = LazyLock::new(fresh_secret);
+const LIFETIME_MS: i64 = 30 * 86_400_000;
+/// How far the clock of the node that issued a cookie may be ahead.
+const SKEW_MS: i64 = 86_400_000;
+/// A page accepts this many wrong passwords at once, and then one per [`ATTEMPT_EVERY`].
+const ATTEMPTS_AT_ONCE: u32 = 20;
+const ATTEMPT_EVERY: Duration = Duration::from_secs(3);
+const RETRY_AFTER: &str = "3";
+const PASSWORD: Field = Field::new("password", "Password", "", "");
+
+/// The time at which all wrong passwords for a page are forgotten. Behind a proxy all visitors have one
+/// address, so they share the limit.
+#[derive(Debug, Default)]
+pub(super) struct Attempts(Mutex<Time>);
+
+pub(super) struct Lock<'a> {
+    pub(super) app: &'a AppState,
+    pub(super) page: &'a StatusPage,
+    pub(super) password: &'a Secret,
+    pub(super) attempts: &'a Attempts,
+}
+
+impl Lock<'_> {
+    /// Beyond the limit the right password is refused too, or guessing could go on.
+    fn check(&self, given: &[u8]) -> Result<(), Problem> {
+        let now = self.app.handle.clock.now();
+        let mut clear_at = (self.attempts.0.lock()).unwrap_or_else(PoisonError::into_inner);
+        let next = now.max(*clear_at) + ATTEMPT_EVERY;
+        if next.since(now) > ATTEMPT_EVERY * ATTEMPTS_AT_ONCE {
+            let detail = "too many wrong passwords were entered; try again in a few seconds";
+            let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, detail);
+            return Err(problem.with("retry-after", RETRY_AFTER));
+        }
+        // Tags are compared in constant time, and have the same length whatever the password.
+        let password = self.password.expose().as_bytes();
+        let key = hmac::Key::new(hmac::HMAC_SHA256, password);
+        hmac::verify(&key, given, hmac::sign(&key, password).as_ref()).map_err(|_| {
+            *clear_at = next;
+            Problem::new(StatusCode::UNAUTHORIZED, "the password is wrong")
+        })
+    }
+
+    fn cookie_name(&self) -> String {
+        format!("roundsman_page_{}", self.page.id())
+    }
+
+    fn claim(&self, expiry: i64) -> Vec<u8> {
+        format!("{}\0{expiry}\0{}", self.page.id(), self.password.expose()).into_bytes()
+    }
+
+    fn keys(&self) -> Vec<hmac::Key> {
+        let items = self.app.handle.items.load();
+        let stored = items
+            .section(KEYS)
+            .filter_map(|it| it.1.settings["key"].as_str());
+        stored.chain([OWN_KEY.expose()]).map(key_of).collect()
+    }
+
+    /// The first visitor with a right password makes this node replicate its key.
+    async fn signing_key(&self) -> hmac::Key {
+        let handle = &*self.app.handle;
+        if handle.items.load().section(KEYS).next().is_none() {
+            let (item, node) = (json!({ "key": OWN_KEY.expose() }), &*handle.identity.name);
+            // If the disk is full, the cookie works on this node, and the next visitor tries again.
+            drop(store(handle, KEYS, node, Some((&item, node))).await);
+        }
+        self.keys().swap_remove(0)
+    }
+
+    pub(super) fn has_cookie(&self, headers: &HeaderMap) -> bool {
+        let (name, keys, now) = (
+            self.cookie_name(),
+            self.keys(),
+            self.app.handle.clock.wall(),
+        );
+        let time_left = |value: &str| {
+            let (expiry, tag) = value.split_once('.')?;
+            let (expiry, tag) = (expiry.parse().ok()?, URL_SAFE_NO_PAD.decode(tag).ok()?);
+            let is_signer = |key| hmac::verify(key, &self.claim(expiry), &tag).is_ok();
+            keys.iter()
+                .any(is_signer)
+                .then(|| expiry.saturating_sub(now.0))
+        };
+        let own = cookies(headers).filter(|it| it.0 == name);
+        own.filter_map(|it| time_left(it.1))
+            .any(|left| (1..=LIFETIME_MS + SKEW_MS).contains(&left))
+    }
+
+    /// Without `Path`, the cookie belongs to the folder of the form's URL, as the browser sees it. That is
+    /// the page, at whichever address a proxy publishes it.
+    fn new_cookie(&self, key: &hmac::Key, headers: &HeaderMap) -> String {
+        let expiry = self.app.handle.clock.wall().0 + LIFETIME_MS;
+        let tag = URL_SAFE_NO_PAD.encode(hmac::sign(key, &self.claim(expiry)));
+        // A proxy may terminate TLS, so the browser's own view of the scheme comes first.
+        let is_https = match headers.get(header::ORIGIN) {
+            Some(origin) => origin.as_bytes().starts_with(b"https://"),
+            None => self.app.handle.settings.load().secured.is_some(),
+        };
+        let scope = match (is_https, self.page.embed.is_empty()) {
+            (false, _) => "SameSite=Lax",
+            (true, true) => "SameSite=Lax; Secure",
+            // Browsers keep no other cookie for a frame in another site.
+            (true, false) => "SameSite=None; Secure; Partitioned",
+        };
+        let (name, seconds) = (self.cookie_name(), LIFETIME_MS / 1_000);
+        format!("{name}={expiry}.{tag}; Max-Age={seconds}; HttpOnly; {scope}")
+    }
+
+    /// The refusal, unless the request has the password as Basic credentials with any user name.
+    pub(super) fn check_basic(&self, headers: &HeaderMap) -> Option<Response> {
+        let problem = match basic_password(headers) {
+            Some(given) => self.check(&given).err()?,
+            None => Problem::new(StatusCode::UNAUTHORIZED, "this page requires its password"),
+        };
+        let challenge = format!("Basic realm=\"{}\", charset=\"UTF-8\"", self.page.id());
+        Some(([(header::WWW_AUTHENTICATE, challenge)], problem).into_response())
+    }
+
+    pub(super) async fn submit(&self, request: Request) -> Response {
+        let (parts, body) = request.into_parts();
+        let body = Form::read_body(body).await;
+        let checked =
+            body.and_then(|it| self.check(Form::parse(&it).raw(PASSWORD.name).as_bytes()));
+        if let Err(problem) = checked {
+            return self.form(true, Some(&problem));
+        }
+        let key = self.signing_key().await;
+        let cookie = [(header::SET_COOKIE, self.new_cookie(&key, &parts.headers))];
+        (cookie, Redirect::to("./")).into_response()
+    }
+
+    /// The document that asks for the password. Of the page, it shows only the title.
+    pub(super) fn form(&self, has_slash: bool, problem: Option<&Problem>) -> Response {
+        let mut form = Form::default();
+        form.focus(PASSWORD.name);
+        if let Some(problem) = problem {
+            form.fail(PASSWORD.name, problem.detail());
+        }
+        let content = html! {
+            section.sheet.locked {
+                h1 { (self.page.title) }
+                form method="post" action="/" {
+                    (form.password(PASSWORD))
+                    p.buttons { button.primary { "Show status" } }
+                }
+            }
+        };
+        let head = html! { meta name="robots" content="noindex"; };
+        let document = page::document(self.page, &head, &content);
+        let body = with_base(&link_base(self.page, has_slash), document);
+        // Status 401 requires a challenge, but with Basic the browser would show its own dialog.
+        let challenge = ("www-authenticate", "Form");
+        let headers = AppendHeaders([problem.and_then(Problem::header).unwrap_or(challenge)]);
+        let status = problem.map_or(StatusCode::UNAUTHORIZED, Problem::status);
+        (status, headers, visit::html(self.page, body.into())).into_response()
+    }
+}
+
+fn key_of(text: &str) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes())
+}
+
+fn basic_password(headers: &HeaderMap) -> Option<Vec<u8>> {
+    let value = headers.get(header::AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = value.split_once(' ')?;
+    let mut credentials = STANDARD.decode(encoded.trim()).ok()?;
+    let colon = credentials.iter().position(|byte| *byte == b':')?;
+    (scheme.eq_ignore_ascii_case("basic")).then(|| credentials.split_off(colon + 1))
+}

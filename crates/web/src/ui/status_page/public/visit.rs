@@ -1,0 +1,189 @@
+//! Responds to a request that was resolved to one page, from that page's settings and cache alone.
+
+use std::sync::Arc;
+
+use agent::telemetry::liveness::Liveness;
+use axum::body::Bytes;
+use axum::extract::Request;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use config::status_page::{Access, StatusPage};
+use percent_encoding::percent_decode_str;
+
+use super::PublicPages;
+use super::password::Lock;
+use crate::api::{Problem, Query};
+use crate::loading;
+use crate::ui::common::assets;
+use crate::ui::{POLICY, html_response};
+
+/// An SVG in an `img` runs no scripts. This policy covers one that is opened by its URL.
+const SANDBOX: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; sandbox";
+
+/// A request for a file of a page.
+#[derive(Debug)]
+pub(crate) struct Visit {
+    pub(crate) page: Arc<StatusPage>,
+    pub(crate) file: File,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum File {
+    /// The relative links of the page depend on whether its URL ends with a slash.
+    Page {
+        has_slash: bool,
+    },
+    Feed,
+    Logo,
+    /// The badge of the service with this public name.
+    Badge(String),
+    /// The stylesheet, script or icon with this path.
+    Asset(String),
+    Unknown,
+}
+
+impl File {
+    /// The file at `path`, which is relative to its page.
+    pub(crate) fn of(path: &str) -> Self {
+        // A proxy may have decoded the slashes of the name.
+        let service = path.strip_prefix("/services/");
+        let service = service.and_then(|rest| rest.strip_suffix("/badge.svg"));
+        match (path, service) {
+            (_, Some(name)) => Self::Badge(percent_decode_str(name).decode_utf8_lossy().into()),
+            ("", _) => Self::Page { has_slash: false },
+            ("/", _) => Self::Page { has_slash: true },
+            ("/feed.atom", _) => Self::Feed,
+            ("/logo", _) => Self::Logo,
+            _ if assets::is_asset(path) => Self::Asset(path.to_owned()),
+            _ => Self::Unknown,
+        }
+    }
+}
+
+impl Visit {
+    pub(crate) async fn respond(self, pages: &PublicPages, request: Request) -> Response {
+        let app = &*pages.app;
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
+        let is_form = request.method() == Method::POST && matches!(self.file, File::Page { .. });
+        // A named page may have got a password, or lost targets, while this node was down.
+        let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..))
+            || self.page.name.is_some() && app.handle.is_catching_up();
+        let query = request.uri().query().map(str::to_owned);
+        let mut response = match (&self.file, &self.page.access) {
+            (File::Asset(path), _) if is_read => {
+                return assets::response(path).unwrap_or_else(not_found);
+            }
+            (File::Unknown, _) => not_found(),
+            _ if !is_read && !is_form => not_found(),
+            _ if is_loading => loading::retry(),
+            (_, Access::Unavailable) => unavailable(),
+            (_, Access::Open) if is_form => not_found(),
+            (_, Access::Open) => self.content(pages, query.as_deref()).await,
+            (_, Access::Password(password)) => {
+                let state = pages.of(&self.page);
+                let lock = Lock {
+                    app,
+                    page: &self.page,
+                    password,
+                    attempts: &state.attempts,
+                };
+                match self.refusal(&lock, request).await {
+                    Some(response) => response,
+                    None => self.content(pages, query.as_deref()).await,
+                }
+            }
+        };
+        if self.page.access != Access::Open {
+            let headers = response.headers_mut();
+            let private = HeaderValue::from_static("private, no-store");
+            headers.insert(header::CACHE_CONTROL, private);
+            headers.insert("x-robots-tag", HeaderValue::from_static("noindex"));
+        }
+        response
+    }
+
+    /// The response to a visitor who may not see the file yet.
+    async fn refusal(&self, lock: &Lock<'_>, request: Request) -> Option<Response> {
+        let (is_form, headers) = (request.method() == Method::POST, request.headers());
+        match self.file {
+            File::Page { has_slash: true } if is_form => Some(lock.submit(request).await),
+            // The URL of the form determines the path of the cookie.
+            File::Page { .. } if is_form => {
+                let url = format!("{}/", super::link_base(&self.page, false));
+                Some(Redirect::temporary(&url).into_response())
+            }
+            _ if lock.has_cookie(headers) => None,
+            File::Page { has_slash } => Some(lock.form(has_slash, None)),
+            File::Feed | File::Badge(_) => lock.check_basic(headers),
+            File::Logo | File::Asset(_) | File::Unknown => Some(not_found()),
+        }
+    }
+
+    /// The file, for a visitor who may see the page.
+    pub(super) async fn content(&self, pages: &PublicPages, query: Option<&str>) -> Response {
+        if self.file == File::Logo {
+            return logo(&self.page, query);
+        }
+        let (app, state) = (&*pages.app, pages.of(&self.page));
+        let Some(mut cache) = state.current(&app.handle, &self.page).await else {
+            return unavailable();
+        };
+        match &self.file {
+            // The query string is ignored, because links from other sites add their own.
+            File::Page { has_slash } => html(&self.page, cache.html(*has_slash)),
+            File::Feed => {
+                let headers = [
+                    (header::CONTENT_TYPE, "application/atom+xml; charset=utf-8"),
+                    (header::CONTENT_SECURITY_POLICY, SANDBOX),
+                ];
+                (headers, cache.feed(&app.handle)).into_response()
+            }
+            File::Badge(name) => match cache.services.get(name) {
+                Some(service) => {
+                    let query = Query::read(query.unwrap_or_default());
+                    super::badge::respond(name, service, &query).into_response()
+                }
+                None => not_found(),
+            },
+            File::Logo | File::Asset(_) | File::Unknown => not_found(),
+        }
+    }
+}
+
+/// The same for every name, so that a visitor cannot tell which targets exist.
+fn not_found() -> Response {
+    Problem::not_found("the status page has no such file").into_response()
+}
+
+fn unavailable() -> Response {
+    let detail = "this status page is unavailable; try again later";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).into_response()
+}
+
+/// A document of `page`, which the origins in its `embed` may frame.
+pub(super) fn html(page: &StatusPage, body: Bytes) -> Response {
+    let mut response = html_response(body.into());
+    let ancestors = format!("frame-ancestors {}", page.embed.join(" "));
+    let policy = POLICY.replace("frame-ancestors 'none'", &ancestors);
+    if let Some(policy) = policy.parse().ok().filter(|_| !page.embed.is_empty()) {
+        (response.headers_mut()).insert(header::CONTENT_SECURITY_POLICY, policy);
+    }
+    response
+}
+
+fn logo(page: &StatusPage, query: Option<&str>) -> Response {
+    let Some(logo) = page.logo.clone() else {
+        return Problem::not_found("the status page has no logo").into_response();
+    };
+    // Behind a load balancer, the page may come from a node that already has another logo.
+    let caching = match query == Some(&*format!("v={}", logo.hash)) {
+        true => "public, max-age=31536000, immutable",
+        false => "no-store",
+    };
+    let headers = [
+        (header::CONTENT_TYPE, logo.media_type),
+        (header::CONTENT_SECURITY_POLICY, SANDBOX),
+        (header::CACHE_CONTROL, caching),
+    ];
+    (headers, Bytes::from_owner(logo.bytes)).into_response()
+}

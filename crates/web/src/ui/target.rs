@@ -1,0 +1,39 @@
+//! The pages that show, operate and edit one target.
+
+pub(super) mod actions;
+mod chart;
+pub(super) mod detail;
+pub(super) mod editor;
+
+use agent::handle::found_by;
+use health::{CheckResult, OpenRow, Source};
+use maud::{Markup, html};
+
+use crate::api::failure;
+
+fn is_editable(row: &OpenRow) -> bool {
+    row.source == Source::Api && found_by(&row.definition).is_none()
+}
+
+fn origin(row: &OpenRow) -> String {
+    match (found_by(&row.definition), row.source) {
+        (Some(list), _) => format!("discovered by {list}"),
+        (None, Source::Api) => "added through the UI or API".to_owned(),
+        (None, Source::File) => "defined in the config file".to_owned(),
+    }
+}
+
+fn verdict(result: CheckResult, detail: Option<&str>) -> Markup {
+    match result {
+        CheckResult::Passed => {
+            html! { b.up { "passed" } @if let Some(note) = detail { " " (note) } }
+        }
+        CheckResult::Failed(reason) => html! {
+            b.down { "failed" } " " (failure(reason, detail).unwrap_or_default())
+        },
+        CheckResult::Inconclusive(inconclusive) => html! {
+            b.unknown { "inconclusive" } " " (inconclusive.description())
+            @if let Some(detail) = detail.filter(|_| inconclusive.is_about_registry()) { ": " (detail) }
+        },
+    }
+}

@@ -1,0 +1,193 @@
+//! The controls on a target's page, and the handlers of their forms.
+//!
+//! Text fields are outside the regions that the script updates, so a refresh never affects input.
+
+use agent::handle::NodeHandle;
+use axum::response::Response;
+use base::{Duration, Wall};
+use config::Role;
+use config_reader::text::encode_segment;
+use health::alerting::{Kind, Patterns, Quieting};
+use health::{OpenRow, Selector};
+use maud::{Markup, html};
+
+use super::{is_editable, origin};
+use crate::api::{Name, Problem, alerts, pauses, silences};
+use crate::ui::common::form::Field;
+use crate::ui::common::parts::target_path;
+use crate::ui::{Form, Viewer, sign_in};
+
+const SILENCE_FOR: Field = Field {
+    name: "duration",
+    label: "Duration",
+    hint: "",
+    example: "",
+};
+const SILENCE_COMMENT: Field = Field {
+    name: "comment",
+    label: "Comment",
+    hint: "",
+    example: "Optional",
+};
+const PAUSE_FOR: Field = Field {
+    name: "pause_duration",
+    label: "Duration",
+    hint: "Such as 30m or 2d. Without one, the pause lasts until you resume the target.",
+    example: "Until resumed",
+};
+const PAUSE_COMMENT: Field = Field {
+    name: "pause_comment",
+    ..SILENCE_COMMENT
+};
+const DURATIONS: [(&str, &str); 5] = [
+    ("1h", "1 hour"),
+    ("2h", "2 hours"),
+    ("8h", "8 hours"),
+    ("1d", "1 day"),
+    ("7d", "1 week"),
+];
+
+pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
+    let (path, name) = (target_path(row.name()), encode_segment(row.name()));
+    html! {
+        section.actions aria-label="Actions" {
+            @if viewer.may(Role::Operate) {
+                details #silence name="action" {
+                    summary.button { "Silence" }
+                    (silence_form(viewer, row.name(), &Form::default()))
+                }
+                details #pause name="action" {
+                    summary.button { "Pause" }
+                    (pause_form(viewer, row.name(), &Form::default()))
+                }
+                div data-live="actions" {
+                    @if row.is_paused() && !row.definition.paused {
+                        (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
+                    }
+                    @if row.is_outage() && !is_acknowledged(&viewer.app.handle, row) {
+                        (viewer.form(&format!("{path}/acknowledge"), &html! {
+                            button #acknowledge title="Stop notifications until this outage ends" { "Acknowledge" }
+                        }))
+                    }
+                    a.button #schedule href={ "/maintenance/new?target=" (name) } { "Schedule maintenance" }
+                    @if viewer.may(Role::Admin) {
+                        @if is_editable(row) {
+                            a.button #edit href={ (path) "/edit" } { "Edit" }
+                            a.button #rename href={ (path) "/rename" } { "Rename" }
+                        }
+                        a.button #clone href={ "/new-target?clone=" (name) } { "Clone" }
+                        @if is_editable(row) {
+                            a.button #delete href={ (path) "/delete" } { "Delete" }
+                        } @else {
+                            span.quiet { "Read-only: this target is " (origin(row)) "." }
+                        }
+                    }
+                }
+            } @else if viewer.caller.token.is_none() {
+                p.quiet { a href=(sign_in::link(&path)) { "Sign in" } " to silence, pause or edit this target." }
+            }
+        }
+    }
+}
+
+fn is_acknowledged(handle: &NodeHandle, row: &OpenRow) -> bool {
+    let (board, now) = (handle.board.load(), handle.clock.wall());
+    let subject = row.subject(now, probes::PROBE_KINDS);
+    board.quiet.silences.values().any(|it| {
+        matches!(it.kind, Quieting::Acknowledgement(_))
+            && it.covers(
+                &subject,
+                Kind::Outage,
+                now,
+                Patterns(notify::pattern_matches),
+            )
+    })
+}
+
+fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
+    let fields = html! {
+        (form.alert())
+        (form.select(SILENCE_FOR, &DURATIONS))
+        (form.input(SILENCE_COMMENT))
+        p.buttons { button.primary { "Silence notifications" } }
+    };
+    viewer.form(&format!("{}/silence", target_path(name)), &fields)
+}
+
+fn pause_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
+    let fields = html! {
+        (form.alert())
+        (form.input(PAUSE_FOR))
+        (form.input(PAUSE_COMMENT))
+        p.buttons { button.primary { "Pause checks" } }
+    };
+    viewer.form(&format!("{}/pause", target_path(name)), &fields)
+}
+
+/// Records an error if the duration in `field` is invalid.
+fn duration(form: &mut Form, field: Field) -> Option<Duration> {
+    let parsed = pauses::duration(form.get(field.name));
+    parsed
+        .map_err(|why| form.fail(field.name, why.detail()))
+        .ok()
+}
+
+/// `POST /targets/{name}/silence`.
+pub(in crate::ui) async fn silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    let handle = &*viewer.app.handle;
+    if handle.view.load().get(&name).is_none() {
+        return viewer.error(&Problem::no_target(&name));
+    }
+    let write = async |form: &mut Form| {
+        let Some(duration) = duration(form, SILENCE_FOR) else {
+            return Ok(None);
+        };
+        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
+        let (by, why) = (viewer.author(), form.get(SILENCE_COMMENT.name));
+        silences::silence_target(handle, &name, until, by, why).await?;
+        Ok(Some(target_path(&name)))
+    };
+    let title = format!("Silence {name}");
+    let page =
+        |form: &Form| viewer.page(form.status(), &title, &silence_form(&viewer, &name, form));
+    viewer.submit(form, write, page).await
+}
+
+/// `POST /targets/{name}/acknowledge`.
+pub(in crate::ui) async fn acknowledge(viewer: Viewer, Name(name): Name) -> Response {
+    let result = alerts::acknowledge_outage(&viewer.app.handle, &name, viewer.author(), "").await;
+    viewer.finish(result, &target_path(&name))
+}
+
+/// `POST /targets/{name}/end-silence`.
+pub(in crate::ui) async fn end_silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    let result = silences::expire(&viewer.app.handle, form.get("id"), viewer.author()).await;
+    viewer.finish(result, &target_path(&name))
+}
+
+/// `POST /targets/{name}/pause`.
+pub(in crate::ui) async fn pause(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    let write = async |form: &mut Form| {
+        let duration = match form.get(PAUSE_FOR.name) {
+            "" => None,
+            _ => duration(form, PAUSE_FOR),
+        };
+        if !form.is_valid() {
+            return Ok(None);
+        }
+        let target = vec![Selector::Name(name.as_str().into())];
+        let (by, comment) = (viewer.author(), form.get(PAUSE_COMMENT.name));
+        pauses::pause(&viewer.app.handle, target, duration, by, comment).await?;
+        Ok(Some(target_path(&name)))
+    };
+    let title = format!("Pause {name}");
+    let page = |form: &Form| viewer.page(form.status(), &title, &pause_form(&viewer, &name, form));
+    viewer.submit(form, write, page).await
+}
+
+/// `POST /targets/{name}/resume`.
+pub(in crate::ui) async fn resume(viewer: Viewer, Name(name): Name) -> Response {
+    let target = vec![Selector::Name(name.as_str().into())];
+    let result = pauses::resume(&viewer.app.handle, target).await;
+    viewer.finish(result, &target_path(&name))
+}

@@ -1,0 +1,40 @@
+//! Small SVG charts. Sizes are attributes, because the content security policy forbids inline
+//! styles.
+
+use config_reader::text;
+use health::{Phase, Phases};
+use maud::{Markup, html};
+
+use crate::ui::common::parts;
+
+/// The phases of one check, side by side, as long as they took.
+pub(super) fn phases(phases: &Phases) -> Markup {
+    let shares = Phase::ALL.map(|phase| (phase.name(), u64::from(phases.0[phase as usize])));
+    html! {
+        @if !phases.total().is_zero() { (parts::shares("phases", &shares)) }
+        ul.legend {
+            @for phase in Phase::ALL {
+                @let span = phases.get(phase);
+                li .none[span.is_zero()] {
+                    span class={ "swatch " (phase.name()) } {}
+                    (phase.name()) " " b { @if span.is_zero() { "–" } @else { (text::latency(span)) } }
+                }
+            }
+            li.total { "total " b { (text::latency(phases.total())) } }
+        }
+    }
+}
+
+/// Shows a counter's progress as filled dots, or only as numbers if there are too many.
+pub(super) fn pips(count: u16, of: u16, class: &str) -> Markup {
+    let count = count.min(of);
+    html! {
+        @if of <= 12 {
+            span class={ "pips " (class) } aria-hidden="true" {
+                @for at in 0..of { i .full[at < count] {} }
+            }
+            " "
+        }
+        (count) " of " (of)
+    }
+}

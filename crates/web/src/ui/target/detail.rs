@@ -1,0 +1,190 @@
+//! `/targets/{name}`: one target in full. This file gathers the data and arranges the cards.
+
+mod checks;
+mod head;
+mod heartbeat;
+mod notes;
+mod plot;
+mod rules;
+mod uptime;
+mod zones;
+
+use std::sync::Arc;
+
+use agent::handle::{NodeHandle, latency};
+use agent::storage::history::{Uptime, slice};
+use api::Incidents;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use base::{Duration, Wall};
+use config_reader::text::{encode_segment, encode_target};
+use health::journal::Selection;
+use health::{Audience, Missing, OpenRow, Row};
+use maud::{Markup, html};
+use probes::target::target_to_json;
+use serde_json::json;
+
+use super::actions;
+use crate::api::incidents::{Part, find};
+use crate::api::zones::{recall, selected, zone_title};
+use crate::api::{Name, Problem, Query, TargetDetails};
+use crate::ui::common::{assets, parts};
+use crate::ui::{Viewer, bad_request, incidents, not_found};
+
+/// The timeout for the owner's details. The driver waits half a second for the owner.
+const DETAILS_TIMEOUT: Duration = Duration::from_millis(750);
+const INCIDENTS_SHADED: usize = 500;
+const INCIDENTS_LISTED: usize = 5;
+
+/// `GET /targets/{name}`.
+pub(in crate::ui) async fn show(
+    viewer: Viewer,
+    name: Result<Name, Problem>,
+    query: Query,
+    headers: HeaderMap,
+) -> Response {
+    let name = match name {
+        Ok(Name(name)) => name,
+        Err(why) => return bad_request(&viewer, "Invalid target name", &why),
+    };
+    let handle = &viewer.app.handle;
+    let view = handle.view.load_full();
+    let Some(row) = view.get(&name) else {
+        return not_found(&viewer, &format!("There is no target “{name}”."));
+    };
+    let zone = match selected(&view, &name, &query) {
+        // A zone without a name is the only one, and no link can select it.
+        Ok(shown) => (view.zone_rows(shown).map(|it| it.0))
+            .find(|zone| zone.is_empty())
+            .or_else(|| shown.zone()),
+        Err(why) => return bad_request(&viewer, "Invalid zone", &why),
+    };
+    // The longest window of each ring holds the others.
+    let slices = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, handle.clock.wall()));
+    let (rows, probed) = ([row], Vec::from_iter(view.zone_rows(row).map(|it| it.1)));
+    let selection = Selection {
+        target: Some(row.title()),
+        limit: INCIDENTS_SHADED,
+        ..Selection::default()
+    };
+    let (details, of_zones, (histories, _), (), found) = tokio::join!(
+        read_details(handle, &rows, viewer.audience()),
+        read_details(handle, &probed, viewer.audience()),
+        recall(handle, &view, &rows, slices.to_vec()),
+        latency::refresh(handle, &view, &probed, latency::TIMEOUT),
+        find(&viewer.app, &viewer.caller, selection, Part::All),
+    );
+    let Some(details) = details.first() else {
+        return not_found(&viewer, &format!("There is no target “{name}”."));
+    };
+    let found = match found {
+        Ok(found) => found,
+        Err(why) => return viewer.error(&why),
+    };
+    let history = histories.into_iter().next().unwrap_or_default();
+    let sources = history.zones.iter().filter_map(|(zone, _, periods)| {
+        Some(plot::Source {
+            name: zone_title(zone),
+            details: of_zones.iter().find(|it| it.row.zone() == Some(zone))?,
+            periods,
+        })
+    });
+    let mut sources = Vec::from_iter(sources);
+    let mut shown = plot::Source {
+        name: "",
+        details,
+        periods: &history.periods,
+    };
+    if let Some(chosen) = sources.iter().find(|it| it.details.row.zone() == zone) {
+        (shown, sources) = (*chosen, Vec::new());
+    }
+    let window = uptime::Window::choose(query.get("over"), &shown);
+    let maintenance = notes::windows(handle, &details.row, details.wall);
+    let plot = plot::Plot::new(&shown, &sources, &window, &found.items, &maintenance);
+    let push = details.row.definition.probe.push();
+    let content = html! {
+        div data-live="head" {
+            p.back { a href="/" data-back { "← All targets" } }
+            (head::show(handle, details))
+            (notes::show(&viewer, details))
+        }
+        (actions::show(&viewer, &details.row))
+        @if let Some(push) = &push {
+            div.columns {
+                (heartbeat::address(&viewer, &details.row, push, &headers))
+                div data-live="run" { (heartbeat::last_run(details, push)) }
+            }
+        }
+        div data-live="target" {
+            @if row.is_overall() {
+                (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall, details.audience))
+            }
+            (uptime::card(&shown, &window, &plot))
+            div.columns {
+                (incident_card(&name, &found, details.wall))
+                @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
+            }
+        }
+        (definition(&details.row))
+        link rel="stylesheet" href=(assets::CHART_STYLE.path());
+        script type="module" src=(assets::TARGET.path()) {}
+    };
+    viewer.live_page(&name, &content, query.get("fragment").is_some())
+}
+
+/// Asks the owners at the same time. After a timeout, a row is shown without its owner's details.
+async fn read_details(
+    handle: &Arc<NodeHandle>,
+    rows: &[&Row],
+    audience: Audience,
+) -> Vec<TargetDetails> {
+    let ask = |row: &&Row| {
+        let (handle, name) = (Arc::clone(handle), row.title());
+        tokio::spawn(async move {
+            let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.owner_stats(&name)).await;
+            let result = response.ok().and_then(Result::ok);
+            TargetDetails::new(
+                &handle,
+                &name,
+                result.unwrap_or(Err(Missing::TooMany)),
+                audience,
+            )
+        })
+    };
+    let mut all = Vec::new();
+    for task in Vec::from_iter(rows.iter().map(ask)) {
+        all.extend(task.await.ok().flatten());
+    }
+    all
+}
+
+fn incident_card(name: &str, found: &Incidents, now: Wall) -> Markup {
+    let listed = &found.items[..found.items.len().min(INCIDENTS_LISTED)];
+    html! {
+        section.card #incidents aria-label="Incidents" {
+            h2 { "Incidents " @if !listed.is_empty() { small { (incidents::time_zone()) } } }
+            @if listed.is_empty() { p.quiet { "No incidents have been recorded for this target." } }
+            (incidents::list(listed, now, false))
+            @if listed.len() < found.items.len() {
+                p.more { a href={ "/incidents?target=" (encode_segment(name)) } { "All incidents of this target" } }
+            }
+        }
+    }
+}
+
+fn definition(row: &OpenRow) -> Markup {
+    let api = format!("/v1/targets/{}", encode_target(row.name()));
+    html! {
+        section.card aria-label="Definition" {
+            h2 { "Definition" }
+            (parts::as_yaml(&json!({ "targets": [target_to_json(&row.definition)] })))
+            p.quiet.links {
+                "In the API: " a href=(api) { "target" } " · " a href={ (api) "/explain" } { "explain" }
+                " · " a href={ (api) "/history" } { "history" }
+                " · " a href={ "/v1/incidents?target=" (encode_segment(row.name())) } { "incidents" }
+                " · " a href={ (api) "/uptime?over=30d" } { "uptime" }
+                " · " a href={ (api) "/badge.svg?show=uptime&over=30d" } { "badge" }
+            }
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The last check of a target, and its progress towards the next change of state.
+
+use base::{Duration, Time, Wall};
+use health::{Explanation, State};
+use maud::{Markup, html};
+
+use super::rules;
+use crate::api::{TargetDetails, last_detail, missing};
+use crate::ui::common::{format, parts};
+use crate::ui::target::{chart, verdict};
+
+pub(super) fn card(details: &TargetDetails) -> Markup {
+    let reading = &details.reading;
+    html! {
+        section.card.check aria-label="Last check" {
+            h2 { "Last check" }
+            @if let Some(last) = reading.last {
+                p.result {
+                    (verdict(last.result, last_detail(reading, details.audience)))
+                    " · " (parts::ago(last.at, details.wall)) " ago"
+                }
+                (rules::list(&details.row.definition, reading, details.audience))
+                (chart::phases(&reading.phases))
+            } @else {
+                p.result.quiet { (details.by.as_ref().err().map_or_else(|| "Not checked yet.".to_owned(), missing)) }
+            }
+            dl {
+                @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
+                @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
+                @if let Some(report) = &details.path { (path(report, details.wall)) }
+                @if let Some(at) = reading.cert_expiry { (expiry("Certificate", at, details.wall)) }
+                @if let Some(at) = reading.domain_expiry { (expiry("Domain", at, details.wall)) }
+                @if let Some(counters) = &details.counters { (progress(details, counters)) }
+            }
+        }
+    }
+}
+
+/// The network path of the check, and the hosts by which the node has judged it.
+fn path(path: &health::PathReport, now: Wall) -> Markup {
+    let tested = |age| {
+        Wall(
+            now.0
+                .saturating_sub_unsigned(config_reader::text::whole_millis(age)),
+        )
+    };
+    html! {
+        dt { "Path" }
+        dd {
+            (path.name)
+            @if path.is_lost { " · " b.unknown { "lost" } ", so timeouts do not count" }
+            @for it in &path.hosts {
+                br;
+                span.quiet { (it.host) ": " (it.finding.name()) ", " (parts::ago(tested(it.age), now)) " ago" }
+            }
+        }
+    }
+}
+
+fn expiry(title: &str, ends: Wall, now: Wall) -> Markup {
+    let left = format::between(now, ends);
+    let soon = left < Duration::from_hours(14 * 24);
+    html! {
+        dt { (title) }
+        dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
+            @if left.is_zero() { "expired " } @else { "expires in " (format::span(left)) ", " }
+            (parts::moment(ends))
+        }
+    }
+}
+
+fn progress(details: &TargetDetails, counters: &Explanation) -> Markup {
+    let rule = details.row.definition.rule;
+    let (window, failures) = if rule.of > rule.fall {
+        let seen = u64::MAX >> (64 - u32::from(rule.of).clamp(1, 64));
+        let failures = (counters.window & seen).count_ones();
+        (
+            format!("in the last {}", rule.of),
+            u16::try_from(failures).unwrap_or(u16::MAX),
+        )
+    } else {
+        ("in a row".to_owned(), counters.failures)
+    };
+    // Show only the counter that can change the current state.
+    let state = details.row.status.state;
+    html! {
+        @if matches!(state, State::Up | State::Unknown) {
+            dt { "Until down" }
+            dd { (chart::pips(failures, rule.fall, "down")) " failures " (window) }
+        }
+        @if state == State::Down {
+            dt { "Until up" }
+            dd { (chart::pips(counters.successes, rule.rise, "up")) " successes in a row" }
+        }
+        dt { "Next check" }
+        dd { (next_check(counters, details.now)) }
+    }
+}
+
+fn next_check(counters: &Explanation, now: Time) -> Markup {
+    html! {
+        @if counters.in_flight { "running" }
+        @else if let Some(due) = counters.next_due {
+            "in " (format::span(due.since(now) + Duration::from_millis(500)))
+        } @else { "none while paused" }
+    }
+}

@@ -1,0 +1,109 @@
+//! The head of a target's page: its state, its settings in brief, and the explanation of the state.
+
+use agent::handle::NodeHandle;
+use config_reader::text::{encode_segment, rfc3339};
+use health::State;
+use maud::{Markup, html};
+
+use crate::api::zones::locations_text;
+use crate::api::{TargetDetails, order};
+use crate::ui::common::{format, parts};
+use crate::ui::notifications;
+use crate::ui::target::origin;
+
+pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
+    let (definition, row) = (&details.row.definition, &details.row);
+    let is_stale = handle.is_stale(row, details.now);
+    let is_waiting = row.awaits_first_heartbeat();
+    let look = if is_waiting {
+        "paused"
+    } else {
+        parts::look(&details.shown)
+    };
+    let since = rfc3339(row.status.since);
+    let why = match definition.probe.is_push() && details.shown.state == State::Up && !is_waiting {
+        true => format!("up since {since}"),
+        false => details.why_since(&since),
+    };
+    html! {
+        header.who {
+            h1 {
+                @if is_waiting { span.state.paused { (parts::shape("stale")) "waiting" } }
+                @else { (parts::status(&details.shown)) }
+                " " span.name { (row.name()) } " "
+                small { "for " (parts::ago(row.status.since, details.wall)) }
+            }
+            @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
+            @if row.votes.as_ref().is_some_and(|votes| votes.contested) {
+                span.badge { "contested: other nodes can reach it" }
+            }
+            @if row.shadowed() { span.badge { "the config file overrides the API's definition" } }
+            p.where {
+                @if let Some(push) = definition.probe.push() {
+                    span {
+                        @match &push.schedule {
+                            Some(schedule) => { "heartbeat at " code { (schedule.cron) } " (" (schedule.zone) ")" }
+                            None => { "heartbeat every " (format::exact(push.every)) }
+                        }
+                        ", grace " (format::exact(push.grace))
+                    }
+                } @else {
+                    span { (probes::safe_address(&definition.probe)) }
+                    span { (probes::kind_of(definition.probe.tag())) " every " (format::exact(definition.interval))
+                        ", timeout " (format::exact(definition.timeout)) }
+                }
+                @if let Some(group) = definition.group.as_deref() {
+                    span { "group " a href={ "/?group=" (encode_segment(group)) } { (group) } }
+                }
+                @let order = order(handle, row);
+                @match order.split_first() {
+                    Some((owner, standbys)) => span {
+                        @if row.is_overall() { "evaluated by " } @else { "checked by " } (owner)
+                        @if !standbys.is_empty() { ", then " (standbys.join(", ")) }
+                    }
+                    None => span { "no reachable owner" }
+                }
+                span { (origin(row)) }
+            }
+            @if !definition.labels.is_empty() {
+                ul.labels {
+                    @for (key, value) in &definition.labels {
+                        @let pair = format!("{key}={value}");
+                        li { a href={ "/?label=" (encode_segment(&pair)) } { (key) "=" b { (value) } } }
+                    }
+                }
+            }
+            p class={ "why " (look) } { (parts::with_moments(&why)) "." }
+            p { (notifications::recipients(handle, row)) }
+            @if let Some(from) = &definition.from { p.quiet { "Locations: " (locations_text(from)) } }
+            @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
+            @let accused = accused(details);
+            @if !accused.is_empty() { p.quiet { "Not responding: " (accused) } }
+        }
+    }
+}
+
+fn ballots(votes: &[health::Vote]) -> String {
+    let reports = |vote: &health::Vote| {
+        let word = match vote.passed {
+            Some(true) => "passed",
+            Some(false) => "failed",
+            None => "no vote",
+        };
+        format!("{} {word}", vote.node)
+    };
+    votes.iter().map(reports).collect::<Vec<_>>().join(", ")
+}
+
+/// The most reports to show, newest last. `explain` also lists older and resolved ones.
+const ACCUSED_SHOWN: usize = 6;
+
+fn accused(details: &TargetDetails) -> String {
+    let silent = details
+        .accusations
+        .iter()
+        .filter(|reports| !reports.is_back);
+    let reports = silent.map(|reports| format!("{} (reported by {})", reports.member, reports.by));
+    let reports: Vec<String> = reports.collect();
+    reports[reports.len().saturating_sub(ACCUSED_SHOWN)..].join(", ")
+}

@@ -1,0 +1,111 @@
+//! The cards of a `push` target: the URL that its job calls, and its last run.
+
+use axum::http::{HeaderMap, header};
+use base::{Duration, Wall};
+use config::Role;
+use config_reader::expand::expand;
+use config_reader::text::{self, encode_segment, encode_target};
+use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
+use maud::{Markup, html};
+
+use crate::api::{TargetDetails, last_detail, missing};
+use crate::ui::Viewer;
+use crate::ui::common::{format, parts};
+use crate::ui::target::is_editable;
+
+pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &HeaderMap) -> Markup {
+    let handle = &viewer.app.handle;
+    let settings = handle.settings.load();
+    let scheme = settings.secured.as_ref().map_or("http", |_| "https");
+    let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
+    let base = match host.filter(|_| settings.url.is_none()) {
+        Some(host) => format!("{scheme}://{host}"),
+        None => handle.page().to_string(),
+    };
+    // A program that reads pages with an API token may log them, so only a browser gets the secret.
+    let may_see = viewer.may(Role::Admin) && viewer.caller.session.is_some();
+    let token = match &push.token {
+        Some(SecretSource::Text(text)) if may_see && is_editable(row) => {
+            expand(text, &|_| None).ok()
+        }
+        _ => None,
+    };
+    let mut url = format!("{base}/v1/push/{}", encode_target(row.name()));
+    if push.token.is_some() {
+        url += "?token=";
+        url += &token
+            .as_deref()
+            .map_or_else(|| "TOKEN".to_owned(), encode_segment);
+    }
+    html! {
+        // A proxy may have replaced the Host header, so the script prefers the browser's origin.
+        section.card #heartbeat aria-label="Heartbeat URL" data-origin=[settings.url.is_none().then_some(&base)] {
+            h2 { "Heartbeat URL" }
+            p { "Have the job call this URL at the end of each run." }
+            (parts::copyable("Copy URL", &url))
+            (parts::copyable("Copy command", &format!("curl -fsS --retry 3 '{}'", url.replace('\'', "%27"))))
+            p.quiet {
+                @if push.token.is_some() && token.is_none() {
+                    "Replace " code { "TOKEN" } " with the target's token"
+                    @if is_editable(row) { ", which an admin sees here. " } @else { " from the config. " }
+                } @else if push.token.is_none() && settings.readers.is_some() {
+                    "The target has no token, so the job needs credentials with read access. "
+                }
+                "To report a failure, add the parameter " code { "status=down" } ". For a message, add " code { "msg=TEXT" } "."
+            }
+        }
+    }
+}
+
+pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
+    let (row, reading, now) = (&details.row, &details.reading, details.wall);
+    let is_waiting = row.awaits_first_heartbeat();
+    let calendar = Calendar(config_reader::cron::runs_around);
+    let deadline = |from: Wall| {
+        let wait = calendar.due_after(push, from)?.checked_add(push.grace)?;
+        Some(Wall(from.0.checked_add(wait.as_millis().try_into().ok()?)?))
+    };
+    let age = details.heartbeat_age.filter(|_| !is_waiting);
+    let received = age.and_then(|age| Some(Wall(now.0 - i64::try_from(age.as_millis()).ok()?)));
+    let from = if is_waiting {
+        Some(row.status.since)
+    } else {
+        received
+    };
+    let resumed = row
+        .status
+        .recent
+        .iter()
+        .rfind(|it| it.from == State::Paused);
+    let due = from.max(resumed.map(|it| it.at)).and_then(deadline);
+    let due = due.filter(|due| *due > now && row.state() != State::Paused);
+    let (result, took) = (reading.last.map(|it| it.result), reading.phases.total());
+    let message = last_detail(reading, details.audience).filter(|_| !is_waiting);
+    html! {
+        section.card #run aria-label="Last run" {
+            h2 { "Last run" }
+            p.result {
+                @match result {
+                    _ if is_waiting => b { "Waiting for the first heartbeat" },
+                    Some(CheckResult::Passed) => b.up { "Succeeded" },
+                    Some(CheckResult::Failed(Reason::Missed)) => b.down { "The heartbeat is late" },
+                    Some(CheckResult::Failed(_)) => b.down { "Failed" },
+                    Some(CheckResult::Inconclusive(_)) => b.unknown { "Waiting for the next heartbeat" },
+                    None => span.quiet { (details.by.as_ref().err().map_or_else(|| "Not evaluated yet.".to_owned(), missing)) },
+                }
+            }
+            dl {
+                @if let Some(message) = message { dt { "Message" } dd.lines { (message) } }
+                @if let Some(at) = received {
+                    dt { "Received" }
+                    dd { (parts::moment(at)) " " span.quiet { "(" (parts::ago(at, now)) " ago)" } }
+                }
+                @if took > Duration::ZERO { dt { "Duration" } dd { @if took < Duration::from_mins(1) { (text::latency(took)) } @else { (format::span(took)) } } }
+                @if let Some(due) = due {
+                    dt { "Next deadline" }
+                    dd { (parts::moment(due)) " " span data-zone { "UTC" } }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! The notes below a target's state: its warnings, and what suppresses notifications.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use base::Wall;
+use config::Role;
+use health::OpenRow;
+use health::alerting::{Kind, Patterns, Quieting, Silence};
+use maud::{Markup, html};
+
+use crate::api::{TargetDetails, suppression, warnings};
+use crate::ui::common::parts;
+use crate::ui::{Viewer, maintenance};
+
+/// The most silences to show. `roundsman silence list` shows all.
+const SHOWN: usize = 20;
+const PATTERNS: Patterns = Patterns(notify::pattern_matches);
+
+pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
+    let (handle, row, now) = (&*viewer.app.handle, &details.row, details.wall);
+    let board = handle.board.load();
+    let subject = row.subject(now, probes::PROBE_KINDS);
+    let silences = board.quiet.silences.values();
+    let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, PATTERNS));
+    let dependency = suppression(handle, row).filter(|it| it.kind == "dependency");
+    html! {
+        ul.notes aria-label="Alerts" {
+            @for warning in warnings(handle, row, details.audience) {
+                li.warning { span { b { "Warning: " } (parts::with_moments(&warning.text)) } }
+            }
+            @for silence in silences.take(SHOWN) { (one(viewer, row.name(), silence)) }
+            @for window in windows(handle, row, now).iter().filter(|it| it.is_active(now)).take(SHOWN) {
+                li { span {
+                    "In maintenance until " (parts::moment(window.until)) " " span data-zone { "UTC" } ": "
+                    a href="/maintenance" { (window.id) } ". Alerts are suppressed."
+                } }
+            }
+            @if let Some(dependency) = dependency {
+                li { "Alerts are suppressed: " (dependency.text) }
+            }
+        }
+        (maintenance::upcoming(handle, row))
+    }
+}
+
+/// The occurrences of maintenance windows that cover `row` and have begun, as far as the node still has them.
+pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<Silence>> {
+    let (board, subject) = (handle.board.load(), row.subject(now, probes::PROBE_KINDS));
+    let begun = board.quiet.windows.iter().filter(|it| it.from <= now);
+    let covering = begun.filter(|it| it.covers(&subject, Kind::Outage, it.from, PATTERNS));
+    covering.cloned().collect()
+}
+
+fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
+    let is_silence = silence.kind == Quieting::Silence;
+    let is_own =
+        matches!(&*silence.of, [only] if *only.name == *"target" && *only.value == *target);
+    let end = html! {
+        input type="hidden" name="id" value=(silence.id);
+        button { @if is_own { "End" } @else { "End for all targets" } }
+    };
+    html! {
+        li data-key=(silence.id) {
+            span {
+                @if is_silence { "Silenced" } @else { "Acknowledged" }
+                @if !silence.by.is_empty() { " by " b { (silence.by) } }
+                @if is_silence { " until " (parts::moment(silence.until)) " " span data-zone { "UTC" } }
+                @if !silence.why.is_empty() { ": " (silence.why) }
+            }
+            @if viewer.may(Role::Operate) {
+                (viewer.form(&format!("{}/end-silence", parts::target_path(target)), &end))
+            }
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The table of zones of a target with `each`.
+
+use agent::handle::{NodeHandle, latency};
+use agent::storage::history::Uptime;
+use base::{Duration, Wall};
+use config_reader::text::{self, encode_segment};
+use health::history::TargetHistory;
+use health::{Audience, Row};
+use maud::{Markup, html};
+
+use crate::api::order;
+use crate::api::zones::{zone_error, zone_title};
+use crate::ui::common::{parts, timeline};
+
+/// One row per zone, with its uptime in `window`. Each links to the details of its checks.
+pub(super) fn card(
+    handle: &NodeHandle,
+    zones: &[(&str, &Row, TargetHistory)],
+    chosen: Option<&str>,
+    (key, window): (&str, Duration),
+    wall: Wall,
+    audience: Audience,
+) -> Markup {
+    let now = handle.clock.now();
+    html! {
+        section.card.zones aria-label="Zones" {
+            h2 {
+                "Zones "
+                small {
+                    @match chosen {
+                        Some("") => {},
+                        Some(zone) => { "showing the checks from " b { (zone) } " · " a href={ "?over=" (key) } { "show overall" } },
+                        None => "select one to see its checks",
+                    }
+                }
+            }
+            table {
+                thead { tr {
+                    th scope="col" { "State" } th scope="col" { "Zone" } th.since scope="col" { "For" }
+                    th.beats scope="col" { "Uptime, " (key) } th.latency scope="col" { "Latency" }
+                    th.error scope="col" { "Error" }
+                } }
+                tbody { @for (zone, row, periods) in zones {
+                    @let uptime = Uptime::of(periods, window, wall);
+                    tr data-key={ "z" (zone) } {
+                        td {
+                            (parts::status(&handle.status(row, now)))
+                            @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
+                        }
+                        th scope="row" {
+                            a href={ "?zone=" (encode_segment(zone)) "&over=" (key) }
+                                aria-current=[(chosen == Some(*zone)).then_some("true")] { (zone_title(zone)) }
+                            @if let Some(owner) = order(handle, row).first() { span.address { "checked by " (owner) } }
+                        }
+                        td.since { (parts::ago(row.since(), wall)) }
+                        td.beats { (timeline::bar(periods, &uptime)) span { (uptime.label()) } }
+                        td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
+                        td.error { (zone_error(handle, row, audience).unwrap_or_default()) }
+                    }
+                } }
+            }
+        }
+    }
+}

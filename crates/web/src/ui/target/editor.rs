@@ -1,0 +1,262 @@
+//! The pages that add, test, edit, rename and delete targets. They write through the API's own functions.
+
+mod address;
+mod draft;
+mod fields;
+mod input;
+pub(in crate::ui) mod list;
+mod page;
+mod prefill;
+pub(in crate::ui) mod rename;
+mod restricted;
+mod secrets;
+mod trial;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use health::{Definition, Source};
+use maud::{Markup, html};
+use net::Guard;
+use probes::Probe;
+use probes::target::target_with_secrets;
+use serde_json::json;
+
+use crate::api::{Name, Problem, Query, writes};
+use crate::ui::common::parts::target_path;
+use crate::ui::{Form, Viewer};
+use draft::Origin;
+use fields::{ADDRESS, KIND, NAME, SETTINGS};
+
+/// `GET /new-target`.
+pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
+    match start(&viewer, &query) {
+        Ok(form) => page::show(&viewer, None, &form, &html! {}),
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+fn start(viewer: &Viewer, query: &Query) -> Result<Form, Problem> {
+    query.allow(&["kind", "clone"], &[])?;
+    let kind = query.parse(
+        "kind",
+        "a kind such as 'http' or 'push'",
+        fields::known_kind,
+    )?;
+    let mut form = match query.get("clone") {
+        Some(name) => prefill::clone(&viewer.app.handle, name)?,
+        None => prefill::defaults(&viewer.app.handle),
+    };
+    if let Some(kind) = kind {
+        form.set(KIND.name, kind);
+    }
+    form.focus(match form.get(KIND.name) {
+        "push" | "http_steps" => NAME.name,
+        _ => ADDRESS.name,
+    });
+    Ok(form)
+}
+
+/// `POST /new-target`.
+pub(in crate::ui) async fn create(viewer: Viewer, form: Form) -> Response {
+    submit(&viewer, None, form).await
+}
+
+/// `GET /targets/{name}/edit`.
+pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
+    let filled = editable(&viewer, &name).and_then(|it| Ok((draft::fill(&it)?, it)));
+    match filled {
+        Ok((mut form, definition)) => {
+            form.set("revision", revision(&viewer, &definition));
+            page::show(&viewer, Some(&name), &form, &html! {})
+        }
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+/// `POST /targets/{name}/edit`.
+pub(in crate::ui) async fn update(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    submit(&viewer, Some(&name), form).await
+}
+
+/// `edited` is the name of the target that the form replaces.
+async fn submit(viewer: &Viewer, edited: Option<&str>, mut form: Form) -> Response {
+    // The script asks while the user types, so that it needs no copy of the rules.
+    if form.get("action") == "infer" {
+        let (kind, name) = (
+            address::kind(form.get(ADDRESS.name)),
+            inferred_name(viewer, &form),
+        );
+        return Json(json!({ "kind": kind, "name": name })).into_response();
+    }
+    let mut result = html! {};
+    let current = edited
+        .map(|name| unchanged(viewer, name, &form))
+        .transpose();
+    match current {
+        Err(problem) => form.reject("", &problem),
+        Ok(current) => match act(viewer, current.as_deref(), &mut form, &mut result).await {
+            Ok(Some(name)) => return viewer.redirect(&target_path(&name)),
+            Ok(None) => {}
+            Err(problem) => {
+                // The node's own objections have no position. They concern keys without a field of their own.
+                let is_in_yaml = problem.status() == StatusCode::UNPROCESSABLE_ENTITY
+                    && !form.get(SETTINGS.name).is_empty();
+                form.reject(if is_in_yaml { SETTINGS.name } else { "" }, &problem);
+            }
+        },
+    }
+    page::show(viewer, edited, &form, &result)
+}
+
+/// Tests or saves a form. Returns the target's name if it was saved.
+async fn act(
+    viewer: &Viewer,
+    current: Option<&Definition>,
+    form: &mut Form,
+    result: &mut Markup,
+) -> Result<Option<Arc<str>>, Problem> {
+    let handle = &*viewer.app.handle;
+    let Some(mut definition) = read(viewer, current, form) else {
+        return Ok(None);
+    };
+    if form.get("action") == "test" {
+        *result = trial::run(&viewer.app, definition).await?;
+        return Ok(None);
+    }
+    check_dependencies(viewer, &definition, current, form);
+    let guard = Guard::opening(handle.settings.load().allow_targets.clone());
+    restricted::check(form, &guard, &definition, current).await;
+    // A job that has no token so far would be locked out by one.
+    if !matches!(current.map(Probe::of), Some(Probe::Push(push)) if push.token.is_none()) {
+        definition = draft::with_token(definition);
+    }
+    // Another form may have been saved during the lookups. The lock is held until the view shows this one.
+    let (_lock, name) = (
+        viewer.app.editing.lock().await,
+        Arc::clone(&definition.name),
+    );
+    match current {
+        Some(_) => drop(unchanged(viewer, &name, form)?),
+        None => check_new_name(viewer, &name, form),
+    }
+    if !form.is_valid() {
+        return Ok(None);
+    }
+    writes::define(handle, definition, viewer.author()).await?;
+    Ok(Some(name))
+}
+
+fn read(viewer: &Viewer, current: Option<&Definition>, form: &mut Form) -> Option<Definition> {
+    if let Some(current) = current {
+        return draft::read(form, &current.name, Origin::Target(current));
+    }
+    let name = match form.get(NAME.name) {
+        "" => inferred_name(viewer, form),
+        name => name.to_owned(),
+    };
+    check_new_name(viewer, &name, form);
+    draft::read(
+        form,
+        &name,
+        Origin::Defaults(&prefill::defaults(&viewer.app.handle)),
+    )
+}
+
+fn inferred_name(viewer: &Viewer, form: &Form) -> String {
+    address::name(
+        &viewer.app.handle.view.load(),
+        form.get(KIND.name),
+        form.get(ADDRESS.name),
+    )
+}
+
+fn check_new_name(viewer: &Viewer, name: &str, form: &mut Form) {
+    if viewer.app.handle.view.load().get(name).is_some() {
+        let taken = format!("a target named '{name}' already exists; choose another name");
+        form.reject(NAME.name, &Problem::conflict(taken));
+    }
+    if matches!(name, "." | "..") {
+        form.fail(NAME.name, "this name cannot be part of a URL");
+    }
+}
+
+/// Rejects an added dependency on a target that does not exist, which would have no effect.
+fn check_dependencies(
+    viewer: &Viewer,
+    new: &Definition,
+    current: Option<&Definition>,
+    form: &mut Form,
+) {
+    let parents = |it: &Definition| it.alerting.as_ref().map(|it| it.depends_on.clone());
+    let (view, known) = (
+        viewer.app.handle.view.load(),
+        current.and_then(parents).unwrap_or_default(),
+    );
+    for parent in parents(new).unwrap_or_default() {
+        if !known.contains(&parent) && (parent == new.name || view.get(&parent).is_none()) {
+            form.fail(
+                "depends_on",
+                format!("no other target is named '{parent}'; add it first, or correct the name"),
+            );
+        }
+    }
+}
+
+/// The definition of a target that was created through the API or the UI.
+fn editable(viewer: &Viewer, name: &str) -> Result<Arc<Definition>, Problem> {
+    let view = viewer.app.handle.view.load();
+    let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
+    writes::reject_discovered(&viewer.app.handle, name)?;
+    match row.source {
+        Source::File => Err(writes::from_file(name)),
+        Source::Api => Ok(row.definition()),
+    }
+}
+
+/// Identifies a definition, including its secrets.
+fn revision(viewer: &Viewer, definition: &Definition) -> String {
+    viewer.revision(&target_with_secrets(definition))
+}
+
+/// The current definition, if it is still the one that the form was opened with.
+fn unchanged(viewer: &Viewer, name: &str, form: &Form) -> Result<Arc<Definition>, Problem> {
+    let current = editable(viewer, name)?;
+    if form.get("revision") != revision(viewer, &current) {
+        return Err(Problem::conflict(format!(
+            "'{name}' was changed after you opened this page, so nothing was saved; return to the \
+             target and start again"
+        )));
+    }
+    Ok(current)
+}
+
+/// `GET /targets/{name}/delete`.
+pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response {
+    let definition = match editable(&viewer, &name) {
+        Ok(definition) => definition,
+        Err(problem) => return viewer.error(&problem),
+    };
+    let fields = html! {
+        input type="hidden" name="revision" value=(revision(&viewer, &definition));
+        p { "This removes the target from all nodes and cannot be undone. To stop its checks for a while, pause it instead." }
+        p.buttons {
+            button.danger { "Delete" }
+            a.button href=(target_path(&name)) { "Cancel" }
+        }
+    };
+    let form = viewer.form(&(target_path(&name) + "/delete"), &fields);
+    viewer.page(StatusCode::OK, &format!("Delete {name}?"), &form)
+}
+
+/// `POST /targets/{name}/delete`.
+pub(in crate::ui) async fn delete(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+    let _lock = viewer.app.editing.lock().await;
+    if let Err(problem) = unchanged(&viewer, &name, &form) {
+        return viewer.error(&problem);
+    }
+    let result = writes::remove(&viewer.app.handle, &name, viewer.author()).await;
+    viewer.finish(result, "/")
+}

@@ -1,0 +1,217 @@
+//! Converts between a definition and its form.
+
+use health::{Definition, SecretSource, check_name};
+use probes::Probe;
+use probes::target::{parse_target, parse_target_node, target_to_json};
+use serde_json::{Value, json};
+
+use super::fields::{self, ADDRESS, KIND, NAME, SETTINGS, known_kind};
+use super::{address, secrets};
+use crate::api::Problem;
+use crate::ui::common::document::{Document, line, take, text};
+use crate::ui::common::form::{Field, Form};
+use crate::ui::common::yaml;
+
+/// Errors of the parser that name keys: a part of the message, and the field and text that replace it.
+#[rustfmt::skip]
+const REWORDED: [(&str, &str, &str); 6] = [
+    ("'basic' requires 'username'", "password", "enter both a user name and a password"),
+    ("'auth' requires exactly one", "bearer", "only one kind of authentication is allowed; remove the others"),
+    ("'push' requires exactly one", "every", "enter either a period or a cron schedule"),
+    ("'zone' requires 'cron'", "zone", "a time zone needs a cron schedule; enter one, or clear this field"),
+    ("required key 'dialogue'", "send", "enter the text to send"),
+    ("'udp.dialogue' must start", "send", "enter the text to send"),
+];
+
+/// What a form started from.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// A new target, with the values that were prefilled.
+    Defaults(&'a Form),
+    Target(&'a Definition),
+}
+
+/// The form of an existing target. Fails if saving that form unchanged would change the target.
+pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
+    let (kind, keys) = (probes::kind_of(definition.probe.tag()), keys_of(definition));
+    let mut only_yaml = Form::default();
+    only_yaml.set(KIND.name, kind);
+    only_yaml.set(SETTINGS.name, yaml::write(&keys));
+    for mut form in [form_of(kind, keys), only_yaml] {
+        let same = read(&mut form, &definition.name, Origin::Target(definition));
+        if same.as_ref() == Some(definition) {
+            return Ok(form);
+        }
+    }
+    Err(Problem::conflict(
+        "this form cannot preserve all settings of the target; replace the target through the API",
+    ))
+}
+
+/// The keys of a target, without its name, its secrets and the values that an empty field stands for.
+pub(super) fn keys_of(definition: &Definition) -> Value {
+    let mut keys = target_to_json(definition);
+    let timeout = definition.interval.min(base::Duration::from_secs(2));
+    let implied: [(&[&str], Value); 7] = [
+        (&["name"], keys["name"].clone()),
+        (&["interval"], json!("10s")),
+        (&["timeout"], json!(config_reader::duration_text(timeout))),
+        (&["fall"], json!(3)),
+        (&["rise"], json!(2)),
+        (&["from", "down_if"], json!("majority")),
+        (&["push", "grace"], derived_grace(&keys).unwrap_or_default()),
+    ];
+    for (place, implied) in implied {
+        take(&mut keys, place, |value| {
+            (*value == implied).then(String::new)
+        });
+    }
+    keys
+}
+
+/// The grace time that a heartbeat's schedule has by default.
+fn derived_grace(keys: &Value) -> Option<Value> {
+    let mut push = keys["push"].as_object()?.clone();
+    push.retain(|key, _| matches!(key.as_str(), "every" | "cron" | "zone"));
+    let job = parse_target("job", &json!({ "push": push }).to_string(), &|_| None).ok()?;
+    Some(target_to_json(&job)["push"]["grace"].take())
+}
+
+/// Puts each key into its field, or into the YAML field if it has none.
+pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
+    let mut form = Form::default();
+    form.set(KIND.name, kind);
+    for key in ["url", "address", "name"] {
+        let fits = |value: &Value| line(value).filter(|text| address::key(kind, text) == key);
+        if let Some(address) = take(&mut rest, &[kind, key], fits) {
+            form.set(ADDRESS.name, address);
+        }
+    }
+    fields::all().for_each(|input| input.fill(kind, &mut form, &mut rest));
+    form.set(SETTINGS.name, yaml::write(&rest));
+    form
+}
+
+/// The definition that a form describes, with the stored secrets in place of their placeholders.
+/// Returns `None` if the form has errors, which are recorded at their fields.
+pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<Definition> {
+    let checked = check_name(name).map_err(|why| form.fail(NAME.name, why.to_string()));
+    let mut document = Document::of(form, SETTINGS)?;
+    if document.has("name") {
+        form.fail(SETTINGS.name, "the name cannot be set here; remove 'name'");
+    }
+    let kind = kind(form, &document)?;
+    add_address(form, &mut document, kind);
+    add_inputs(form, &mut document, kind, origin);
+    if let Origin::Target(current) = origin {
+        for (at, message) in secrets::restore(&mut document.root, current) {
+            document.fail(form, at.line, message);
+        }
+    }
+    let (name, root) = (checked.map_or("unnamed", |()| name), document.root.clone());
+    // As in the API, no variable is defined.
+    let parsed = parse_target_node(name, root, &|_| None);
+    let has_field = |name| fields::all().any(|it| it.field.name == name && it.keys(kind).is_some());
+    for error in parsed.as_ref().err().into_iter().flatten() {
+        match REWORDED
+            .iter()
+            .find(|it| error.message.contains(it.0) && has_field(it.1))
+        {
+            Some((_, field, message)) => form.fail(field, *message),
+            None => document.fail(form, error.line, &error.message),
+        }
+    }
+    parsed.ok().filter(|_| form.is_valid())
+}
+
+/// The chosen kind, or else the one that the YAML field or the address implies.
+fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
+    let in_yaml = Probe::kinds().find(|kind| document.has(kind));
+    let (field, why) = match (form.get(KIND.name), in_yaml) {
+        // The node rejects a kind that this form lacks, and explains why.
+        (chosen, Some(kind)) if ["", kind].contains(&chosen) || known_kind(kind).is_none() => {
+            return Some(kind);
+        }
+        (_, Some(other)) => (
+            KIND,
+            format!("the YAML below is for '{other}'; choose that kind, or change the YAML"),
+        ),
+        ("", None) => match address::kind(form.get(ADDRESS.name)) {
+            None => (
+                ADDRESS,
+                "no kind of check has this scheme; to check the port, enter host:port".to_owned(),
+            ),
+            inferred => return inferred,
+        },
+        (chosen, None) => match known_kind(chosen) {
+            None => (KIND, "choose a kind from the list".to_owned()),
+            kind => return kind,
+        },
+    };
+    form.fail(field.name, why);
+    None
+}
+
+fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
+    let given = form.get(ADDRESS.name).to_owned();
+    let has_schedule = ["every", "cron"].iter().any(|it| !form.get(it).is_empty());
+    match kind {
+        _ if given.is_empty() && document.has(kind) => {}
+        "push" if given.is_empty() => document.set(form, KIND, &[kind], &json!({})),
+        // Earlier releases took the period from this field.
+        "push" if !has_schedule => document.set(form, ADDRESS, &[kind, "every"], &text(&given)),
+        "http_steps" if given.is_empty() => {
+            form.fail(SETTINGS.name, "list the steps here, under 'http_steps'");
+        }
+        "push" | "http_steps" => {
+            form.fail(ADDRESS.name, "this kind has no address; clear the field");
+        }
+        _ if given.is_empty() => form.fail(ADDRESS.name, "enter the address to check"),
+        _ => {
+            let value = text(&address::complete(kind, &given));
+            document.set(form, ADDRESS, &[kind, address::key(kind, &given)], &value);
+            match address::implies_tls(kind, &given) {
+                Some(true) => form.set("tls", "on"),
+                Some(false) => {}
+                None => form.fail(
+                    ADDRESS.name,
+                    "this scheme does not apply to the chosen kind; enter host:port",
+                ),
+            }
+        }
+    }
+}
+
+fn add_inputs(form: &mut Form, document: &mut Document, kind: &str, origin: Origin<'_>) {
+    // Without a probe, the fields would only repeat the error.
+    let has_probe = document.has(kind);
+    for input in fields::all() {
+        let Field { name, .. } = input.field;
+        let is_prefilled = matches!(origin, Origin::Defaults(it) if it.get(name) == form.get(name));
+        match input.keys(kind) {
+            Some(keys) if has_probe || keys[0] != kind => input.add(keys, form, document),
+            None if !form.get(name).is_empty() && !is_prefilled => {
+                form.fail(
+                    name,
+                    "this does not apply to the chosen kind; clear the field",
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Gives a heartbeat a token unless it has one, so that its URL works without other credentials.
+pub(super) fn with_token(definition: Definition) -> Definition {
+    let Probe::Push(mut push) = Probe::of(&definition) else {
+        return definition;
+    };
+    let random = || getrandom::u64().expect("the kernel has randomness");
+    let token = format!("{:016x}{:016x}", random(), random());
+    push.token.get_or_insert(SecretSource::Text(token.into()));
+    let probe = Probe::Push(push).spec();
+    Definition {
+        probe,
+        ..definition
+    }
+}

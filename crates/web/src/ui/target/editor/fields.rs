@@ -1,0 +1,169 @@
+//! The fields of the target form: their texts, their config keys and their order.
+
+use super::input::{Input, Item, Shape};
+use crate::ui::common::document::Control::{Choice, Flag, List, Pairs, Text};
+use crate::ui::common::form::Field;
+
+/// The kinds that an API target may use, with their labels.
+pub(super) const KINDS: [(&str, &str); 12] = [
+    ("http", "Website (HTTP)"),
+    ("tcp", "TCP port"),
+    ("icmp", "Ping"),
+    ("push", "Heartbeat (cron job)"),
+    ("dns", "DNS record"),
+    ("tls", "Certificate (TLS)"),
+    ("domain", "Domain expiry"),
+    ("postgres", "PostgreSQL"),
+    ("websocket", "WebSocket"),
+    ("grpc", "gRPC"),
+    ("udp", "UDP port"),
+    ("http_steps", "HTTP steps (YAML)"),
+];
+
+pub(super) fn known_kind(text: &str) -> Option<&'static str> {
+    KINDS.iter().map(|it| it.0).find(|it| *it == text)
+}
+
+/// The kinds that have an address, that run a check, and that may see a certificate.
+pub(super) const ADDRESSED: &str = "http tcp icmp dns tls domain postgres websocket grpc udp";
+pub(super) const CHECKED: &str =
+    "http tcp icmp dns tls domain postgres websocket grpc udp http_steps exec";
+/// A `domain` check has no latency, because it usually reads a cache.
+const TIMED: &str = "http tcp icmp dns tls postgres websocket grpc udp http_steps exec";
+const SECURED: &str = "http tcp tls postgres websocket grpc http_steps";
+
+pub(super) const ADDRESS: Field = Field::new(
+    "address",
+    "Address",
+    "example.org",
+    "A URL, a domain name, host:port or an IP address.",
+);
+pub(super) const KIND: Field = Field::new("kind", "Kind", "", "");
+pub(super) const NAME: Field = Field::new("name", "Name", "Automatic", "");
+pub(super) const SETTINGS: Field = Field::new(
+    "settings",
+    "Other keys of the target",
+    "http:\n  max_redirects: 3",
+    "As in the config file, but without variables and files.",
+);
+
+/// Inputs that are shown together. A section with a title can be collapsed.
+pub(super) struct Section {
+    pub(super) title: &'static str,
+    pub(super) inputs: &'static [Input],
+}
+
+pub(super) fn all() -> impl Iterator<Item = &'static Input> {
+    SECTIONS.iter().flat_map(|section| section.inputs)
+}
+
+/// One row of [`SECTIONS`]: name, label, example, hint, shape, and the keys for each kind that has the field.
+macro_rules! input {
+    ($name:literal, $label:literal, $example:literal, $hint:literal, $shape:expr, $($($key:ident).+),+ $(; $only:expr)?) => {
+        Input {
+            field: Field::new($name, $label, $example, $hint),
+            shape: $shape,
+            places: &[$(&[$(stringify!($key)),+]),+],
+            only: [$($only,)? ""][0],
+        }
+    };
+}
+
+const TEXT: Shape = Shape::Plain(Text);
+const LIST: Shape = Shape::Plain(List);
+
+#[rustfmt::skip]
+const METHODS: Shape = Shape::Plain(Choice(&[
+    ("", "GET"), ("HEAD", "HEAD"), ("POST", "POST"), ("PUT", "PUT"), ("PATCH", "PATCH"), ("DELETE", "DELETE"), ("OPTIONS", "OPTIONS"),
+]));
+#[rustfmt::skip]
+const RECORDS: Shape = Shape::Plain(Choice(&[
+    ("", "A"), ("AAAA", "AAAA"), ("CAA", "CAA"), ("CNAME", "CNAME"), ("MX", "MX"), ("NS", "NS"), ("PTR", "PTR"), ("SOA", "SOA"),
+    ("SRV", "SRV"), ("TXT", "TXT"),
+]));
+#[rustfmt::skip]
+const STARTTLS: Shape = Shape::Plain(Choice(&[
+    ("", "None"), ("smtp", "SMTP"), ("imap", "IMAP"), ("pop3", "POP3"), ("ftp", "FTP"), ("postgres", "PostgreSQL"),
+]));
+#[rustfmt::skip]
+const COMPARISONS: Shape = Shape::Part(Choice(&[
+    ("", "equals"), ("not_equals", "does not equal"), ("less", "is less than"), ("at_most", "is at most"),
+    ("greater", "is greater than"), ("at_least", "is at least"), ("matches", "matches the regex"), ("exists", "exists"),
+    ("absent", "is absent"),
+]));
+#[rustfmt::skip]
+const DOWN_IF: Shape = Shape::Plain(Choice(&[("", "Most zones fail"), ("any", "Any zone fails"), ("all", "All zones fail")]));
+
+#[rustfmt::skip]
+pub(super) static SECTIONS: [Section; 8] = [
+    Section { title: "", inputs: &[
+        input!("keyword", "Page must contain", "Any text", "", Shape::Item(Item::Keyword), http.expect.body.matches),
+        input!("status", "Expected status", "200-299", "", LIST, http.expect.status),
+        input!("send", "Send", "Nothing", r"Write a line break as \r\n.", Shape::Item(Item::Send), tcp.dialogue, udp.dialogue),
+        input!("expect", "Expected response", "Anything", "A regex.", Shape::Item(Item::Expect), tcp.dialogue, udp.dialogue),
+        input!("message", "Send", "Nothing", "", TEXT, websocket.send),
+        input!("reply", "Expected message", "Anything", "A regex.", TEXT, websocket.expect),
+        input!("starttls", "STARTTLS", "", "For a port that starts without TLS, such as 587.", STARTTLS, tls.starttls),
+        input!("service", "Service", "The whole server", "", TEXT, grpc.service),
+        input!("tls", "Connect with TLS", "", "", Shape::Plain(Flag(true)), tcp.tls, grpc.tls),
+        input!("packets", "Packets per check", "1", "", TEXT, icmp.packets),
+        input!("max_loss", "Accepted loss in percent", "0", "", TEXT, icmp.max_loss),
+        input!("dns_type", "Record type", "", "", RECORDS, dns.type),
+        input!("dns_server", "Name server", "The system's", "", TEXT, dns.server),
+        input!("dns_records", "Expected answer", "Any record", "All records, separated by commas, as dig +short prints them.", LIST, dns.expect.records),
+        input!("warn_domain", "Warn before it expires", "30d", "", TEXT, warn.domain_valid_for; "domain"),
+        input!("db_user", "User", "From the URL", "", TEXT, postgres.user),
+        input!("db_password", "Password", "From the URL", "", TEXT, postgres.password),
+        input!("db_name", "Database", "From the URL", "", TEXT, postgres.database),
+        input!("db_query", "Query", "SELECT 1", "", TEXT, postgres.query),
+        input!("db_value", "Expected first value", "Any value", "", TEXT, postgres.expect.value),
+        input!("every", "Expected every", "", "Such as 5m or 1d.", TEXT, push.every),
+        input!("cron", "Or on a cron schedule", "", "For 03:00 every night: 0 3 * * *", TEXT, push.cron),
+        input!("zone", "Time zone of the schedule", "UTC", "", TEXT, push.zone),
+        input!("grace", "Grace time", "Automatic", "How late a heartbeat may be.", TEXT, push.grace),
+    ] },
+    Section { title: "", inputs: &[
+        input!("interval", "Check every", "10s", "", TEXT, interval),
+        input!("group", "Group", "None", "", TEXT, group),
+        input!("labels", "Labels", "team=pay, env=prod", "", Shape::Labels, labels),
+        input!("public", "Name on the status page", "Not shown", "", TEXT, labels.status_page),
+    ] },
+    Section { title: "Request", inputs: &[
+        input!("method", "Method", "", "", METHODS, http.method),
+        input!("headers", "Headers", "Content-Type: application/json", "One per line.", Shape::Plain(Pairs), http.headers, websocket.headers),
+        input!("request_body", "Body", "", "", Shape::Lines, http.body),
+        input!("no_redirects", "Do not follow redirects", "", "", Shape::Plain(Flag(false)), http.follow_redirects),
+        input!("ping_source", "Source address", "Automatic", "An IP address of the node.", TEXT, icmp.source),
+        input!("ping_ttl", "TTL", "The system's", "The maximum number of hops.", TEXT, icmp.ttl),
+    ] },
+    Section { title: "Authentication", inputs: &[
+        input!("username", "User name", "", "", TEXT, http.auth.basic.username, websocket.auth.basic.username),
+        input!("password", "Password", "", "", TEXT, http.auth.basic.password, websocket.auth.basic.password),
+        input!("bearer", "Or a bearer token", "", "", TEXT, http.auth.bearer.token, websocket.auth.bearer.token),
+        input!("push_token", "Token", "Generated", "Part of the URL that the job calls.", TEXT, push.token),
+    ] },
+    Section { title: "JSON and text rules", inputs: &[
+        input!("json_path", "JSON path", "$.status", "", Shape::Item(Item::Rule), http.expect.body.json),
+        input!("json_comparison", "Comparison", "", "", COMPARISONS, http.expect.body.json),
+        input!("json_value", "Value", "ok", "", Shape::Part(Text), http.expect.body.json),
+        input!("absent_keyword", "Page must not contain", "", "", Shape::Item(Item::Keyword), http.expect.body.not_matches),
+        input!("body", "Page must match the regex", "", "", Shape::Item(Item::Regex), http.expect.body.matches),
+    ] },
+    Section { title: "Certificate", inputs: &[
+        input!("warn_certificate", "Warn before it expires", "21d", "", TEXT, warn.cert_valid_for; SECURED),
+        input!("insecure", "Accept any certificate, such as a self-signed one", "", "", Shape::Plain(Flag(false)), http.tls.verify, websocket.tls.verify, tls.verify),
+    ] },
+    Section { title: "Timing and dependencies", inputs: &[
+        input!("timeout", "Timeout", "2s", "", TEXT, timeout; CHECKED),
+        input!("fall", "Failures until down", "3", "", TEXT, fall),
+        input!("rise", "Successes until up", "2", "", TEXT, rise),
+        input!("warn_latency", "Warn if slower than", "Never", "Such as 500ms.", TEXT, warn.latency; TIMED),
+        input!("depends_on", "Depends on", "No other target", "No notifications while one of these is down.", LIST, depends_on),
+    ] },
+    Section { title: "Zones", inputs: &[
+        input!("from", "Check from one of these zones", "Any zone", "", LIST, from; CHECKED),
+        input!("from_each", "Or from each of these zones", "", "Zone names, or the word all.", LIST, from.each; CHECKED),
+        input!("down_if", "With each zone, down if", "", "", DOWN_IF, from.down_if; CHECKED),
+        input!("confirm", "Other nodes that confirm", "2", "", TEXT, confirm; CHECKED),
+    ] },
+];

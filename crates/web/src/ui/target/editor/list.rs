@@ -1,0 +1,154 @@
+//! The page that adds many targets from a pasted list or spreadsheet.
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use config::list::{LineErrors, List};
+use health::{Definition, Row, redact};
+use maud::{Markup, html};
+use net::Guard;
+use tokio::task::JoinSet;
+
+use super::{prefill, restricted};
+use crate::api::{Problem, writes};
+use crate::ui::common::form::Field;
+use crate::ui::common::format;
+use crate::ui::{Form, Viewer};
+
+const LIMIT: usize = 1_000;
+/// The most errors and notes that are shown.
+const SHOWN: usize = 20;
+const LIST: Field = Field::new(
+    "list",
+    "Addresses",
+    "https://example.org\ndb.example.org:5432",
+    "One URL or host:port per line. Or paste a spreadsheet or CSV with a header: address, and optionally \
+     name and group. Other columns become labels.",
+);
+
+/// `GET /new-targets`.
+pub(in crate::ui) async fn show(viewer: Viewer) -> Response {
+    let mut form = Form::default();
+    form.focus(LIST.name);
+    page(&viewer, &form, &html! {})
+}
+
+/// `POST /new-targets`: shows a preview, or adds the targets.
+pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
+    let (list, definitions) = match read(&viewer, form.raw(LIST.name)).await {
+        Ok(read) => read,
+        Err(errors) => {
+            for (line, why) in errors.iter().take(SHOWN) {
+                form.fail(LIST.name, format!("line {line}: {why}"));
+            }
+            form.fail(
+                "",
+                format!(
+                    "nothing was added; correct {}",
+                    format::count(errors.len(), "line")
+                ),
+            );
+            return page(&viewer, &form, &html! {});
+        }
+    };
+    if form.get("action") != "add" {
+        return page(&viewer, &form, &preview(&list, "will be added"));
+    }
+    let failures = add(&viewer, definitions).await;
+    for problem in failures.iter().take(SHOWN) {
+        form.reject("", problem);
+    }
+    if !failures.is_empty() {
+        let count = format::count(failures.len(), "target");
+        form.fail("", format!("{count} could not be added; the others are saved, and are skipped if you submit the list again"));
+        return page(&viewer, &form, &html! {});
+    }
+    let content = html! {
+        (preview(&list, "added"))
+        p.buttons { a.button.primary #done href="/" { "All targets" } }
+    };
+    viewer.page(form.status(), "Targets from a list", &content)
+}
+
+/// The list, and the definition of each new target.
+async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), LineErrors> {
+    let handle = &*viewer.app.handle;
+    let (view, defaults) = (handle.view.load_full(), prefill::inherited(handle));
+    let list = config::list::read(text, LIMIT, &|name| view.get(name).map(Row::definition))?;
+    let mut definitions = Vec::new();
+    for target in &list.targets {
+        let failed = |why: &str| vec![(target.line, why.to_owned())];
+        let definition = target.definition(&defaults).map_err(|why| failed(&why))?;
+        writes::reject_reserved_label(&definition).map_err(|it| failed(it.detail()))?;
+        definitions.push(definition);
+    }
+    let guard = Guard::opening(handle.settings.load().allow_targets.clone());
+    let denied = restricted::find(&guard, &definitions).await.into_iter();
+    let denied = Vec::from_iter(denied.map(|(at, why)| (list.targets[at].line, why)));
+    match denied.is_empty() {
+        true => Ok((list, definitions)),
+        false => Err(denied),
+    }
+}
+
+/// Writes concurrently, so that the targets share disk commits. Returns the failures.
+async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Problem> {
+    let _editing = viewer.app.editing.lock().await;
+    let mut tasks = JoinSet::new();
+    for definition in definitions {
+        let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
+        tasks.spawn(async move {
+            // Another form may have been saved during the lookups.
+            if handle.view.load().get(&definition.name).is_some() {
+                let taken = format!("a target named '{}' already exists", definition.name);
+                return Some(Problem::conflict(taken));
+            }
+            writes::define(&handle, definition, &by).await.err()
+        });
+    }
+    tasks.join_all().await.into_iter().flatten().collect()
+}
+
+fn preview(list: &List, outcome: &str) -> Markup {
+    html! {
+        div #preview {
+            p role="status" {
+                b { (format::count(list.targets.len(), "target")) " " (outcome) "." }
+                @if !list.existing.is_empty() { " Skipped " (list.existing.len()) " that already existed." }
+            }
+            @for note in list.notes.iter().take(SHOWN) { p.hint { (format::sentence(note)) } }
+            @if list.notes.len() > SHOWN { p.hint { "And " (list.notes.len() - SHOWN) " more notes." } }
+            @if !list.targets.is_empty() {
+                div.listed tabindex="0" role="region" aria-label="The new targets" {
+                    table {
+                        thead { tr { @for title in ["Name", "Kind", "Address", "Group", "Labels"] { th scope="col" { (title) } } } }
+                        tbody {
+                            @for it in &list.targets {
+                                tr {
+                                    td { (it.name) } td { (it.kind) } td { (redact::url(&it.address)) }
+                                    td { (it.group.as_deref().unwrap_or_default()) }
+                                    td { @for (name, value) in &it.labels { (name) "=" (value) " " } }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn page(viewer: &Viewer, form: &Form, preview: &Markup) -> Response {
+    let fields = html! {
+        (form.alert())
+        (form.textarea(LIST, 10))
+        (preview)
+        p.buttons {
+            button.primary #save name="action" value="add" { "Add targets" }
+            button #test name="action" value="preview" { "Preview" }
+            a.button href="/" { "Cancel" }
+        }
+    };
+    let content = viewer.form("/new-targets", &fields);
+    viewer.page(form.status(), "Add targets from a list", &content)
+}

@@ -1,0 +1,198 @@
+//! Renders the target form.
+//!
+//! It contains the fields of all kinds. The stylesheet hides those whose `data-for` lacks the `data-kind` of the
+//! selected option, so that choosing a kind needs no script.
+
+use std::collections::BTreeSet;
+
+use axum::response::Response;
+use health::redact::HIDDEN;
+use maud::{Markup, html};
+
+use super::address;
+use super::fields::{
+    self, ADDRESS, ADDRESSED, CHECKED, KIND, KINDS, NAME, SECTIONS, SETTINGS, Section,
+};
+use super::input::Input;
+use crate::api::Freshness;
+use crate::ui::common::assets;
+use crate::ui::common::form::Field;
+use crate::ui::common::parts::target_path;
+use crate::ui::{Form, Viewer};
+
+/// The number of suggestions for one field, and of the targets that are read for them.
+const SUGGESTIONS_MAX: usize = 200;
+
+/// `edited` is the name of the target that the form replaces, and `result` that of a test.
+pub(super) fn show(
+    viewer: &Viewer,
+    edited: Option<&str>,
+    form: &Form,
+    result: &Markup,
+) -> Response {
+    let (title, action, back) = match edited {
+        Some(name) => (
+            format!("Edit {name}"),
+            target_path(name) + "/edit",
+            target_path(name),
+        ),
+        None => (
+            "Add a target".to_owned(),
+            "/new-target".to_owned(),
+            "/".to_owned(),
+        ),
+    };
+    let mut names = fields::all()
+        .map(|it| it.field.name)
+        .chain([ADDRESS.name, SETTINGS.name]);
+    let has_placeholder = names.any(|name| form.raw(name).contains(HIDDEN));
+    let yaml_rows = form.raw(SETTINGS.name).lines().count().clamp(4, 24) + 1;
+    let has_yaml = is_used(form, SETTINGS.name) || form.get(KIND.name) == "http_steps";
+    let name = edited.unwrap_or_else(|| form.get(NAME.name));
+    let is_listed = viewer
+        .app
+        .handle
+        .status_page
+        .load()
+        .targets
+        .contains_key(name);
+    let fields = html! {
+        (form.alert())
+        (result)
+        @if edited.is_none() { p.hint { "To add many targets at once, " a #paste href="/new-targets" { "paste a list" } "." } }
+        div data-for=(ADDRESSED) { (form.input(ADDRESS)) }
+        div.fields {
+            (kind(form))
+            @if edited.is_none() { (form.input(NAME)) }
+        }
+        @if has_placeholder {
+            p.hint {
+                code { (HIDDEN) }
+                @match edited {
+                    Some(_) => " stands for a stored secret, which is kept unless you replace it or change the host.",
+                    None => " stands for a secret, which is not copied. Enter it again, or remove it.",
+                }
+            }
+        }
+        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, is_listed)) }
+        div.sections {
+            @for it in SECTIONS.iter().filter(|it| !it.title.is_empty()) {
+                details data-for=[kinds(it.inputs)] open[it.inputs.iter().any(|it| is_used(form, it.field.name))] {
+                    summary { (it.title) }
+                    (grid(viewer, form, it, is_listed))
+                }
+            }
+            details #more open[has_yaml] {
+                summary { "More settings (YAML)" }
+                div.fields { (form.textarea(SETTINGS, yaml_rows)) }
+            }
+        }
+        @if edited.is_some() { input type="hidden" name="revision" value=(form.get("revision")); }
+        p.buttons {
+            button.primary #save name="action" value="save" { "Save" }
+            button #test name="action" value="test" data-for=(CHECKED) title="Run the check once without saving" { "Test" }
+            a.button href=(back) { "Cancel" }
+        }
+    };
+    let content = html! {
+        div.editor { (viewer.form(&action, &fields)) }
+        script defer src=(assets::EDITOR.path()) {}
+    };
+    viewer.page(form.status(), &title, &content)
+}
+
+fn is_used(form: &Form, name: &str) -> bool {
+    !form.get(name).is_empty() || form.invalid(name).is_some()
+}
+
+fn kind(form: &Form) -> Markup {
+    let inferred = address::kind(form.get(ADDRESS.name)).unwrap_or("http");
+    let options = html! {
+        option value="" data-kind=(inferred) { "Automatic" }
+        @for (kind, label) in KINDS {
+            option data-kind=(kind) value=(kind) selected[form.get(KIND.name) == kind] { (label) }
+        }
+    };
+    form.select_of(KIND, &options)
+}
+
+/// The kinds that have any of `inputs`; `None` if all do.
+fn kinds(inputs: &[Input]) -> Option<String> {
+    let all = KINDS.iter().map(|it| it.0);
+    let some = Vec::from_iter(all.filter(|kind| inputs.iter().any(|it| it.keys(kind).is_some())));
+    (some.len() < KINDS.len()).then(|| some.join(" "))
+}
+
+/// `is_listed` is whether the settings of the status page publish the target.
+fn grid(viewer: &Viewer, form: &Form, section: &Section, is_listed: bool) -> Markup {
+    html! {
+        div.fields data-for=[kinds(section.inputs)] {
+            @for input in section.inputs {
+                div data-for=[kinds(std::slice::from_ref(input))] {
+                    @match suggestions(viewer, input.field.name) {
+                        Some(values) => {
+                            @let list = format!("{}-list", input.field.name);
+                            (form.typed(input.field, "text", Some(&list)))
+                            datalist id=(list) { @for value in values { option value=(value) {} } }
+                        }
+                        None => {
+                            @if is_listed && input.field.name == "public" {
+                                (form.input(Field { example: "Published", ..input.field }))
+                                p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." }
+                            } @else {
+                                (input.show(form))
+                            }
+                        }
+                    }
+                    @if input.field.name == "interval" {
+                        p.hint data-for="push" { "How often the node looks for a late heartbeat." }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Values that other targets use, for the fields that have any.
+fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
+    let view = viewer.app.handle.view.load();
+    // Similar targets have adjacent names, so the sample is spread over all of them.
+    let rows = view
+        .rows(None)
+        .step_by(view.len().div_ceil(SUGGESTIONS_MAX).max(1));
+    let values: BTreeSet<String> = match field {
+        "group" => {
+            let overview = viewer.app.overview(Freshness::Recent);
+            let groups = overview.groups.iter().take(SUGGESTIONS_MAX);
+            groups
+                .filter_map(|it| Some(it.name.as_deref()?.to_owned()))
+                .collect()
+        }
+        "labels" => {
+            let is_own = |key: &str| key != "status_page" && key != discovery::config::FOUND_BY;
+            let labels = rows.flat_map(|row| row.labels()).filter(|it| is_own(it.0));
+            labels
+                .map(|(key, value)| format!("{key}={value}"))
+                .filter(|it| !it.contains(','))
+                .collect()
+        }
+        "depends_on" => rows
+            .map(|row| row.name().to_owned())
+            .filter(|it| !it.contains(','))
+            .collect(),
+        "from" | "from_each" => {
+            let members = view
+                .cluster_view()
+                .into_iter()
+                .flat_map(|it| it.members.iter());
+            members
+                .map(|it| it.zone.to_string())
+                .filter(|it| !it.is_empty())
+                .collect()
+        }
+        // The script adds the browser's list.
+        "zone" => BTreeSet::new(),
+        _ => return None,
+    };
+    Some(values.into_iter().take(SUGGESTIONS_MAX).collect())
+}

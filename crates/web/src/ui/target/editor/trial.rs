@@ -1,0 +1,82 @@
+//! Runs the check of an unsaved target once, with the restrictions of API targets.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use base::Duration;
+use health::{Definition, Outcome};
+use maud::{Markup, html};
+use net::guard::{Guard, Trust};
+use probes::{Shared, prepare, probe_once};
+use tokio::sync::oneshot;
+
+use crate::api::{AppState, Problem, writes};
+use crate::ui::target::{chart, verdict};
+
+/// A browser or proxy would not wait for the longest timeouts.
+const TIMEOUT_MAX: Duration = Duration::from_secs(30);
+
+/// Returns the result as HTML.
+pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup, Problem> {
+    writes::reject_reserved_label(&definition)?;
+    if definition.probe.is_push() {
+        return Err(Problem::bad_request(
+            "a push target waits for heartbeats, so there is no check to test",
+        ));
+    }
+    let permit = Arc::clone(&app.trials).try_acquire_owned().map_err(|_| {
+        let limit = AppState::TRIALS_MAX;
+        let detail = format!("too many tests are running (limit: {limit}); try again");
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, detail)
+    })?;
+    let guard = Guard::opening(app.handle.settings.load().allow_targets.clone());
+    let is_shortened = definition.timeout > TIMEOUT_MAX;
+    let (reply, outcome) = oneshot::channel();
+    // A probe's future is not `Send`. The thread keeps the permit even if the client disconnects.
+    let thread = std::thread::Builder::new().name("trial".into());
+    let started = thread.spawn(move || {
+        let outcome = probe(&definition, guard);
+        drop(permit);
+        let _ = reply.send(outcome);
+    });
+    started.map_err(cannot_run)?;
+    let outcome = outcome.await.map_err(cannot_run)??;
+    Ok(show(&app.handle.identity.name, &outcome, is_shortened))
+}
+
+fn probe(definition: &Definition, guard: Guard) -> Result<Outcome, Problem> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().build().map_err(cannot_run)?;
+    let outcome = runtime.block_on(async {
+        let shared = Shared::new();
+        let prepared = prepare(definition, Trust::Api(Arc::new(guard)), &shared)
+            .map_err(|why| Problem::refused(vec![why.to_string()]))?;
+        Ok(probe_once(&prepared, &shared, definition.timeout.min(TIMEOUT_MAX)).await)
+    });
+    runtime.shutdown_background();
+    outcome
+}
+
+fn cannot_run(why: impl std::fmt::Display) -> Problem {
+    Problem::new(
+        StatusCode::SERVICE_UNAVAILABLE,
+        format!("cannot run the test: {why}"),
+    )
+}
+
+fn show(node: &str, outcome: &Outcome, is_shortened: bool) -> Markup {
+    html! {
+        section.trial role="status" aria-label="Test result" {
+            p.result {
+                "Test " (verdict(outcome.result, outcome.detail.as_deref()))
+                @if let Some(status) = outcome.http_status { " · HTTP " (status) }
+                @if let Some(address) = outcome.address { " · " (address) }
+            }
+            (chart::phases(&outcome.phases))
+            p.quiet {
+                "Checked once from node " (node) @if is_shortened { ", with the timeout limited to 30 s" }
+                ". Nothing has been saved."
+            }
+        }
+    }
+}
