@@ -68,13 +68,13 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     process::run(command.args(rest).current_dir(root()))
 }
 
-/// Runs the long form of the fleet tests one at a time; `rest` selects some of them. They use the
+/// Runs the long form of the fault tests one at a time; `rest` selects some of them. They use the
 /// development build with all its assertions, because they do not measure speed.
 fn fleet(rest: &[String]) -> Result<()> {
     tools::install(&tools::TOOLS);
     let mut command = cargo(&["test", "--package", "roundsman"]);
     command
-        .args(["--test", "fleet", "--", "--ignored", "--nocapture"])
+        .args(["--test", "faults", "--", "--ignored", "--nocapture"])
         .args(["--test-threads=1", "--skip", "sites::"])
         .args(rest);
     process::run(&mut command)

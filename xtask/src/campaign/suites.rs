@@ -18,11 +18,11 @@ use crate::test_counts::TestCounts;
 use crate::tools::{self, CAMPAIGN_TOOLS, TOOLS, on_workspace};
 use crate::{check, dist, fuzz, kubernetes, packaged, simulations, specs};
 
-const UPGRADE: &str = "binary_id(=roundsman::fleet) & test(/^upgrade::/)";
+const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
 const UPGRADE_REBALANSER: &str = "binary_id(=rebalanser-cli::faults) & test(/^upgrade::/)";
 const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
 /// Ignored tests that have a row of their own, or that only take screenshots.
-const ELSEWHERE: &str = "(binary_id(=roundsman::fleet) & test(/^upgrade::/)) \
+const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^upgrade::/)) \
     | binary_id(=rebalanser-cli::faults) | package(=rebalanser-rabbitmq) \
     | (binary_id(=rebalanser::group) & test(/^churn::/)) \
     | (binary_id(=roundsman-web::web) & test(screenshots_of))";

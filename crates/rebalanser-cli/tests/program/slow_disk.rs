@@ -1,10 +1,7 @@
 //! `serve` on a disk that is slow, stalls or fills up.
 
-#[path = "slow_disk/capacity.rs"]
 mod capacity;
-#[path = "slow_disk/crashes.rs"]
 mod crashes;
-#[path = "slow_disk/servers.rs"]
 mod servers;
 
 use std::fs;

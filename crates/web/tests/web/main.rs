@@ -3,7 +3,7 @@
 
 mod access;
 mod browser;
-#[path = "../../../cli/tests/page/devtools.rs"]
+#[path = "../../../cli/tests/browser/devtools.rs"]
 mod devtools;
 mod editor;
 mod fake;

@@ -1,27 +1,18 @@
 //! Runs the program as an operator would, with its own registry and members that join, leave and
 //! crash.
 
-#[path = "program/declared.rs"]
 mod declared;
-#[path = "program/deploy.rs"]
 mod deploy;
-#[path = "program/drain.rs"]
 mod drain;
-#[path = "program/isolation.rs"]
 mod isolation;
-#[path = "program/monitoring.rs"]
 mod monitoring;
-#[path = "program/multiplex.rs"]
 mod multiplex;
-#[path = "program/operations.rs"]
 mod operations;
+#[path = "../process/mod.rs"]
 mod process;
-#[path = "program/progress.rs"]
 mod progress;
-#[path = "program/slow_disk.rs"]
 mod slow_disk;
 #[cfg(feature = "etcd")]
-#[path = "program/watch.rs"]
 mod watch;
 
 use std::fs;

@@ -1,6 +1,5 @@
 //! Single sign-on against the npm package `oidc-provider`, with each request on another node.
 
-#[path = "sso/site.rs"]
 mod site;
 
 use serde_json::json;

@@ -8,9 +8,7 @@
 //! reachable. There, `roundsman`, `target/release/roundsman` and `cargo run … --` all run the
 //! binary under test, and other cargo commands do nothing.
 
-#[path = "printed/reference.rs"]
 mod reference;
-#[path = "printed/schema.rs"]
 mod schema;
 
 use std::collections::BTreeSet;

@@ -1,9 +1,8 @@
 //! Tests the subcommands of the binary.
 
-#[path = "verbs/import.rs"]
 mod import;
-#[path = "verbs/simulate.rs"]
 mod simulate;
+#[path = "../support/mod.rs"]
 mod support;
 
 use std::process::{Command, Stdio};

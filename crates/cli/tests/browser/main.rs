@@ -1,17 +1,12 @@
 //! Tests the real binary's web UI in Chromium, directly and through nginx.
 
-#[path = "page/devtools.rs"]
 mod devtools;
-#[path = "page/first_week.rs"]
 mod first_week;
-#[path = "page/list.rs"]
 mod list;
-#[path = "page/reports.rs"]
 mod reports;
-#[path = "page/sso.rs"]
 mod sso;
-#[path = "page/status_pages.rs"]
 mod status_pages;
+#[path = "../support/mod.rs"]
 mod support;
 
 use std::net::SocketAddr;

@@ -1,15 +1,10 @@
 //! A log of three members: a write that a majority has confirmed survives the loss of any member.
 #![cfg(feature = "log")]
 
-#[path = "log/exclusion.rs"]
 mod exclusion;
-#[path = "log/network.rs"]
 mod network;
-#[path = "log/operating.rs"]
 mod operating;
-#[path = "log/released.rs"]
 mod released;
-#[path = "log/tls.rs"]
 mod tls;
 
 use std::path::Path;
