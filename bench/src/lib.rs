@@ -5,10 +5,8 @@
 
 pub mod account;
 pub mod checkers;
-pub mod ensemble;
 pub mod http;
 pub mod namespace;
-pub mod network;
 pub mod remote;
 pub mod timeliness;
 pub mod wire;

@@ -20,10 +20,10 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::{Parser, ValueEnum};
 use rebalanser::{Group, Member, Work};
 use registry::{Answer, Change, Key, Memory, Op, Registry, Reply, Revision, Watch};
-use roundsman_bench::ensemble::{Ensemble, LOOPBACK};
-use roundsman_bench::network::Network;
 use roundsman_bench::remote::sibling;
 use roundsman_bench::timeliness::quantile;
+use testkit::ensemble::{Ensemble, LOOPBACK};
+use testkit::network::Network;
 use tokio::runtime::{Builder, Runtime};
 
 /// Measures handovers in a group, on each registry.

@@ -1,14 +1,19 @@
-//! Support for tests that depend on the machine: skips, programs, ports and network namespaces.
+//! The harness of all tests and benchmarks: processes, polling, ports, mock and real servers,
+//! certificates, partitioned networks and a browser.
 //!
 //! Rust's test runners cannot skip a test at run time, so a test that returns early looks like a
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
 
-#[cfg(feature = "fixtures")]
+pub mod browser;
+pub mod ensemble;
 pub mod fixtures;
+pub mod http;
 mod name_service;
+pub mod network;
 mod nginx;
 mod postgres;
 mod releases;
+pub mod webhook;
 
 use std::env;
 use std::fs::File;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use serde_json::json;
+use testkit::browser::{Browser, artifacts};
+use testkit::http::{Server, response};
+use testkit::webhook::Webhook;
 use testkit::{Nginx, free_address};
 
-use crate::devtools::{Browser, artifacts};
-use crate::support::http::{Server, response};
 use crate::support::node::Node;
-use crate::support::webhook::Webhook;
 
 const CAUSE: &str = "database pool exhausted";
 
@@ -36,28 +36,6 @@ fn cluster() -> Option<([Node; 3], String, Nginx)> {
     );
     let nginx = Nginx::start(nodes[0].directory.path(), public, &locations)?;
     Some((nodes, url, nginx))
-}
-
-impl Browser {
-    /// Follows a link of the navigation bar.
-    fn go_to(&mut self, path: &str) {
-        self.follow(&format!("header nav a[href='{path}']"));
-    }
-
-    fn text(&mut self, selector: &str) -> String {
-        let text = self.eval(&format!(
-            "document.querySelector({}).innerText",
-            json!(selector)
-        ));
-        text.as_str().expect("text").to_owned()
-    }
-
-    /// Opens a link that redirects.
-    fn visit(&mut self, link: &str) {
-        self.eval("window.isPreviousPage = true");
-        self.call("Page.navigate", json!({ "url": link }));
-        self.until("!window.isPreviousPage && document.readyState === 'complete'");
-    }
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Starts from a spreadsheet, in Chromium and on the command line.
 
 use serde_json::json;
+use testkit::browser::{Browser, artifacts};
+use testkit::http::{Server, empty};
 
-use crate::devtools::{Browser, artifacts};
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, empty};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 

@@ -1,6 +1,5 @@
 //! Tests the real binary's web UI in Chromium, directly and through nginx.
 
-mod devtools;
 mod first_week;
 mod list;
 mod reports;
@@ -13,10 +12,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use devtools::{Browser, artifacts};
-use support::http::{Server, empty};
 use support::node::Node;
 use testkit::Nginx;
+use testkit::browser::{Browser, artifacts};
+use testkit::http::{Server, empty};
 
 /// A server that closes every connection that requests `/shop` unless `is_up`.
 fn target_server(is_up: Arc<AtomicBool>) -> SocketAddr {

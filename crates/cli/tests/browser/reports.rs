@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::json;
+use testkit::browser::{Browser, artifacts};
 
-use crate::devtools::{Browser, artifacts};
 use crate::{Access, Site, target_server};
 
 #[test]

@@ -3,10 +3,10 @@
 mod site;
 
 use serde_json::json;
+use testkit::browser::{Browser, artifacts};
+use testkit::http::{Server, empty};
 
-use crate::devtools::{Browser, artifacts};
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, empty};
 use site::{Reply, SECRET, Site, Visitor};
 
 fn sign_in_at_provider(browser: &mut Browser, user: &str) {

@@ -1,11 +1,11 @@
 //! A protected status page in Chromium: its form, its history, a link, and frames in other sites.
 
 use serde_json::json;
+use testkit::browser::{Browser, artifacts};
+use testkit::http::{Server, response};
 use testkit::{Nginx, free_address};
 
-use crate::devtools::{Browser, artifacts};
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, response};
 use crate::support::node::Node;
 
 /// A site that shows `url` in a frame.

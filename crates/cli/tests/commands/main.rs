@@ -8,8 +8,8 @@ mod support;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
+use testkit::http::{Request, Server, json, response};
 
-use support::http::{Request, Server, json, response};
 use support::process::{Exit, roundsman, roundsman_with, run};
 
 fn problem(status: u16, body: Value) -> String {

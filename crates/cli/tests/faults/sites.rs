@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use testkit::webhook::Webhook;
 
 use crate::fleet::node;
 use crate::internet::{Internet, LOSS_PERCENT, PUBLIC, ROUND_TRIP, Site, public_address};
@@ -16,7 +17,6 @@ use crate::support::client::list;
 use crate::support::node::Node;
 use crate::support::process::key_file;
 use crate::support::targets::{Mode, Targets};
-use crate::support::webhook::Webhook;
 
 /// The site of each node. Every site is a minority.
 const NODES: [Site; 5] = [Site::Eu, Site::Eu, Site::Us, Site::Office, Site::Office];

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::{Value, json};
+use testkit::webhook::Webhook;
 
 use crate::fleet::{DETECTION, Fleet, INTERVAL, always_fails};
 use crate::loopback::GAP_MAX;
 use crate::network::{NODES, Network};
 use crate::scenario::{Outage, SHORT, Scenario};
 use crate::support::targets::Mode;
-use crate::support::webhook::Webhook;
 
 /// The target that is silenced, and down during the whole upgrade.
 const SILENCED: usize = SHORT.targets - 1;

@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use testkit::webhook::Webhook;
+
 use crate::fleet::node;
 use crate::internet::{Internet, PUBLIC, Site, public_address};
 use crate::support::targets::Targets;
-use crate::support::webhook::Webhook;
 
 const TARGETS: usize = 12;
 /// Only a failing test waits this long.

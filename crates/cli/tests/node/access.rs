@@ -10,11 +10,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::{Value, json};
 use testkit::free_address;
+use testkit::http::{Server, response};
 use ureq::http::Request;
 
 use crate::cluster::member;
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, response};
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
 use crate::support::process::{Exit, roundsman, run};
 

@@ -5,13 +5,13 @@ use std::process::Command;
 
 use serde_json::Value;
 use testkit::free_address;
+use testkit::webhook::Webhook;
 
 use crate::cluster::{Cluster, config};
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
 use crate::support::process::{Process, run};
 use crate::support::targets::{Mode, Targets};
-use crate::support::webhook::Webhook;
 
 pub(crate) fn with_hook(targets: &Targets, count: usize, hook: SocketAddr) -> String {
     let sink = format!("alerts: [{{ name: hook, webhook: \"http://{hook}/\", timeout: 5s }}]\n");

@@ -3,12 +3,12 @@
 use std::net::Ipv4Addr;
 
 use serde_json::{Value, json};
+use testkit::http::{Server, empty, response};
+use testkit::webhook::Webhook;
 
 use crate::cluster::Cluster;
 use crate::support::client::{Response, TOKEN};
-use crate::support::http::{Server, empty, response};
 use crate::support::node::Node;
-use crate::support::webhook::Webhook;
 
 const SECRET: &str = "k3v9x2m7q1w8";
 const LINE: &str = "allow_targets: [127.0.0.1/32]";

@@ -2,11 +2,12 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
+use testkit::webhook::Webhook;
+
 use crate::cluster::Cluster;
 use crate::support::client::{TOKEN, column};
 use crate::support::node::Node;
 use crate::support::process::Exit;
-use crate::support::webhook::Webhook;
 
 const TARGET: &str = "{\"tcp\": \"127.0.0.1:9\", \"interval\": \"1h\"}";
 

@@ -8,8 +8,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use testkit::http::{Server, empty, json, response};
+
 use crate::cluster::Cluster;
-use crate::support::http::{Server, empty, json, response};
 use crate::support::node::Node;
 use crate::support::targets::Targets;
 

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::json;
 use testkit::free_address;
+use testkit::http::{self, Server};
+use testkit::webhook::Webhook;
 
 use crate::cluster::{Cluster, member};
-use crate::support::http::{self, Server};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
-use crate::support::webhook::Webhook;
 
 const METRIC: &str = "roundsman_domain_expiry_timestamp_seconds{target=\"shop\"}";
 

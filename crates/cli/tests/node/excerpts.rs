@@ -1,11 +1,11 @@
 //! The excerpt of a failing response reaches the incident, and only callers with a token.
 
 use serde_json::json;
+use testkit::http::{Server, response};
+use testkit::webhook::Webhook;
 
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, response};
 use crate::support::node::Node;
-use crate::support::webhook::Webhook;
 
 #[test]
 fn only_a_caller_with_a_token_sees_the_excerpt() {

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use serde_json::{Value, json};
 use testkit::free_address;
+use testkit::http::{Server, response};
+use testkit::webhook::Webhook;
 
 use crate::cluster::Cluster;
 use crate::support::client::{TOKEN, column, list};
-use crate::support::http::{Server, response};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 use crate::support::targets::{Mode, Targets};
-use crate::support::webhook::Webhook;
 
 const ERROR: &str = "status 503: expected 200-299";
 const BODY: &str = "database pool exhausted";

@@ -3,9 +3,9 @@
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
+use testkit::http::{Server, empty, json};
 
 use crate::cluster::Cluster;
-use crate::support::http::{Server, empty, json};
 use crate::support::node::Node;
 use crate::support::targets::{FIRST, Targets};
 

@@ -5,12 +5,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base::Wall;
 use config_reader::text::rfc3339;
 use serde_json::{Value, json};
+use testkit::webhook::Webhook;
 
 use crate::cluster::Cluster;
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
-use crate::support::webhook::Webhook;
 
 /// Sends a write with the admin token, and returns its status.
 fn send(node: &Node, method: &str, path: &str, body: &str) -> u16 {

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use testkit::webhook::Webhook;
+
 use crate::cluster::{Cluster, config};
 use crate::support::targets::{Mode, Targets};
-use crate::support::webhook::Webhook;
 
 #[test]
 fn a_recovery_has_the_whole_duration_after_a_takeover_and_a_restart() {

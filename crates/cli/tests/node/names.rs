@@ -4,8 +4,8 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 
 use testkit::free_address;
+use testkit::http::listen;
 
-use crate::support::http::listen;
 use crate::support::node::Node;
 
 const NAMES: [&str; 3] = ["in-hosts", "in-dns", "nss-only"];

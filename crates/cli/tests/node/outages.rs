@@ -6,11 +6,12 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use testkit::webhook::Webhook;
+
 use crate::alerts::with_hook;
 use crate::cluster::Cluster;
 use crate::support::process::run;
 use crate::support::targets::{Mode, Targets};
-use crate::support::webhook::Webhook;
 
 /// Blocks a node's traffic except for its outgoing TCP connections. `None` removes the block.
 fn partition(node: Option<SocketAddr>) {

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use testkit::free_address;
+use testkit::http::{self, Server};
 
-use crate::support::http::{self, Server};
 use crate::support::node::Node;
 
 const FAST: &str = "defaults: { interval: 300ms, timeout: 300ms }";

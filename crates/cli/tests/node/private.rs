@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use testkit::free_address;
+use testkit::http::{Server, response};
 
 use crate::cluster::member;
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, response};
 use crate::support::node::Node;
 
 /// Each source of private text has its own marker. No definition contains one.

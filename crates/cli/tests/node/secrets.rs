@@ -13,9 +13,9 @@ use std::{fs, thread};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use testkit::free_address;
+use testkit::http::listen;
 
 use crate::support::client::TOKEN;
-use crate::support::http::listen;
 use crate::support::node::Node;
 use crate::support::process::roundsman_with;
 

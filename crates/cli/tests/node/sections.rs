@@ -3,11 +3,11 @@
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
+use testkit::http::Server;
+use testkit::webhook::Webhook;
 
 use crate::cluster::pair;
-use crate::support::http::Server;
 use crate::support::node::Node;
-use crate::support::webhook::Webhook;
 
 fn reload(node: &Node, config: &str) -> String {
     node.write_config(config);

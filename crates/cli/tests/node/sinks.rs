@@ -1,7 +1,8 @@
 //! What a real node sends to its sinks.
 
+use testkit::http::{Server, empty};
+
 use crate::support::client::TOKEN;
-use crate::support::http::{Server, empty};
 use crate::support::node::Node;
 
 #[test]

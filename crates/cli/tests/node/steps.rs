@@ -1,10 +1,10 @@
 //! HTTP steps on a real node: the trace id is reported and captured values are not.
 
 use serde_json::json;
+use testkit::http::Server;
+use testkit::webhook::Webhook;
 
-use crate::support::http::Server;
 use crate::support::node::Node;
-use crate::support::webhook::Webhook;
 
 #[test]
 fn a_failure_shows_its_step_and_trace_id_but_no_captured_value() {

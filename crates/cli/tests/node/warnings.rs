@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 use testkit::free_address;
+use testkit::webhook::Webhook;
 
 use crate::cluster::pair;
 use crate::support::client::TOKEN;
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
-use crate::support::webhook::Webhook;
 
 /// Starts the node `a` in its own directory, with this list in `pods.json`.
 fn start(config: &str, list: &str) -> Node {

@@ -3,8 +3,6 @@
 #![allow(dead_code, reason = "each test binary uses only a part")]
 
 pub(crate) mod client;
-pub(crate) mod http;
 pub(crate) mod node;
 pub(crate) mod process;
 pub(crate) mod targets;
-pub(crate) mod webhook;

@@ -9,10 +9,9 @@ use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
+use testkit::http::response;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
-
-use super::http::response;
 
 /// The address of the first target on loopback.
 pub(crate) const FIRST: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::network::OBSERVER;
+use testkit::network::OBSERVER;
 
 /// The members' command, which uses its resource until it is killed or rejected.
 pub(crate) const COMMAND: &str = r#"

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use rustix::process::Signal;
 use tempfile::TempDir;
+use testkit::ensemble::Ensemble;
+use testkit::network::{Host, Network, OBSERVER};
 
 use crate::checker::{self, COMMAND, Checker};
-use crate::ensemble::Ensemble;
-use crate::network::{Host, Network, OBSERVER};
 use crate::process::{Process, log};
 
 const RESOURCES: usize = 9;

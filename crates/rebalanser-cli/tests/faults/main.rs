@@ -10,15 +10,11 @@
 
 mod checker;
 mod cluster;
-#[path = "../../../../bench/src/ensemble.rs"]
-pub mod ensemble;
 mod failover;
 mod fault;
 mod frozen;
 mod login;
 mod migration;
-#[path = "../../../../bench/src/network.rs"]
-pub mod network;
 mod packaging;
 mod partition;
 #[path = "../process/mod.rs"]

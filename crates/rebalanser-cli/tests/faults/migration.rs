@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use rebalanser::{Backup, Deletion, Group, groups};
+use testkit::ensemble::{Ensemble, LOOPBACK};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::Kind;
-use crate::ensemble::{Ensemble, LOOPBACK};
 
 /// More than fit into one write.
 const RESOURCES: usize = 70;

@@ -4,9 +4,9 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use testkit::network::Host;
 
 use crate::cluster::Cluster;
-use crate::network::Host;
 
 /// Which packets of the isolated host are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

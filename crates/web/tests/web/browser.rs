@@ -6,8 +6,8 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use health::{Reason, State};
 use roundsman_web as web;
+use testkit::browser::{Browser, artifacts};
 
-use crate::devtools::{Browser, artifacts};
 use crate::{fake, uptime, user};
 
 /// Serves `handle` on a separate thread until the process exits.

@@ -3,12 +3,8 @@
 
 mod access;
 mod browser;
-#[path = "../../../cli/tests/browser/devtools.rs"]
-mod devtools;
 mod editor;
 mod fake;
-#[path = "../../../cli/tests/support/http.rs"]
-mod http;
 mod layers;
 mod maintenance;
 mod metrics;

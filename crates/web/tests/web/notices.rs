@@ -11,9 +11,9 @@ use health::alerting::{AlertStatus, Matcher, Quieting, Silence};
 use health::{Reason, State};
 use roundsman_web as web;
 use serde_json::{Value, json};
+use testkit::browser::artifacts;
 
 use crate::browser::{browser, runtime, serve};
-use crate::devtools::artifacts;
 use crate::fake;
 use crate::schema::{Reply, call, get, read, send, visit};
 use crate::user::{self, User};

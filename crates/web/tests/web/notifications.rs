@@ -5,8 +5,8 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use axum::Router;
 use serde_json::{Value, json};
+use testkit::http::{Server, empty, response};
 
-use crate::http::{Server, empty, response};
 use crate::schema::{Reply, call, read, visit};
 use crate::user::{User, between, node};
 

@@ -8,9 +8,9 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use roundsman_web as web;
+use testkit::http::{Server, json, response};
 
 use crate::fake;
-use crate::http::{Server, json, response};
 use crate::schema::{Reply, call, execute};
 use crate::user::node;
 

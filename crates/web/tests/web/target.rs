@@ -196,7 +196,7 @@ fn the_heartbeat_url_has_the_origin_that_the_browser_uses() {
     });
     // Like nginx by default, this replaces the Host header.
     let node = serve(handle);
-    let proxy = crate::http::Server::start(move |request| {
+    let proxy = testkit::http::Server::start(move |request| {
         use std::io::{Read as _, Write as _};
         let mut stream = std::net::TcpStream::connect(node).expect("the node listens");
         let line = request.line.replace("/v1/events", "/healthz");
@@ -246,7 +246,7 @@ fn the_chart_keeps_its_zoom_and_its_cursor_when_the_data_changes() {
     browser.set_screen(375, 1_400, "light");
     browser.open(&format!("http://{address}/targets/search-eu-0002?over=7d"));
     browser.until("document.querySelector('#plot canvas')");
-    let touch = |browser: &mut crate::devtools::Browser| {
+    let touch = |browser: &mut testkit::browser::Browser| {
         let script = "(({ x, y }) => ({ x: x + 20, y: y + 50 }))(document.querySelector('.u-over').getBoundingClientRect())";
         let point = browser.eval(script);
         for (kind, points) in [("touchStart", json!([point])), ("touchEnd", json!([]))] {

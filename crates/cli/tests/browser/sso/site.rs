@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::free_address;
+use testkit::http::listen;
 
 use crate::support::client::TOKEN;
-use crate::support::http::listen;
 use crate::support::node::Node;
 use crate::support::process::Process;
 

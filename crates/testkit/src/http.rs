@@ -1,6 +1,4 @@
-//! A minimal HTTP server. The web tests of `agent` include this file too.
-
-#![allow(dead_code, reason = "each test binary uses only a part")]
+//! A minimal HTTP server that parses and records its requests.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -8,10 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 /// Listens on a free port in this thread's network, and runs `serve` on a thread per connection.
-pub(crate) fn listen(
-    ip: Ipv4Addr,
-    serve: impl Fn(&TcpStream) + Send + Sync + 'static,
-) -> SocketAddr {
+pub fn listen(ip: Ipv4Addr, serve: impl Fn(&TcpStream) + Send + Sync + 'static) -> SocketAddr {
     let listener = TcpListener::bind((ip, 0)).expect("a free port");
     let address = listener.local_addr().expect("it is bound");
     let serve = Arc::new(serve);
@@ -24,13 +19,15 @@ pub(crate) fn listen(
     address
 }
 
+/// A complete request.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Request {
+pub struct Request {
     /// "GET /v1/targets?limit=1".
-    pub(crate) line: String,
+    pub line: String,
     /// The request line and the headers, as they were sent.
-    pub(crate) head: String,
-    pub(crate) body: String,
+    pub head: String,
+    /// The body, which must be UTF-8.
+    pub body: String,
 }
 
 impl Request {
@@ -57,26 +54,30 @@ impl Request {
         Some(request)
     }
 
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    /// The value of the first header with this name, in any case.
+    pub fn header(&self, name: &str) -> Option<&str> {
         let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
         headers.find_map(|(key, value)| key.eq_ignore_ascii_case(name).then_some(value))
     }
 }
 
 /// Records requests, and responds to each with the result of a function, until the process exits.
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
+pub struct Server {
+    /// The address at which it listens.
+    pub address: SocketAddr,
     /// Without a final slash.
-    pub(crate) url: String,
+    pub url: String,
     requests: Arc<Mutex<Vec<Request>>>,
 }
 
 impl Server {
-    pub(crate) fn start(respond: impl Fn(&Request) -> String + Send + Sync + 'static) -> Self {
+    /// Starts a server on loopback.
+    pub fn start(respond: impl Fn(&Request) -> String + Send + Sync + 'static) -> Self {
         Self::start_on(Ipv4Addr::LOCALHOST, respond)
     }
 
-    pub(crate) fn start_on(
+    /// Starts a server at `ip`, in this thread's network.
+    pub fn start_on(
         ip: Ipv4Addr,
         respond: impl Fn(&Request) -> String + Send + Sync + 'static,
     ) -> Self {
@@ -97,12 +98,13 @@ impl Server {
     }
 
     /// The requests received so far.
-    pub(crate) fn requests(&self) -> Vec<Request> {
+    pub fn requests(&self) -> Vec<Request> {
         self.requests.lock().expect("no panic").clone()
     }
 }
 
-pub(crate) fn response(status: u16, content_type: &str, body: impl ToString) -> String {
+/// A response that closes its connection.
+pub fn response(status: u16, content_type: &str, body: impl ToString) -> String {
     let body = body.to_string();
     format!(
         "HTTP/1.1 {status} X\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
@@ -111,10 +113,11 @@ pub(crate) fn response(status: u16, content_type: &str, body: impl ToString) -> 
 }
 
 /// A response without a body.
-pub(crate) fn empty(status: u16) -> String {
+pub fn empty(status: u16) -> String {
     response(status, "text/plain", "")
 }
 
-pub(crate) fn json(body: impl ToString) -> String {
+/// A response with status 200 and a JSON body.
+pub fn json(body: impl ToString) -> String {
     response(200, "application/json", body)
 }

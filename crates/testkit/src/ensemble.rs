@@ -1,8 +1,5 @@
 //! Runs the servers of a registry on this machine, which can be killed, paused and restarted.
-//!
-//! The fault tests of `rebalanser-cli` include this file too.
 
-#[path = "ensemble/postgres.rs"]
 mod postgres;
 
 use std::fs::{self, File};
@@ -33,7 +30,7 @@ pub struct Ensemble {
     pub url: String,
     servers: Vec<Server>,
     /// The files of PostgreSQL, and the index of its primary.
-    postgres: Option<(testkit::Postgres, usize)>,
+    postgres: Option<(crate::Postgres, usize)>,
     _folder: TempDir,
 }
 
@@ -335,5 +332,5 @@ impl Drop for Ensemble {
 
 /// `N` free ports for each of three servers.
 fn free_ports<const N: usize>() -> [[u16; N]; 3] {
-    [[(); N]; 3].map(|ports| ports.map(|()| testkit::free_address().port()))
+    [[(); N]; 3].map(|ports| ports.map(|()| crate::free_address().port()))
 }

@@ -6,22 +6,22 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-use super::http::{Server, empty};
+use crate::http::{Server, empty};
 
 /// The messages that any of its listeners received.
 #[derive(Default)]
-pub(crate) struct Webhook(Arc<Mutex<Vec<Value>>>);
+pub struct Webhook(Arc<Mutex<Vec<Value>>>);
 
 impl Webhook {
     /// A webhook with one listener on loopback.
-    pub(crate) fn start() -> (Self, SocketAddr) {
+    pub fn start() -> (Self, SocketAddr) {
         let webhook = Self::default();
         let address = webhook.listen(Ipv4Addr::LOCALHOST);
         (webhook, address)
     }
 
     /// Adds a listener in this thread's network.
-    pub(crate) fn listen(&self, ip: Ipv4Addr) -> SocketAddr {
+    pub fn listen(&self, ip: Ipv4Addr) -> SocketAddr {
         let messages = Arc::clone(&self.0);
         let server = Server::start_on(ip, move |request| {
             let message = serde_json::from_str(&request.body).expect("a message is JSON");
@@ -31,12 +31,13 @@ impl Webhook {
         server.address
     }
 
-    pub(crate) fn messages(&self) -> Vec<Value> {
+    /// The messages so far, oldest first.
+    pub fn messages(&self) -> Vec<Value> {
         self.0.lock().expect("no panic").clone()
     }
 
     /// Removes the messages, and returns each of their alerts as `SINK STATE: TEXT`.
-    pub(crate) fn take(&self) -> Vec<String> {
+    pub fn take(&self) -> Vec<String> {
         let mut alerts = Vec::new();
         for message in self.0.lock().expect("no panic").drain(..) {
             for item in message["items"].as_array().expect("items") {
@@ -49,7 +50,7 @@ impl Webhook {
     }
 
     /// How often the start and the end of each incident were notified, by key.
-    pub(crate) fn incidents(&self) -> BTreeMap<String, (u32, u32)> {
+    pub fn incidents(&self) -> BTreeMap<String, (u32, u32)> {
         let mut incidents = BTreeMap::<String, (u32, u32)>::new();
         for message in &*self.0.lock().expect("no panic") {
             for item in message["items"].as_array().expect("items") {
@@ -65,7 +66,7 @@ impl Webhook {
     }
 
     /// How often the start and the end of a target's outages were notified.
-    pub(crate) fn outages(&self, target: &str) -> (u32, u32) {
+    pub fn outages(&self, target: &str) -> (u32, u32) {
         let prefix = format!("target/{target}/outage/");
         let incidents = self.incidents().into_iter();
         let own = incidents.filter(|(key, _)| key.starts_with(&prefix));

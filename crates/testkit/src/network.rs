@@ -1,10 +1,8 @@
 //! Several hosts on one machine, with partitions and latency between them.
 //!
 //! Each host is a network namespace, connected by a veth pair to the namespace of this process,
-//! which routes between them. Partitions are nftables rules on that router. The benchmarks use this
-//! file, and the fault tests of the `rebalanser` program include it.
+//! which routes between them. Partitions are nftables rules on that router.
 
-#[path = "network/relay.rs"]
 mod relay;
 
 use std::ffi::OsStr;

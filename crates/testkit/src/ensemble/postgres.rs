@@ -11,9 +11,9 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-use testkit::Postgres;
 
 use super::{Ensemble, Kind, Server, free_ports};
+use crate::Postgres;
 use crate::network::Host;
 
 impl Ensemble {

@@ -33,7 +33,7 @@ const ARGUMENTS: [&str; 13] = [
 ];
 
 /// A browser with one page.
-pub(crate) struct Browser {
+pub struct Browser {
     child: Child,
     socket: WebSocket<TcpStream>,
     session: String,
@@ -44,7 +44,7 @@ pub(crate) struct Browser {
 
 impl Browser {
     /// Starts `chromium` with an empty page.
-    pub(crate) fn start(chromium: &Path) -> Self {
+    pub fn start(chromium: &Path) -> Self {
         let profile = tempfile::tempdir().expect("a folder for the profile");
         let mut child = Command::new(chromium)
             .args(ARGUMENTS)
@@ -101,7 +101,7 @@ impl Browser {
     }
 
     /// Calls `method` and waits for its result.
-    pub(crate) fn call(&mut self, method: &str, params: Value) -> Value {
+    pub fn call(&mut self, method: &str, params: Value) -> Value {
         let message = self.exchange(method, params);
         assert!(message["error"].is_null(), "{method}: {}", message["error"]);
         message["result"].clone()
@@ -142,13 +142,13 @@ impl Browser {
     }
 
     /// Errors in the page's console so far.
-    pub(crate) fn console_errors(&mut self) -> &[String] {
+    pub fn console_errors(&mut self) -> &[String] {
         self.eval("0");
         &self.console_errors
     }
 
     /// Opens `url` and waits until it is loaded.
-    pub(crate) fn open(&mut self, url: &str) {
+    pub fn open(&mut self, url: &str) {
         self.call("Page.navigate", json!({ "url": url }));
         let here = serde_json::to_string(url).expect("text");
         self.until(&format!(
@@ -157,7 +157,7 @@ impl Browser {
     }
 
     /// Evaluates `script` in the page.
-    pub(crate) fn eval(&mut self, script: &str) -> Value {
+    pub fn eval(&mut self, script: &str) -> Value {
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
         let done = self.call("Runtime.evaluate", params);
         assert!(
@@ -169,7 +169,7 @@ impl Browser {
     }
 
     /// Waits until `condition` holds in the page; at most 10 s.
-    pub(crate) fn until(&mut self, condition: &str) {
+    pub fn until(&mut self, condition: &str) {
         let start = Instant::now();
         let script = format!("Promise.resolve({condition}).then(Boolean)");
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
@@ -188,7 +188,7 @@ impl Browser {
     }
 
     /// Presses and releases `key`; a single character is also typed.
-    pub(crate) fn press(&mut self, key: &str) {
+    pub fn press(&mut self, key: &str) {
         let mut params = json!({ "type": "keyDown", "key": key });
         match key {
             "Enter" => {
@@ -206,13 +206,13 @@ impl Browser {
     }
 
     /// Types `text` where the focus is.
-    pub(crate) fn type_text(&mut self, text: &str) {
+    pub fn type_text(&mut self, text: &str) {
         self.call("Input.insertText", json!({ "text": text }));
     }
 
     /// Clicks the element, which must be visible and not covered. One script finds and clicks it,
     /// because a live update could move it between two calls.
-    pub(crate) fn click(&mut self, selector: &str) {
+    pub fn click(&mut self, selector: &str) {
         let element = format!("document.querySelector({})", json!(selector));
         self.until(&element);
         self.eval(&format!(
@@ -225,20 +225,41 @@ impl Browser {
     }
 
     /// Clicks a link or a submit button, and waits for the next page.
-    pub(crate) fn follow(&mut self, selector: &str) {
+    pub fn follow(&mut self, selector: &str) {
         self.eval("window.isPreviousPage = true");
         self.click(selector);
         self.until("!window.isPreviousPage && document.readyState === 'complete'");
     }
 
+    /// Follows a link of the navigation bar.
+    pub fn go_to(&mut self, path: &str) {
+        self.follow(&format!("header nav a[href='{path}']"));
+    }
+
+    /// The visible text of an element.
+    pub fn text(&mut self, selector: &str) -> String {
+        let text = self.eval(&format!(
+            "document.querySelector({}).innerText",
+            json!(selector)
+        ));
+        text.as_str().expect("text").to_owned()
+    }
+
+    /// Opens a link that redirects.
+    pub fn visit(&mut self, link: &str) {
+        self.eval("window.isPreviousPage = true");
+        self.call("Page.navigate", json!({ "url": link }));
+        self.until("!window.isPreviousPage && document.readyState === 'complete'");
+    }
+
     /// Replaces the text of a field.
-    pub(crate) fn fill(&mut self, selector: &str, text: &str) {
+    pub fn fill(&mut self, selector: &str, text: &str) {
         self.click(selector);
         self.type_text(text);
     }
 
     /// Waits until the element shows `text`.
-    pub(crate) fn until_text(&mut self, selector: &str, text: &str) {
+    pub fn until_text(&mut self, selector: &str, text: &str) {
         let (selector, text) = (json!(selector), json!(text));
         self.until(&format!(
             "document.querySelector({selector})?.innerText.includes({text})"
@@ -246,7 +267,7 @@ impl Browser {
     }
 
     /// Sets the window size and the colour scheme.
-    pub(crate) fn set_screen(&mut self, width: u32, height: u32, scheme: &str) {
+    pub fn set_screen(&mut self, width: u32, height: u32, scheme: &str) {
         let size =
             json!({ "width": width, "height": height, "deviceScaleFactor": 1, "mobile": false });
         self.call("Emulation.setDeviceMetricsOverride", size);
@@ -258,7 +279,7 @@ impl Browser {
     }
 
     /// Saves a screenshot as `file`.
-    pub(crate) fn screenshot(&mut self, file: &Path) {
+    pub fn screenshot(&mut self, file: &Path) {
         let taken = self.call("Page.captureScreenshot", json!({ "format": "png" }));
         let bytes = BASE64_STANDARD
             .decode(taken["data"].as_str().expect("text"))
@@ -289,9 +310,11 @@ fn devtools_url(stderr: &mut impl BufRead) -> String {
 }
 
 /// Where pictures are kept: `ROUNDSMAN_TEST_ARTIFACTS`, or the build's folder for test files.
-pub(crate) fn artifacts() -> PathBuf {
-    let folder = std::env::var_os("ROUNDSMAN_TEST_ARTIFACTS")
-        .map_or_else(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")), PathBuf::from);
+pub fn artifacts() -> PathBuf {
+    // The test is in `target/PROFILE/deps`.
+    let test = std::env::current_exe().expect("the test has a path");
+    let in_target = || test.with_file_name("../../tmp");
+    let folder = std::env::var_os("ROUNDSMAN_TEST_ARTIFACTS").map_or_else(in_target, PathBuf::from);
     std::fs::create_dir_all(&folder).expect("a folder for pictures");
     folder
 }
