@@ -5,7 +5,6 @@
 
 pub mod account;
 pub mod checkers;
-pub mod http;
 pub mod namespace;
 pub mod remote;
 pub mod timeliness;

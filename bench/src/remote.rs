@@ -3,18 +3,19 @@
 use std::fs;
 use std::net::{TcpStream, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use testkit::{Graceful, Process, Signal, Wait};
 
 use crate::wire::{CONTROL_PORT, Record, TARGET_PORT, now_ns};
 
 /// A child process. Dropping it sends SIGTERM, and SIGKILL after ten seconds.
 #[derive(Debug)]
 pub struct Running {
-    child: Child,
+    process: Graceful,
     name: String,
     log: PathBuf,
 }
@@ -33,18 +34,19 @@ impl Running {
             .spawn()
             .context("cannot start taskset")?;
         let name = program.display().to_string();
-        Ok(Self { child, name, log })
+        let process = Process(child).ending_with(Signal::TERM);
+        Ok(Self { process, name, log })
     }
 
     /// The process id of the program, which replaces `taskset`.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.0.id()
     }
 
     /// Fails with the end of the log if the process has exited.
     pub fn check(&mut self) -> Result<()> {
-        match self.child.try_wait()? {
+        match self.process.0.try_wait()? {
             Some(status) => bail!("{} ended with {status}:\n{}", self.name, tail(&self.log)),
             None => Ok(()),
         }
@@ -57,31 +59,16 @@ impl Running {
         timeout: Duration,
         mut is_done: impl FnMut() -> Result<bool>,
     ) -> Result<()> {
-        let end = Instant::now() + timeout;
-        while Instant::now() < end {
-            thread::sleep(Duration::from_millis(200));
-            self.check()?;
-            if is_done()? {
-                return Ok(());
-            }
-        }
-        bail!("{} did not {goal} within {timeout:?}", self.name)
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
-        let end = Instant::now() + Duration::from_secs(10);
-        while Instant::now() < end {
-            if !matches!(self.child.try_wait(), Ok(None)) {
-                return;
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        // By then, a program that cannot start has exited.
+        thread::sleep(Duration::from_millis(200));
+        let result =
+            Wait::new(timeout)
+                .every_ms(200)
+                .poll(|| match self.check().and_then(|()| is_done()) {
+                    Ok(false) => Err(()),
+                    result => Ok(result.map(drop)),
+                });
+        result.unwrap_or_else(|()| bail!("{} did not {goal} within {timeout:?}", self.name))
     }
 }
 
@@ -110,8 +97,7 @@ impl Targets {
         let mut running = Running::pinned(1, &sibling("target")?, arguments, log)?;
         // It represents other machines, whose responses do not depend on the load of this one.
         // Without the privilege, it only times out sooner.
-        let pid = rustix::process::Pid::from_child(&running.child);
-        let _ = rustix::process::setpriority_process(Some(pid), -15);
+        let _ = rustix::process::setpriority_process(Some(running.process.pid()), -15);
         running.wait_until("listen", Duration::from_secs(10), || {
             Ok(TcpStream::connect(("127.0.0.1", TARGET_PORT)).is_ok())
         })?;

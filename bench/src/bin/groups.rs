@@ -22,6 +22,7 @@ use rebalanser::{Group, Member, Work};
 use registry::{Answer, Change, Key, Memory, Op, Registry, Reply, Revision, Watch};
 use roundsman_bench::remote::sibling;
 use roundsman_bench::timeliness::quantile;
+use testkit::Wait;
 use testkit::ensemble::{Ensemble, LOOPBACK};
 use testkit::network::Network;
 use tokio::runtime::{Builder, Runtime};
@@ -179,13 +180,9 @@ fn measure(row: &Row, arguments: &Arguments) -> Result<()> {
     let names: Vec<String> = (0..arguments.resources)
         .map(|at| format!("r{at:05}"))
         .collect();
-    let end = Instant::now() + Duration::from_secs(60);
-    while let Err(error) = runtime.block_on(group.add(&names)) {
-        if Instant::now() > end {
-            return Err(error).context("the registry does not respond");
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
+    let wait = Wait::secs(60).every_ms(200);
+    let added = wait.poll(|| runtime.block_on(group.add(&names)));
+    added.context("the registry does not respond")?;
 
     let mut members = Vec::new();
     for member in 0..arguments.members {

@@ -1,15 +1,11 @@
 //! The program's TLS settings for etcd. The tests of `registry` cover the connection itself.
 #![cfg(feature = "etcd")]
 
-mod process;
-
-use process::program;
-
 /// Fails if the variables apply to an unencrypted registry, or override the flags.
 #[test]
 fn files_come_from_flags_or_from_etcdctls_variables() {
     let error_of = |url: &str, flags: &[&str]| {
-        let output = program()
+        let output = testkit::command(testkit::rebalanser!())
             .args(["status", "--group", "orders", "--registry", url])
             .args(flags)
             .env("ETCDCTL_CACERT", "/no/such/variable.pem")

@@ -6,14 +6,16 @@
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tungstenite::{Message, WebSocket};
+
+use crate::{Process, Wait};
 
 /// Disables Chromium's background networking, first-run pages and window.
 const ARGUMENTS: [&str; 13] = [
@@ -34,7 +36,7 @@ const ARGUMENTS: [&str; 13] = [
 
 /// A browser with one page.
 pub struct Browser {
-    child: Child,
+    _process: Process,
     socket: WebSocket<TcpStream>,
     session: String,
     calls: u64,
@@ -46,15 +48,15 @@ impl Browser {
     /// Starts `chromium` with an empty page.
     pub fn start(chromium: &Path) -> Self {
         let profile = tempfile::tempdir().expect("a folder for the profile");
-        let mut child = Command::new(chromium)
+        let child = Command::new(chromium)
             .args(ARGUMENTS)
             .arg(format!("--user-data-dir={}", profile.path().display()))
             .arg("about:blank")
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
-            .spawn()
-            .expect("Chromium starts");
-        let mut stderr = BufReader::new(child.stderr.take().expect("piped"));
+            .spawn();
+        let mut process = Process(child.expect("Chromium starts"));
+        let mut stderr = BufReader::new(process.0.stderr.take().expect("piped"));
         let url = devtools_url(&mut stderr);
         // Chromium goes on writing; a full pipe would stop it.
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
@@ -69,7 +71,7 @@ impl Browser {
             .expect("a socket option");
         let (socket, _) = tungstenite::client(url.as_str(), stream).expect("a websocket");
         let mut browser = Self {
-            child,
+            _process: process,
             socket,
             session: String::new(),
             calls: 0,
@@ -170,21 +172,15 @@ impl Browser {
 
     /// Waits until `condition` holds in the page; at most 10 s.
     pub fn until(&mut self, condition: &str) {
-        let start = Instant::now();
         let script = format!("Promise.resolve({condition}).then(Boolean)");
         let params = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
-        loop {
+        let result = Wait::secs(10).every_ms(30).poll(|| {
             // The call fails while the browser replaces the document.
             let message = self.exchange("Runtime.evaluate", params.clone());
-            if message["result"]["result"]["value"] == true {
-                return;
-            }
-            assert!(
-                start.elapsed() < Duration::from_secs(10),
-                "not within 10 s: {condition}: {message}"
-            );
-            std::thread::sleep(Duration::from_millis(30));
-        }
+            let holds = message["result"]["result"]["value"] == true;
+            holds.then_some(()).ok_or(message)
+        });
+        result.unwrap_or_else(|message| panic!("not within 10 s: {condition}: {message}"));
     }
 
     /// Presses and releases `key`; a single character is also typed.
@@ -285,13 +281,6 @@ impl Browser {
             .decode(taken["data"].as_str().expect("text"))
             .expect("base64");
         std::fs::write(file, bytes).expect("the picture is written");
-    }
-}
-
-impl Drop for Browser {
-    fn drop(&mut self) {
-        let _gone = self.child.kill();
-        let _reaped = self.child.wait();
     }
 }
 

@@ -6,13 +6,14 @@ use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::Process;
 use crate::network::Host;
 
 /// Three servers on the loopback interface of this process.
@@ -43,7 +44,7 @@ struct Server {
     address: String,
     log: PathBuf,
     kind: Kind,
-    running: Option<Child>,
+    running: Option<Process>,
 }
 
 /// The kind of server, which determines how its leader is found.
@@ -208,7 +209,7 @@ impl Ensemble {
             .stderr(log)
             .spawn();
         let why = || format!("cannot start {}", server.program.display());
-        server.running = Some(child.with_context(why)?);
+        server.running = Some(Process(child.with_context(why)?));
         Ok(())
     }
 
@@ -222,16 +223,16 @@ impl Ensemble {
     /// Ends a server with a signal, and returns once it has ended.
     pub fn end(&mut self, at: usize, signal: Signal) {
         self.signal(at, signal);
-        if let Some(mut child) = self.servers[at].running.take() {
-            let _ = child.wait();
+        if let Some(mut process) = self.servers[at].running.take() {
+            let _ = process.0.wait();
         }
     }
 
     /// Sends a signal, for example to pause or resume a server.
     pub fn signal(&self, at: usize, signal: Signal) {
         match (&self.servers[at].running, self.servers[at].kind) {
-            (Some(child), Kind::Postgres) => postgres::signal(child, signal),
-            (Some(child), _) => kill_process(Pid::from_child(child), signal).unwrap_or(()),
+            (Some(process), Kind::Postgres) => postgres::signal(process.pid(), signal),
+            (Some(process), _) => process.signal(signal),
             (None, _) => {}
         }
     }

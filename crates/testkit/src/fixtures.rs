@@ -1,16 +1,15 @@
-//! Mock servers, certificates, temporary files and child processes. All of them panic on errors.
+//! Mock servers, certificates and temporary files. All of them panic on errors.
 #![expect(clippy::unwrap_used, reason = "test support")]
 
-mod process;
+mod blackbox;
 mod servers;
 mod tls;
 
-use std::time::{Duration, Instant};
-use std::{fmt, fs, thread};
+use std::{fmt, fs};
 
 use tempfile::NamedTempFile;
 
-pub use process::{Blackbox, Process};
+pub use blackbox::Blackbox;
 pub use servers::{
     Recorder, closed_port, header, ok, read_request, respond_with, response, route, serve,
     serve_at, serve_udp, tunnel,
@@ -49,16 +48,6 @@ impl fmt::Display for TempFile {
 pub fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().build().unwrap().block_on(future)
-}
-
-/// Waits up to a minute for a condition, which `what` describes.
-#[track_caller]
-pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        thread::sleep(Duration::from_millis(1));
-    }
 }
 
 /// `bytes` in lower-case hexadecimal.

@@ -1,22 +1,30 @@
-//! A minimal HTTP server that parses and records its requests.
+//! A minimal HTTP server that parses its requests, and a minimal client.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
-use std::thread;
 
-/// Listens on a free port in this thread's network, and runs `serve` on a thread per connection.
-pub fn listen(ip: Ipv4Addr, serve: impl Fn(&TcpStream) + Send + Sync + 'static) -> SocketAddr {
-    let listener = TcpListener::bind((ip, 0)).expect("a free port");
-    let address = listener.local_addr().expect("it is bound");
-    let serve = Arc::new(serve);
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let serve = Arc::clone(&serve);
-            thread::spawn(move || serve(&stream));
+use crate::fixtures::serve_at;
+
+/// The whole response to a GET request for `path`, with its head.
+pub fn get(address: SocketAddr, path: &str) -> io::Result<String> {
+    let (mut stream, mut response) = (TcpStream::connect(address)?, Vec::new());
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    stream.read_to_end(&mut response)?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
+
+/// Responds to each complete request at a free port of `ip`, in this thread's network. Unlike a
+/// [`Server`], it keeps no requests.
+pub fn serve(
+    ip: Ipv4Addr,
+    respond: impl Fn(Request) -> String + Send + Sync + 'static,
+) -> SocketAddr {
+    serve_at(&format!("{ip}:0"), move |mut stream| {
+        if let Some(request) = Request::read(&stream) {
+            let _ = stream.write_all(respond(request).as_bytes());
         }
-    });
-    address
+    })
 }
 
 /// A complete request.
@@ -83,12 +91,10 @@ impl Server {
     ) -> Self {
         let requests = Arc::<Mutex<Vec<Request>>>::default();
         let log = Arc::clone(&requests);
-        let address = listen(ip, move |mut stream| {
-            if let Some(request) = Request::read(stream) {
-                let response = respond(&request);
-                log.lock().expect("no panic").push(request);
-                let _ = stream.write_all(response.as_bytes());
-            }
+        let address = serve(ip, move |request| {
+            let response = respond(&request);
+            log.lock().expect("no panic").push(request);
+            response
         });
         Self {
             address,

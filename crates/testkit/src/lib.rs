@@ -12,7 +12,9 @@ mod name_service;
 pub mod network;
 mod nginx;
 mod postgres;
+mod process;
 mod releases;
+mod wait;
 pub mod webhook;
 
 use std::env;
@@ -25,7 +27,10 @@ use std::process::Command;
 pub use name_service::enter_foreign_name_service;
 pub use nginx::Nginx;
 pub use postgres::Postgres;
+pub use process::{Graceful, Process, children, command, log};
 pub use releases::released;
+pub use rustix::process::Signal;
+pub use wait::{Wait, wait_until};
 
 /// Set for the process that [`enter_network`] starts.
 const INSIDE: &str = "ROUNDSMAN_TEST_INSIDE";

@@ -3,12 +3,15 @@
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
+
+use crate::{Process, Wait};
 
 /// A running nginx; stopped when dropped.
 #[derive(Debug)]
-pub struct Nginx(Child);
+pub struct Nginx {
+    _process: Process,
+}
 
 impl Nginx {
     /// Starts one server with these `location` blocks, and keeps its files in `folder`. Records a
@@ -29,19 +32,9 @@ impl Nginx {
         let mut command = Command::new(program);
         command.arg("-p").arg(folder);
         command.args(["-e", "stderr", "-c", "nginx.conf"]);
-        let nginx = Self(command.spawn().expect("nginx starts"));
-        let end = Instant::now() + Duration::from_secs(30);
-        while TcpStream::connect(address).is_err() {
-            assert!(Instant::now() < end, "nginx does not listen on {address}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-        Some(nginx)
-    }
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+        let process = Process(command.spawn().expect("nginx starts"));
+        let listens = || TcpStream::connect(address).is_ok();
+        Wait::secs(30).until("nginx listens", listens, || address.to_string());
+        Some(Self { _process: process })
     }
 }

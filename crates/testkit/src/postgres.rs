@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+
+use crate::Wait;
 
 /// Neither program runs as root.
 const NOBODY: u32 = 65_534;
@@ -166,16 +167,12 @@ impl Postgres {
 
     /// Waits for up to a minute until a query returns true.
     pub fn wait_until(&self, server: SocketAddr, query: &str) -> io::Result<()> {
-        let until = Instant::now() + Duration::from_secs(60);
-        loop {
-            match self.sql(server, query) {
-                Ok(result) if result == "t" => return Ok(()),
-                last if Instant::now() > until => {
-                    return Err(io::Error::other(format!("{query}: {last:?}")));
-                }
-                _ => std::thread::sleep(Duration::from_millis(100)),
-            }
-        }
+        Wait::secs(60)
+            .every_ms(100)
+            .poll(|| match self.sql(server, query) {
+                Ok(result) if result == "t" => Ok(()),
+                last => Err(io::Error::other(format!("{query}: {last:?}"))),
+            })
     }
 
     /// Waits until `replica` has applied everything that `primary` has written.

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-use crate::http::{Server, empty};
+use crate::http::{empty, serve};
 
 /// The messages that any of its listeners received.
 #[derive(Default)]
@@ -23,12 +23,11 @@ impl Webhook {
     /// Adds a listener in this thread's network.
     pub fn listen(&self, ip: Ipv4Addr) -> SocketAddr {
         let messages = Arc::clone(&self.0);
-        let server = Server::start_on(ip, move |request| {
+        serve(ip, move |request| {
             let message = serde_json::from_str(&request.body).expect("a message is JSON");
             messages.lock().expect("no panic").push(message);
             empty(200)
-        });
-        server.address
+        })
     }
 
     /// The messages so far, oldest first.

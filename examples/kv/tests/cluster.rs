@@ -1,11 +1,11 @@
 //! Replication and durability, with three real processes on loopback sockets.
 
 use std::path::Path;
-use std::process::{Child, Command, Output, Stdio};
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
 
 use kv::{Held, MemberRow, Reply};
+use testkit::{Process, Signal, Wait};
 
 /// Far longer than anything here takes; only a failing test waits for it.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -15,7 +15,7 @@ struct Node {
     listen: String,
     client: String,
     data: std::path::PathBuf,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Node {
@@ -42,24 +42,17 @@ impl Node {
         if !join.is_empty() {
             command.args(["--join", &join.join(",")]);
         }
-        self.process = Some(command.spawn().expect("the binary was built"));
+        self.process = Some(Process(command.spawn().expect("the binary was built")));
         wait(|| self.request(&["members"]).is_some(), || self.name.into());
     }
 
     /// `kill -9`.
     fn kill(&mut self) {
-        let mut process = self.process.take().expect("it was started");
-        process.kill().expect("it is ours");
-        process.wait().expect("it is ours");
+        drop(self.process.take().expect("it was started"));
     }
 
-    fn signal(&self, name: &str) {
-        let pid = self.process.as_ref().expect("it was started").id();
-        let sent = Command::new("kill")
-            .arg(format!("-{name}"))
-            .arg(pid.to_string())
-            .status();
-        assert!(sent.expect("kill is there").success());
+    fn signal(&self, signal: Signal) {
+        self.process.as_ref().expect("it runs").signal(signal);
     }
 
     fn run(&self, arguments: &[&str]) -> Output {
@@ -127,21 +120,8 @@ impl Node {
     }
 }
 
-impl Drop for Node {
-    fn drop(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-}
-
 fn wait(done: impl Fn() -> bool, describe: impl Fn() -> String) {
-    let begin = Instant::now();
-    while !done() {
-        assert!(begin.elapsed() < TIMEOUT, "timed out: {}", describe());
-        sleep(Duration::from_millis(20));
-    }
+    Wait::new(TIMEOUT).until("the nodes' state", done, describe);
 }
 
 /// Waits until every node holds just these values under `key`.
@@ -227,10 +207,10 @@ fn a_killed_node_keeps_its_data_and_catches_up() {
 fn a_stalled_node_is_declared_dead_and_rejoins_by_itself() {
     let folder = tempfile::tempdir().unwrap();
     let nodes = trio(folder.path());
-    nodes[2].signal("STOP");
+    nodes[2].signal(Signal::STOP);
     nodes[0].wait_until_it_sees("carol", "dead");
     nodes[0].put("meanwhile", "heard");
-    nodes[2].signal("CONT");
+    nodes[2].signal(Signal::CONT);
     wait_for_each_other(&nodes);
     wait_for_values(&nodes, "meanwhile", &["heard"]);
 }
@@ -284,8 +264,8 @@ fn concurrent_writes_are_siblings_until_the_next_put() {
 fn after_sigterm_a_node_is_listed_as_left_and_not_as_dead() {
     let folder = tempfile::tempdir().unwrap();
     let mut nodes = trio(folder.path());
-    nodes[2].signal("TERM");
+    nodes[2].signal(Signal::TERM);
     let mut carol = nodes[2].process.take().expect("it was started");
-    assert!(carol.wait().expect("it is ours").success());
+    assert!(carol.0.wait().expect("it is ours").success());
     nodes[0].wait_until_it_sees("carol", "left");
 }

@@ -94,7 +94,7 @@ fn measure(arguments: &Arguments) -> Result<bool> {
             None => account::available_kib()? / 4 * 3,
         },
         logs: arguments.logs.clone(),
-        webhook: Webhook::start()?,
+        webhook: Webhook::start(),
     };
     let scenarios = arguments.selection.scenarios().into_iter();
     let runs: Vec<Run> = scenarios

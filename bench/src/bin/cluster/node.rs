@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::Sender;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
@@ -12,6 +12,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, bail};
 use roundsman_bench::account::Thread;
 use roundsman_bench::remote::tail;
+use testkit::Process;
 
 use crate::api::Api;
 use crate::log::{self, Event};
@@ -27,7 +28,7 @@ const BACKGROUND: [&str; 7] = [
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) api: Api,
-    child: Child,
+    process: Process,
     log: PathBuf,
     log_reader: Option<JoinHandle<()>>,
 }
@@ -80,7 +81,7 @@ impl Launcher<'_> {
         Ok(Node {
             name,
             api: Api::new(&api),
-            child,
+            process: Process(child),
             log,
             log_reader: Some(thread::spawn(move || log::follow(stderr, copy, &events))),
         })
@@ -89,12 +90,12 @@ impl Launcher<'_> {
 
 impl Node {
     pub(crate) fn pid(&self) -> u32 {
-        self.child.id()
+        self.process.0.id()
     }
 
     /// Fails with the end of the log if the process has exited.
     pub(crate) fn check(&mut self) -> Result<()> {
-        let Some(status) = self.child.try_wait()? else {
+        let Some(status) = self.process.0.try_wait()? else {
             return Ok(());
         };
         let _ = self.log_reader.take().map(JoinHandle::join);
@@ -117,12 +118,5 @@ impl Node {
             .filter(|thread| !BACKGROUND.iter().any(|name| thread.name.starts_with(name)))
             .filter_map(|thread| Some((thread.id, thread.cpu_ns()?)))
             .collect()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

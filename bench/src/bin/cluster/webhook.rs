@@ -1,13 +1,12 @@
 //! Receives the nodes' notifications and counts the alerts in them.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use anyhow::Result;
-use roundsman_bench::http;
 use roundsman_bench::wire::is_in_tenths;
 use serde::Deserialize;
+use testkit::http;
 
 use crate::scenario::{FAILING_TENTHS, TARGET_PREFIX};
 
@@ -18,14 +17,14 @@ pub(crate) struct Webhook {
 }
 
 impl Webhook {
-    pub(crate) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Self {
         let alerts = Arc::new(Mutex::new(Alerts::default()));
         let shared = Arc::clone(&alerts);
-        let address = http::serve(move |body| {
+        let address = http::serve(Ipv4Addr::LOCALHOST, move |request| {
             let mut alerts = shared.lock().expect("the lock is not poisoned");
-            alerts.add(body).map_or(400, |()| 200)
-        })?;
-        Ok(Self { address, alerts })
+            http::empty(alerts.add(request.body.as_bytes()).map_or(400, |()| 200))
+        });
+        Self { address, alerts }
     }
 
     pub(crate) fn alerts(&self) -> MutexGuard<'_, Alerts> {

@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use crate::support::process::Process;
+use testkit::Process;
 
 /// Nodes of a fleet.
 pub(crate) const NODES: usize = 5;

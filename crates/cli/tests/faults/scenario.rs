@@ -5,6 +5,8 @@
 
 use std::time::{Duration, Instant};
 
+use testkit::Wait;
+
 use crate::fleet::{AGREEMENT, Fleet, INTERVAL, always_fails};
 use crate::gaps::Gap;
 use crate::monitor::{FailedTargets, Monitor};
@@ -229,16 +231,14 @@ impl Scenario {
     /// effect. With few members left to confirm a suspicion, this takes up to 30 s.
     pub(crate) fn expect_members(&mut self, nth: usize, expected: &[usize]) {
         let names: Vec<String> = expected.iter().map(|nth| format!("n{nth}")).collect();
-        let end = Instant::now() + Duration::from_secs(30);
-        let mut alive = self.fleet.nodes[nth].members_in("alive");
-        while alive != names && Instant::now() < end {
-            std::thread::sleep(Duration::from_millis(200));
+        let mut alive = Vec::new();
+        let is_met = Wait::secs(30).every_ms(200).holds(|| {
             alive = self.fleet.nodes[nth].members_in("alive");
-        }
+            alive == names
+        });
         let (required, measured) = (names.join(" "), alive.join(" "));
         let what = format!("meanwhile n{nth} sees alive");
-        self.report
-            .line(&what, &required, &measured, alive == names);
+        self.report.line(&what, &required, &measured, is_met);
     }
 
     /// Starts a node that is not running, and requires all nodes to agree once it is ready.

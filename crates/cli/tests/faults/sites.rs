@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use testkit::Wait;
 use testkit::webhook::Webhook;
 
 use crate::fleet::node;
@@ -353,13 +354,9 @@ impl Cluster {
     /// Waits until `problem` finds nothing on any node.
     fn wait(&mut self, what: &str, problem: impl Fn(&Self, usize) -> Option<String>) {
         let start = Instant::now();
-        let found = loop {
-            let on = |nth| Some(format!("n{nth}: {}", problem(self, nth)?));
-            match (0..NODES.len()).find_map(on) {
-                Some(_) if start.elapsed() < TIMEOUT => std::thread::sleep(Duration::from_secs(1)),
-                found => break found,
-            }
-        };
+        let on = |nth| Some(format!("n{nth}: {}", problem(self, nth)?));
+        let check = || (0..NODES.len()).find_map(on).map_or(Ok(()), Err);
+        let found = Wait::new(TIMEOUT).every_ms(1_000).poll(check).err();
         let took = format!("{:.1?}", start.elapsed());
         self.report.line(what, "eventually", &took, found.is_none());
         found.inspect(|problem| self.report.note(problem));

@@ -1,8 +1,9 @@
 //! A single node behind NAT, whose uplink fails and whose targets fail.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use testkit::Wait;
 use testkit::webhook::Webhook;
 
 use crate::fleet::node;
@@ -15,11 +16,11 @@ const TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Waits for one alert about each target, and returns all that have arrived.
 fn alerts_about_all(webhook: &Webhook) -> Vec<String> {
-    let (start, mut alerts) = (Instant::now(), Vec::new());
-    while alerts.len() < TARGETS && start.elapsed() < TIMEOUT {
-        std::thread::sleep(Duration::from_millis(200));
+    let mut alerts = Vec::new();
+    let _ = Wait::new(TIMEOUT).every_ms(200).holds(|| {
         alerts.extend(webhook.take());
-    }
+        alerts.len() >= TARGETS
+    });
     assert_eq!(alerts.len(), TARGETS, "{alerts:#?}");
     alerts
 }

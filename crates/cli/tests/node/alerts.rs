@@ -4,13 +4,13 @@ use std::net::{SocketAddr, TcpListener};
 use std::process::Command;
 
 use serde_json::Value;
-use testkit::free_address;
 use testkit::webhook::Webhook;
+use testkit::{Process, free_address};
 
 use crate::cluster::{Cluster, config};
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
-use crate::support::process::{Process, run};
+use crate::support::process::run;
 use crate::support::targets::{Mode, Targets};
 
 pub(crate) fn with_hook(targets: &Targets, count: usize, hook: SocketAddr) -> String {

@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
-use testkit::free_address;
+use testkit::{Process, free_address};
 
 use crate::support::node::Node;
-use crate::support::process::Process;
 use crate::support::targets::{Mode, Targets};
 
 /// Debian's package has it beside `promtool`.

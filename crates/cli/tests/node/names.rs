@@ -1,10 +1,9 @@
 //! No host name reaches `getaddrinfo`, whose NSS modules crash the static binary.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::TcpStream;
 
-use testkit::free_address;
-use testkit::http::listen;
+use testkit::{fixtures, free_address};
 
 use crate::support::node::Node;
 
@@ -12,7 +11,7 @@ const NAMES: [&str; 3] = ["in-hosts", "in-dns", "nss-only"];
 
 /// Starts a server, and returns its port.
 fn serve(respond: fn(&TcpStream) -> io::Result<()>) -> u16 {
-    listen(Ipv4Addr::LOCALHOST, move |stream| drop(respond(stream))).port()
+    fixtures::serve(move |stream| drop(respond(&stream))).port()
 }
 
 fn http(mut stream: &TcpStream) -> io::Result<()> {

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
+use testkit::{Process, Wait};
 
 use crate::support::client::Client;
-use crate::support::process::{Process, roundsman};
+use crate::support::process::roundsman;
 
 fn states(document: &Value) -> Option<Vec<(String, String)>> {
     let text = |target: &Value, key: &str| target[key].as_str().unwrap_or_default().to_owned();
@@ -45,11 +46,8 @@ fn the_quickstart_shows_the_same_on_page_status_and_api() {
         ("status page", "up"),
     ]
     .map(|(name, state)| (name.to_owned(), state.to_owned()));
-    let end = Instant::now() + Duration::from_secs(60);
-    while states(&api.get_or_null("/v1/targets")).as_deref() != Some(&expected) {
-        assert!(Instant::now() < end, "the API never showed what it should");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let is_shown = || states(&api.get_or_null("/v1/targets")).as_deref() == Some(&expected);
+    Wait::secs(60).until("the API shows the states", is_shown, String::new);
     let status = roundsman(&["status", "--json"]).json();
     assert_eq!(states(&status).as_deref(), Some(&expected[..]));
     let page = api.text("/");
@@ -81,11 +79,9 @@ fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory(
     let api = Client::new("alone", address, Duration::from_secs(20));
     let expected = vec![("roundsman itself".to_owned(), "up".to_owned())];
     let read_log = || std::fs::read_to_string(&log).unwrap();
-    let end = Instant::now() + Duration::from_secs(60);
-    while states(&api.get_or_null("/v1/targets")).as_ref() != Some(&expected)
-        || !read_log().contains("`roundsman run roundsman.yaml`")
-    {
-        assert!(Instant::now() < end, "{}", read_log());
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let is_shown = || {
+        states(&api.get_or_null("/v1/targets")).as_ref() == Some(&expected)
+            && read_log().contains("`roundsman run roundsman.yaml`")
+    };
+    Wait::secs(60).until("the node checks itself", is_shown, read_log);
 }

@@ -4,16 +4,16 @@
 //! hexadecimal. A line with `<S>` is used twice, with `<L>` and with `<V>`. All servers and plugins
 //! echo the secrets that they receive.
 
+use std::fs;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{fs, thread};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use testkit::fixtures::{serve, serve_udp};
 use testkit::free_address;
-use testkit::http::listen;
 
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
@@ -206,19 +206,9 @@ fn echo(mut stream: &TcpStream, notifications: &Mutex<String>) {
     let _ = stream.write_all(response.as_bytes());
 }
 
-fn start_servers(notifications: Arc<Mutex<String>>) -> std::io::Result<(SocketAddr, SocketAddr)> {
-    let udp = UdpSocket::bind("127.0.0.1:0")?;
-    let tcp = listen(Ipv4Addr::LOCALHOST, move |stream| {
-        echo(stream, &notifications)
-    });
-    let addresses = (tcp, udp.local_addr()?);
-    thread::spawn(move || {
-        let mut buffer = [0; 512];
-        while let Ok((length, from)) = udp.recv_from(&mut buffer) {
-            let _ = udp.send_to(&buffer[..length], from);
-        }
-    });
-    Ok(addresses)
+fn start_servers(notifications: Arc<Mutex<String>>) -> (SocketAddr, SocketAddr) {
+    let tcp = serve(move |stream| echo(&stream, &notifications));
+    (tcp, serve_udp("127.0.0.1:0", |bytes| Some(bytes.to_vec())))
 }
 
 /// The raw response, with its headers. An event stream is read until it pauses.
@@ -238,7 +228,7 @@ fn request(node: &Node, method: &str, path: &str, body: &str) -> String {
 #[test]
 fn no_secret_reaches_any_output() {
     let notifications = Arc::<Mutex<String>>::default();
-    let (server, datagrams) = start_servers(Arc::clone(&notifications)).unwrap();
+    let (server, datagrams) = start_servers(Arc::clone(&notifications));
     let directory = tempfile::tempdir().unwrap();
     let places = vec![
         (

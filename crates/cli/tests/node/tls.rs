@@ -5,9 +5,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
+use testkit::Process;
 
 use crate::cluster::Cluster;
-use crate::support::process::{Process, roundsman};
+use crate::support::process::roundsman;
 
 const CIPHER: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA";
 

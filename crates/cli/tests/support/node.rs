@@ -5,16 +5,14 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Signal;
 use tempfile::TempDir;
+use testkit::{Process, Wait};
 
 use super::client::{Client, TOKEN};
-use super::process::{Process, run};
-
-/// Only a failing test waits this long.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
+use super::process::run;
 
 /// A wrapper that runs a node in its own directory. It also ignores the signal with which
 /// [`Node::limit_file_size`] would end the process.
@@ -167,16 +165,9 @@ impl Node {
     }
 
     /// Waits until `condition` holds, or fails with the end of the log.
-    pub(crate) fn wait(&self, what: &str, mut condition: impl FnMut() -> bool) {
-        let (name, end) = (&self.name, Instant::now() + WAIT_TIMEOUT);
-        while !condition() {
-            assert!(
-                Instant::now() < end,
-                "{name}: timed out: {what}\n{}",
-                self.log_tail()
-            );
-            std::thread::sleep(Duration::from_millis(20));
-        }
+    pub(crate) fn wait(&self, what: &str, condition: impl FnMut() -> bool) {
+        let what = format!("{}: {what}", self.name);
+        Wait::secs(90).until(&what, condition, || self.log_tail());
     }
 
     pub(crate) fn wait_ready(&self) {
@@ -213,8 +204,7 @@ impl Node {
             "CONT" => Signal::CONT,
             other => unreachable!("{other} is not used"),
         };
-        let pid = Pid::from_child(&self.process.as_ref().expect("it runs").0);
-        rustix::process::kill_process(pid, signal).expect("it can be signalled");
+        self.process.as_ref().expect("it runs").signal(signal);
     }
 
     /// Simulates a full disk. The node must run [`IN_OWN_DIRECTORY`].

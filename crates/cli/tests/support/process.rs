@@ -1,26 +1,8 @@
 //! Runs the binary under test and other programs.
 
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use tempfile::NamedTempFile;
-
-/// A background process, which is killed when it is dropped.
-pub(crate) struct Process(pub(crate) Child);
-
-impl Process {
-    /// Starts a program and discards its output.
-    pub(crate) fn start(command: &mut Command) -> Self {
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Self(child.expect("the program starts"))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
 
 /// The exit status and output of a program.
 #[derive(Debug)]

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -12,9 +11,9 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 use testkit::ensemble::Ensemble;
 use testkit::network::{Host, Network, OBSERVER};
+use testkit::{Process, Wait, log};
 
 use crate::checker::{self, COMMAND, Checker};
-use crate::process::{Process, log};
 
 const RESOURCES: usize = 9;
 pub(crate) const MAX_MEMBERS: u8 = 4;
@@ -224,16 +223,9 @@ impl Cluster {
     }
 
     pub(crate) fn wait(&self, what: &str, within: Duration, mut done: impl FnMut(&Self) -> bool) {
-        let begin = Instant::now();
-        while !done(self) {
-            assert!(
-                begin.elapsed() <= within,
-                "{:?}: not within {within:?}: {what}\n{}",
-                self.kind,
-                self.report()
-            );
-            sleep(Duration::from_millis(50));
-        }
+        let what = format!("{:?}: {what}", self.kind);
+        let wait = Wait::new(within).every_ms(50);
+        wait.until(&what, || done(self), || self.report());
     }
 
     /// Logs a fault beside the members' logs.

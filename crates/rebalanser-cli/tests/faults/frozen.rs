@@ -1,8 +1,7 @@
 //! Stops a process and all its descendants.
 
 use rustix::process::{Pid, Signal, kill_process};
-
-use crate::process::{Process, children};
+use testkit::{Process, children};
 
 /// The processes stay stopped until this is dropped.
 pub(crate) struct Frozen(Vec<Pid>);
@@ -10,7 +9,7 @@ pub(crate) struct Frozen(Vec<Pid>);
 impl Frozen {
     pub(crate) fn all_of(process: &Process) -> Self {
         let mut frozen = Self(Vec::new());
-        let mut next = vec![Pid::from_child(&process.0)];
+        let mut next = vec![process.pid()];
         while let Some(pid) = next.pop() {
             // Stop the parent first, so that it cannot start more children.
             if kill_process(pid, Signal::STOP).is_ok() {

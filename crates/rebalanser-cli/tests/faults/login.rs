@@ -7,9 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
 use tempfile::TempDir;
-use testkit::Postgres;
-
-use crate::process::{Process, log};
+use testkit::{Postgres, Process, log};
 
 const PASSWORD: &str = "s3cr@t";
 

@@ -17,8 +17,6 @@ mod login;
 mod migration;
 mod packaging;
 mod partition;
-#[path = "../process/mod.rs"]
-mod process;
 mod upgrade;
 
 use cluster::{Cluster, Kind};

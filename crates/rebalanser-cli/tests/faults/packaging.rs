@@ -3,9 +3,13 @@
 //! These tests are in this executable because, like it, they need files from outside the crate.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use crate::process::{Process, program};
+use testkit::{Process, wait_until};
+
+fn program() -> Command {
+    testkit::command(testkit::rebalanser!())
+}
 
 fn read(file: &str) -> String {
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../packaging/rebalanser");
@@ -76,12 +80,11 @@ fn the_default_commands_of_the_container_and_the_unit_serve_a_log() {
         let arguments = arguments.iter().map(|word| word.trim_start_matches('/'));
         let server = program().args(arguments).current_dir(&folder).spawn();
         let mut server = Process(server.unwrap());
-        let deadline = Instant::now() + Duration::from_secs(60);
         let mut add = program();
         add.args(["add", "--group", "orders", "one"]);
-        while !add.output().unwrap().status.success() {
+        wait_until("the server accepts a write", || {
             assert_eq!(server.0.try_wait().unwrap(), None, "the server exited");
-            assert!(Instant::now() < deadline, "the server accepts no write");
-        }
+            add.output().unwrap().status.success()
+        });
     }
 }

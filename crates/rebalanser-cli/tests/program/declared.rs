@@ -7,9 +7,10 @@ use std::process::Stdio;
 use std::thread::sleep;
 use std::time::Duration;
 
+use testkit::Process;
+
 use super::monitoring::{get, metric};
-use super::{SLEEP, TestGroup, WORKER, assert_contains};
-use crate::process::{Process, program};
+use super::{SLEEP, TestGroup, WORKER, assert_contains, program};
 
 impl TestGroup {
     /// A worker with its own address for monitoring.

@@ -1,7 +1,8 @@
 //! Rolling deploys with the settings that the manual recommends.
 
+use testkit::Process;
+
 use super::{TestGroup, WORKER};
-use crate::process::Process;
 
 const RESOURCES: usize = 30;
 const NAMES: [&str; 5] = ["ann", "bob", "cat", "dan", "eve"];

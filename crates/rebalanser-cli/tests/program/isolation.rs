@@ -4,9 +4,9 @@ use std::fs;
 use std::process::Command;
 
 use rustix::process::{Pid, Signal, kill_process};
+use testkit::children;
 
-use super::{TestGroup, WORKER, is_alive};
-use crate::process::{children, program};
+use super::{TestGroup, WORKER, is_alive, program};
 
 /// Records its guard, and leaves a process with an empty environment in a session of its own.
 const ELUSIVE: &str = r#"

@@ -8,8 +8,6 @@ mod isolation;
 mod monitoring;
 mod multiplex;
 mod operations;
-#[path = "../process/mod.rs"]
-mod process;
 mod progress;
 mod slow_disk;
 #[cfg(feature = "etcd")]
@@ -17,13 +15,12 @@ mod watch;
 
 use std::fs;
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-
-use process::{Process, log, program};
+use testkit::{Process, Wait, log};
 
 /// Locks a file for its resource, and records an overlap if the file is locked already. Its child
 /// process inherits the lock.
@@ -37,6 +34,10 @@ sleep 1000 & wait
 
 const WORKER: [&str; 5] = ["sh", "-c", COMMAND, "worker", "{resource}"];
 const SLEEP: [&str; 2] = ["sleep", "300"];
+
+fn program() -> Command {
+    testkit::command(testkit::rebalanser!())
+}
 
 /// One group with its own registry, and a folder for the files that its commands write.
 struct TestGroup {
@@ -251,16 +252,9 @@ impl TestGroup {
         self.path(name)
     }
 
-    fn wait(&self, what: &str, mut done: impl FnMut() -> bool) {
-        let until = Instant::now() + Duration::from_secs(90);
-        while !done() {
-            assert!(
-                Instant::now() < until,
-                "not within 90 s: {what}\n{}",
-                self.logs()
-            );
-            std::thread::sleep(Duration::from_millis(100));
-        }
+    fn wait(&self, what: &str, done: impl FnMut() -> bool) {
+        let wait = Wait::secs(90).every_ms(100);
+        wait.until(what, done, || self.logs());
     }
 
     fn read(&self, name: &str) -> String {
@@ -462,16 +456,9 @@ fn a_member_logs_why_it_waits_for_its_registry() {
         .stderr(log(folder.path(), "ann"))
         .spawn();
     let _member = Process(member.expect("the program"));
-    let until = Instant::now() + Duration::from_secs(60);
     let why = format!("is unreachable: {address}");
-    loop {
-        let printed = fs::read_to_string(folder.path().join("ann.log")).unwrap_or_default();
-        if printed.contains(&why) {
-            return;
-        }
-        assert!(Instant::now() < until, "{printed}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let printed = || fs::read_to_string(folder.path().join("ann.log")).unwrap_or_default();
+    Wait::secs(60).until(&why, || printed().contains(&why), printed);
 }
 
 #[test]

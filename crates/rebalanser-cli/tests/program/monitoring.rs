@@ -1,23 +1,20 @@
 //! `run --http`, and how a failing command is reported.
 
 use std::fs;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::ErrorKind;
 use std::process::Command;
 
 use rustix::process::Signal;
 
 use super::{SLEEP, TestGroup, assert_contains};
-use crate::process::program;
+use crate::program;
 
 /// The status and the body. The status is 0 while nothing listens.
 pub(super) fn get(address: &str, path: &str) -> (u16, String) {
-    let Ok(mut stream) = TcpStream::connect(address) else {
-        return (0, String::new());
+    let response = match testkit::http::get(address.parse().expect("an address"), path) {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => return (0, String::new()),
+        response => response.expect("a response"),
     };
-    write!(stream, "GET {path} HTTP/1.0\r\n\r\n").expect("a request");
-    let mut response = String::new();
-    stream.read_to_string(&mut response).expect("a response");
     let (head, body) = response.split_once("\r\n\r\n").expect("a header");
     (head[9..12].parse().expect("a status"), body.to_owned())
 }

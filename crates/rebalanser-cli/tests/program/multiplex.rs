@@ -6,10 +6,10 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use testkit::Process;
 
 use super::monitoring::metric;
 use super::{SLEEP, TestGroup, assert_contains, is_alive};
-use crate::process::Process;
 
 /// Records its input and relays a FIFO to its output. It ignores SIGTERM and has a descendant that is hard to find.
 const CHILD: &str = r#"

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::monitoring::metric;
 use super::{TestGroup, assert_contains};
-use crate::process::program;
+use crate::program;
 
 /// Each resource reports progress in the way that its name says. `stuck` hangs on ann.
 const PROCESS: &str = r#"

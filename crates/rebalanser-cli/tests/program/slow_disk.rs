@@ -12,6 +12,7 @@ use std::time::Duration;
 use registry::log::Log;
 use registry::{Change, Error, Op, Registry, Reply};
 use rustix::process::Signal;
+use testkit::Wait;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -46,18 +47,12 @@ async fn count_keys(log: &Log, prefix: &str) -> usize {
 }
 
 async fn until_warning(log: &Log, text: &str) {
-    let found = async {
-        while !log
-            .warnings()
-            .await
-            .expect("warnings")
-            .concat()
-            .contains(text)
-        {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+    let check = || async {
+        let warnings = log.warnings().await.expect("warnings").concat();
+        warnings.contains(text).then_some(()).ok_or(warnings)
     };
-    timeout(Duration::from_secs(90), found).await.expect(text);
+    let wait = Wait::secs(90).every_ms(50);
+    wait.poll_async(check).await.expect(text);
 }
 
 #[tokio::test]

@@ -9,11 +9,10 @@ use std::thread;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use testkit::{Nginx, free_address};
+use testkit::{Nginx, Process, free_address, log};
 
 use super::monitoring::{get, metric};
 use super::{TestGroup, WORKER, assert_contains};
-use crate::process::{Process, log};
 
 /// Ann reaches etcd directly and is the coordinator. Bob reaches it through nginx.
 struct Proxied {
@@ -38,7 +37,7 @@ impl Proxied {
         let ann = group.worker("ann");
         group.wait_until_served(&["a", "b"]);
         let http = free_address().to_string();
-        let mut bob = crate::process::program();
+        let mut bob = crate::program();
         bob.args(["run", "--group", "orders", "--name", "bob", "--http", &http]);
         bob.args(["--registry", &format!("etcd://{proxy}"), "--"])
             .args(WORKER);

@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rebalanser::{Config, Event, Group, Silence, Work};
+use testkit::Wait;
 
 /// Tracks which member works on each resource, and records every overlap.
 #[derive(Clone, Default)]
@@ -110,14 +111,8 @@ fn config(group: &Group, name: &str) -> Config {
 }
 
 /// Whether a condition comes to hold within a minute.
-async fn eventually(mut holds: impl FnMut() -> bool) -> bool {
-    let wait = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    let waited = tokio::time::timeout(Duration::from_secs(60), wait).await;
-    waited.is_ok()
+async fn eventually(holds: impl FnMut() -> bool) -> bool {
+    Wait::secs(60).every_ms(5).holds_async(holds).await
 }
 
 async fn until(what: &str, holds: impl FnMut() -> bool) {

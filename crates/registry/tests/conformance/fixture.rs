@@ -1,15 +1,14 @@
 //! Registries to test: real servers in temporary folders.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
 use registry::conformance::Suite;
 use registry::{Op, Registry, open};
 use tempfile::TempDir;
+use testkit::{Process, Wait, log};
 use tokio::sync::Mutex;
-use tokio::time::{Instant, sleep};
 
 /// The backend of a registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,9 +36,6 @@ pub(crate) enum Server {
     #[cfg(feature = "log")]
     Member(registry::log::Member),
 }
-
-/// A child process that is killed when this value is dropped.
-pub(crate) struct Process(Child);
 
 impl Fixture {
     /// An empty registry that is ready, or `None` after the test has been marked as skipped.
@@ -82,13 +78,11 @@ pub(crate) async fn conforms(kind: Kind) -> Option<Arc<Fixture>> {
 
 /// Waits until the registry responds.
 pub(crate) async fn until_ready(registry: &dyn Registry) {
-    let until = Instant::now() + Duration::from_secs(60);
     let prefix = "ready".into();
     let read = Op::Read { prefix };
-    while let Err(error) = registry.submit(read.clone()).await {
-        assert!(Instant::now() < until, "not ready: {error}");
-        sleep(Duration::from_millis(100)).await;
-    }
+    let wait = Wait::secs(60).every_ms(100);
+    let reply = wait.poll_async(|| registry.submit(read.clone())).await;
+    reply.expect("the registry is ready");
 }
 
 impl Server {
@@ -98,13 +92,6 @@ impl Server {
             #[cfg(feature = "log")]
             Self::Member(member) => member.stop().await,
         }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -200,17 +187,9 @@ pub(crate) fn etcd(
 }
 
 fn run(mut command: Command, folder: &Path) -> Result<Server, String> {
-    let log = std::fs::File::options()
-        .create(true)
-        .append(true)
-        .open(folder.join("log"));
-    let log = log.expect("a log");
-    let errors = log.try_clone().expect("the same log");
-    let started = command
-        .stdin(Stdio::null())
-        .stdout(log)
-        .stderr(errors)
-        .spawn();
+    let (output, errors) = (log(folder, "server"), log(folder, "server"));
+    let command = command.stdin(Stdio::null());
+    let started = command.stdout(output).stderr(errors).spawn();
     let name = command.get_program().to_string_lossy().into_owned();
     started
         .map(|child| Server::Program(Process(child)))

@@ -6,16 +6,14 @@ mod growth;
 mod restore;
 mod sharing;
 
-use std::fs::File;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use registry::conformance::Suite;
 use registry::{Change, Error, Notice, Op, Refusal, Registry, open};
 use tempfile::TempDir;
-use testkit::Postgres;
+use testkit::{Graceful, Postgres, Process, Signal, Wait};
 use tokio::task::JoinSet;
 
 use crate::fixture::until_ready;
@@ -27,22 +25,10 @@ const AWKWARD: &str = "default_transaction_isolation = serializable\nsynchronous
 
 /// A running primary.
 struct Database {
-    server: Mutex<Option<Process>>,
+    server: Mutex<Option<Graceful>>,
     address: SocketAddr,
     files: Postgres,
     folder: TempDir,
-}
-
-/// Ends at once when it is dropped. PostgreSQL then needs a crash recovery.
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Unlike SIGKILL, this also ends the server's children.
-        let quit = format!("kill -QUIT {}", self.0.id());
-        let _ = Command::new("sh").args(["-c", &quit]).status();
-        let _ = self.0.wait();
-    }
 }
 
 impl Database {
@@ -74,7 +60,7 @@ impl Database {
         *self.server.lock().expect("a lock") = Some(self.serve("data", self.address));
     }
 
-    fn serve(&self, name: &str, address: SocketAddr) -> Process {
+    fn serve(&self, name: &str, address: SocketAddr) -> Graceful {
         let server = self.spawn(&self.files.server(name, address));
         self.files
             .wait_until(address, "SELECT true")
@@ -82,22 +68,13 @@ impl Database {
         server
     }
 
-    fn spawn(&self, line: &[String]) -> Process {
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.folder.path().join("log"));
+    /// The process ends at once when it is dropped. PostgreSQL then needs a crash recovery.
+    fn spawn(&self, line: &[String]) -> Graceful {
         let mut command = Command::new(&line[0]);
-        command
-            .args(&line[1..])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null());
-        Process(
-            command
-                .stderr(log.expect("a log"))
-                .spawn()
-                .expect("a process"),
-        )
+        command.args(&line[1..]).stdin(Stdio::piped());
+        let log = testkit::log(self.folder.path(), "server");
+        let child = command.stdout(Stdio::null()).stderr(log).spawn();
+        Process(child.expect("a process")).ending_with(Signal::QUIT)
     }
 
     fn sql(&self, statements: &str) -> String {
@@ -152,16 +129,13 @@ async fn refusal(registry: &dyn Registry) -> Refusal {
 
 /// Repeats a read until it is refused with an error that contains `why`. No read may succeed.
 async fn until_refused(registry: &dyn Registry, why: &str) {
-    let until = Instant::now() + Duration::from_secs(60);
-    loop {
+    let check = || async {
         let response = registry.submit(Op::Read { prefix: "".into() }).await;
         let error = response.expect_err(why).to_string();
-        if error.contains(why) {
-            return;
-        }
-        assert!(Instant::now() < until, "{error}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        error.contains(why).then_some(()).ok_or(error)
+    };
+    let wait = Wait::secs(60).every_ms(100);
+    wait.poll_async(check).await.expect(why);
 }
 
 async fn conforms(database: Arc<Database>, address: SocketAddr) {

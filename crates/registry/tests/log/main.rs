@@ -13,6 +13,7 @@ use std::time::Duration;
 use registry::log::{Log, Member, Settings};
 use registry::{Change, Error, Op, Registry, Reply};
 use tempfile::TempDir;
+use testkit::Wait;
 use tokio::time::{sleep, timeout};
 
 struct Trio {
@@ -81,16 +82,9 @@ impl Trio {
 }
 
 async fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let polled = async {
-        loop {
-            match found() {
-                Some(found) => return found,
-                None => sleep(Duration::from_millis(20)).await,
-            }
-        }
-    };
-    let found = timeout(Duration::from_secs(60), polled).await;
-    found.unwrap_or_else(|_| panic!("timed out waiting for {what}"))
+    let attempt = || std::future::ready(found().ok_or(()));
+    let found = Wait::secs(60).poll_async(attempt).await;
+    found.unwrap_or_else(|()| panic!("timed out waiting for {what}"))
 }
 
 /// Waits until `member` is ready and its log consists of this many voters and learners, with all voters reachable.

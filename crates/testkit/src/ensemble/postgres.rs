@@ -5,7 +5,6 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Child;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -102,8 +101,7 @@ impl Ensemble {
 }
 
 /// Signals a server together with its processes, and returns once SIGKILL has ended those.
-pub(super) fn signal(server: &Child, signal: Signal) {
-    let parent = Pid::from_child(server);
+pub(super) fn signal(parent: Pid, signal: Signal) {
     // After SIGTERM, PostgreSQL would wait until all clients have disconnected.
     let signal = if signal == Signal::TERM {
         Signal::INT
@@ -116,12 +114,7 @@ pub(super) fn signal(server: &Child, signal: Signal) {
     }
     // A stopped server starts no further processes.
     let _ = kill_process(parent, Signal::STOP);
-    let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", server.id()));
-    let children = children.unwrap_or_default();
-    let children = children
-        .split_whitespace()
-        .filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
-    for child in children {
+    for child in crate::children(parent).unwrap_or_default() {
         let _ = kill_process(child, signal);
         // A new server refuses to start while an old process is attached to the shared memory.
         let maps = format!("/proc/{}/maps", child.as_raw_nonzero());

@@ -8,7 +8,7 @@ use base::Way;
 use roundsman_transport::{
     DATAGRAM_MAX, Keyring, OpenError, PACKET_MAX, Reason, Settings, Transport,
 };
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Peer, key, pair, ring};
 

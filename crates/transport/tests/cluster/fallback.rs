@@ -8,7 +8,7 @@ use base::Way;
 use roundsman_transport::{
     DATAGRAM_MAX, DuplexHello, Frame, Keyring, Position, Reason, Route, Seal,
 };
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Client, Peer, key, ring};
 

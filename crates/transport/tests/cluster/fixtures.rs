@@ -10,7 +10,7 @@ use roundsman_transport::traffic::Traffic;
 use roundsman_transport::{
     Arrival, Frame, Keyring, Position, Reason, Seal, Settings, Transport, fresh_key,
 };
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 pub(crate) fn key() -> String {
     fresh_key().expose().to_owned()

@@ -4,7 +4,7 @@ use base::Way;
 use roundsman_transport::{
     AUTHENTICATED_MAX, FRAMES_MAX, Frame, MESSAGE_MAX, Reason, Seal, UNAUTHENTICATED_PER_IP,
 };
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Client, Peer, key, ring};
 

@@ -6,7 +6,7 @@ use std::sync::{Mutex, OnceLock};
 
 use base::Way;
 use roundsman_transport::Reason;
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Client, Peer, key, ring};
 

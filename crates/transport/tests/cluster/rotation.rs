@@ -2,7 +2,7 @@
 
 use base::Way;
 use roundsman_transport::Reason;
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Peer, key, ring};
 

@@ -4,7 +4,7 @@ use std::net::{Shutdown, TcpListener};
 
 use base::{Rng, Way};
 use roundsman_transport::{Frame, Keyring, MESSAGE_MAX, Reason, Seal};
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Client, Peer, key, pair, ring};
 

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, UdpSocket};
 
 use base::{Rng, Way};
 use roundsman_transport::{Keyring, PACKET_MAX, Reason};
-use testkit::fixtures::wait_until;
+use testkit::wait_until;
 
 use crate::fixtures::{Peer, key, pair, ring};
 use crate::relay::{Relay, introduce};

@@ -3,18 +3,17 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use testkit::free_address;
-use testkit::http::listen;
+use testkit::fixtures::serve;
+use testkit::{Process, free_address};
 
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
-use crate::support::process::Process;
 
 /// It has characters that Basic authentication must encode.
 pub(super) const SECRET: &str = "for+tests/only:0123456789";
@@ -115,8 +114,8 @@ impl Site {
 /// A proxy that sends each request to the next node.
 fn alternate(nodes: [SocketAddr; 2]) -> SocketAddr {
     let count = AtomicUsize::new(0);
-    listen(Ipv4Addr::LOCALHOST, move |client| {
-        drop(forward(client, || nodes[count.fetch_add(1, Relaxed) % 2]));
+    serve(move |client| {
+        drop(forward(&client, || nodes[count.fetch_add(1, Relaxed) % 2]));
     })
 }
 

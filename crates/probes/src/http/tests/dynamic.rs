@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use model::{CheckResult, Phase, Reason};
 use net::proxy::basic;
 use serde_json::json;
+use testkit::Wait;
 use testkit::fixtures::{Recorder, TempFile, header, ok, response};
 
 use crate::http::prepare::{HttpCheck, PreparedHttp};
@@ -68,17 +69,14 @@ fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
         ("marigold\n", "", "Bearer marigold"),
     ] {
         file.write(content);
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        let noted = Wait::secs(60).every_ms(50).poll(|| {
             let outcome = target.check();
             assert_eq!(outcome.result, CheckResult::Passed);
             let detail = outcome.detail.unwrap_or_default();
-            if detail.contains(note) && detail.is_empty() == note.is_empty() {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{detail}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+            let is_noted = detail.contains(note) && detail.is_empty() == note.is_empty();
+            is_noted.then_some(()).ok_or(detail)
+        });
+        noted.expect(note);
         assert_eq!(header(&api.last(), "Authorization"), token);
     }
 }

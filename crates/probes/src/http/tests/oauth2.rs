@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use model::{CheckResult, Phase, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::json;
+use testkit::Wait;
 use testkit::fixtures::{
     Authority, Recorder, TempFile, closed_port, header, ok, response, serve_https,
 };
@@ -185,15 +186,11 @@ fn a_short_timeout_does_not_fail_a_check_with_a_longer_one() {
 
 /// Checks until the endpoint has received a second request.
 fn until_refreshed(target: &Target, tokens: &Recorder) -> model::Outcome {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    let refreshed = Wait::secs(60).every_ms(50).poll(|| {
         let outcome = target.check();
-        if tokens.requests().len() > 1 {
-            return outcome;
-        }
-        assert!(Instant::now() < deadline, "the token was not refreshed");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+        (tokens.requests().len() > 1).then_some(outcome).ok_or(())
+    });
+    refreshed.expect("the token is refreshed")
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use model::{Outcome, Reason};
 use tempfile::TempDir;
-use testkit::fixtures::Process;
+use testkit::Process;
 
 use crate::http::Http;
 use crate::tests::servers::{assert_failed, assert_passed, run_http};

@@ -6,13 +6,14 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 
 use model::{CheckResult, Outcome, Phase, Reason};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 use testkit::fixtures::Authority;
+use testkit::{Graceful, Process, Wait};
 
 use super::{check, check_within};
 use crate::tests::servers::{Target, assert_failed, assert_passed, reason};
@@ -22,7 +23,7 @@ const NOBODY: u32 = 65_534;
 const ACCESS: &str = "host all idle all trust\nhost all all all scram-sha-256\n";
 
 struct Server {
-    process: Child,
+    process: Graceful,
     address: SocketAddr,
     folder: TempDir,
 }
@@ -65,7 +66,7 @@ impl Server {
             .spawn()
             .unwrap();
         let server = Self {
-            process,
+            process: Process(process).ending_with(Signal::QUIT),
             address,
             folder,
         };
@@ -78,11 +79,7 @@ impl Server {
     }
 
     fn wait_until(&self, condition: impl Fn() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !condition() {
-            assert!(Instant::now() < deadline, "{}", self.log());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        Wait::secs(60).until("the server's state", condition, || self.log());
     }
 
     fn settings(&self, keys: &str) -> String {
@@ -92,17 +89,6 @@ impl Server {
 
     fn check(&self, keys: &str) -> Outcome {
         check(&self.settings(keys))
-    }
-
-    fn signal(&self, signal: Signal) {
-        let _ = kill_process(Pid::from_child(&self.process), signal);
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.signal(Signal::QUIT);
-        let _ = self.process.wait();
     }
 }
 
@@ -255,7 +241,7 @@ fn a_server_that_shuts_down_is_not_serving(server: &Server) {
     let mut response = [0];
     idle.read_exact(&mut response).unwrap();
     assert_eq!(&response, b"R");
-    server.signal(Signal::TERM);
+    server.process.signal(Signal::TERM);
     server.wait_until(|| server.log().contains("smart shutdown"));
     assert_failed(
         &server.check(""),

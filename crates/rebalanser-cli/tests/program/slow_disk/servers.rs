@@ -3,15 +3,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
 use registry::log::Log;
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::time::sleep;
+use testkit::{Process, Wait, log};
 
 use crate::monitoring::get;
-use crate::process::{Process, log};
 
 pub(super) struct Servers {
     pub(super) processes: Vec<Option<Process>>,
@@ -166,13 +164,9 @@ impl Servers {
         self.until("all servers are ready and agree", all).await;
     }
 
-    pub(super) async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
-        let deadline = Instant::now() + Duration::from_secs(90);
-        while !holds() {
-            let is_in_time = Instant::now() < deadline;
-            assert!(is_in_time, "not within 90 s: {what}\n{}", self.logs());
-            sleep(Duration::from_millis(50)).await;
-        }
+    pub(super) async fn until(&self, what: &str, holds: impl FnMut() -> bool) {
+        let is_in_time = Wait::secs(90).every_ms(50).holds_async(holds).await;
+        assert!(is_in_time, "not within 90 s: {what}\n{}", self.logs());
     }
 
     pub(super) fn logs(&self) -> String {

@@ -1,11 +1,12 @@
 //! The size of the tables and the cost of requests, with and without a working vacuum.
 
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use registry::{Change, Compare, Notice, Op, Registry};
+use testkit::{Graceful, Wait};
 
-use super::{Database, Process};
+use super::Database;
 use crate::steps::{batch, delete, next, put, read, write, written};
 
 const MIB: u64 = 1 << 20;
@@ -74,7 +75,7 @@ async fn postgres_keeps_a_bounded_history_and_warns_while_vacuum_is_blocked() {
 }
 
 /// Starts a transaction, which lasts until the standard input of the process is closed.
-fn block_vacuum(database: &Database) -> Process {
+fn block_vacuum(database: &Database) -> Graceful {
     let mut blocker = database.spawn(&database.files.psql(database.address));
     let input = blocker.0.stdin.as_mut().expect("a pipe");
     writeln!(input, "BEGIN; SELECT txid_current();").expect("a session");
@@ -147,15 +148,12 @@ async fn pages_per_request(database: &Database, registry: &dyn Registry) -> [u64
 }
 
 async fn until_warnings(registry: &dyn Registry, holds: impl Fn(&str) -> bool) {
-    let until = Instant::now() + Duration::from_secs(60);
-    loop {
+    let check = || async {
         let warnings = registry.warnings().await.expect("warnings").join("\n");
-        if holds(&warnings) {
-            return;
-        }
-        assert!(Instant::now() < until, "{warnings:?}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+        holds(&warnings).then_some(()).ok_or(warnings)
+    };
+    let wait = Wait::secs(60).every_ms(200);
+    wait.poll_async(check).await.expect("other warnings");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
