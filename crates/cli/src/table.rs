@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
+pub(crate) use notify::format_duration as span;
+
 pub(crate) use config_reader::text::thousands;
 
 /// Replaces control and bidirectional characters, so that a server's response cannot control the
@@ -63,18 +65,6 @@ pub(crate) fn rows<const N: usize>(
     };
     let rows = rows.iter().map(|row| row.each_ref().map(String::as_str));
     std::iter::once(headings).chain(rows).map(line).collect()
-}
-
-/// Formats a duration in its two largest units: "45s", "3m20s", "4h05m", "12d3h".
-pub(crate) fn span(span: Duration) -> String {
-    let seconds = span.as_secs();
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds}s"),
-        (0, 0, _) => format!("{minutes}m{:02}s", seconds % 60),
-        (0, _, _) => format!("{hours}h{:02}m", minutes % 60),
-        _ => format!("{days}d{}h", hours % 24),
-    }
 }
 
 /// The time since an RFC 3339 timestamp by the local clock, or zero if it is in the future.
@@ -139,18 +129,6 @@ mod tests {
         assert_eq!(
             plain("a\u{1b}[31mb\r\nc\u{202e}"),
             "a\u{fffd}[31mb  c\u{fffd}"
-        );
-    }
-
-    #[test]
-    fn spans_show_their_two_largest_units() {
-        let shown = [0, 59, 60, 3_599, 3_600, 86_399, 86_400, 1_047_600]
-            .map(|seconds| span(Duration::from_secs(seconds)));
-        assert_eq!(
-            shown,
-            [
-                "0s", "59s", "1m00s", "59m59s", "1h00m", "23h59m", "1d0h", "12d3h"
-            ]
         );
     }
 

@@ -220,6 +220,8 @@ fn a_recovery_states_the_duration() {
     );
     assert_eq!(format_duration(Duration::from_secs(90_061)), "1d 1h");
     assert_eq!(format_duration(Duration::from_secs(3_605)), "1h");
+    assert_eq!(format_duration(Duration::from_secs(192)), "3m 12s");
+    assert_eq!(format_duration(Duration::from_millis(999)), "0s");
 }
 
 #[test]

@@ -304,5 +304,5 @@ fn a_targets_page_counts_a_sink_that_only_another_node_can_use() {
     ));
     a.cli(&["reload"]).success();
     b.wait_log("leaves it to other nodes");
-    b.wait_shows("/targets/job", "chat</a> (after 5 m)");
+    b.wait_shows("/targets/job", "chat</a> (after 5m)");
 }

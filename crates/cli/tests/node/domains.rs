@@ -216,7 +216,7 @@ fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
         "/v1/targets/shop/explain",
         "the expiry date is the registrar",
     );
-    assert!(node.shows("/", "domain registration expires in 1 h"));
+    assert!(node.shows("/", "domain registration expires in 1h"));
 
     registrar.expire_in(365 * 24);
     node.stop();

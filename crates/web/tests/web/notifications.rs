@@ -419,7 +419,7 @@ async fn a_targets_page_says_who_is_notified() {
     let text = sentence
         .replace("<a href=\"/notifications\">", "")
         .replace("</a>", "");
-    assert_eq!(text, "pay and boss (after 30 m).");
+    assert_eq!(text, "pay and boss (after 30m).");
 }
 
 #[tokio::test]

@@ -3,30 +3,12 @@
 use base::{Duration, Wall};
 use config_reader::text::rfc3339;
 
-/// "3 m 12 s": the two largest units.
-pub(crate) fn span(span: Duration) -> String {
-    let seconds = span.as_secs();
-    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds} s"),
-        (0, 0, _) => format!("{minutes} m {} s", seconds % 60),
-        (0, _, _) => format!("{hours} h {} m", minutes % 60),
-        (_, _, _) => format!("{days} d {} h", hours % 24),
-    }
-}
+pub(crate) use notify::format_duration as span;
 
-/// Formats a configured duration without rounding: "500 ms", "1 m 30 s".
+/// Formats a configured duration without rounding: "500ms", "1m 30s".
 pub(crate) fn exact(span: Duration) -> String {
-    let mut text = String::new();
-    let mut last = ' ';
-    for character in humantime::format_duration(span).to_string().chars() {
-        if last.is_ascii_digit() && character.is_alphabetic() {
-            text.push(' ');
-        }
-        text.push(character);
-        last = character;
-    }
-    text
+    let text = humantime::format_duration(span).to_string();
+    text.replace("days", "d").replace("day", "d")
 }
 
 /// "1 target", "2 targets".
@@ -69,23 +51,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_shows_its_two_largest_units() {
-        let cases = [
-            (0, "0 s"),
-            (59, "59 s"),
-            (192, "3 m 12 s"),
-            (7_500, "2 h 5 m"),
-            (356_400, "4 d 3 h"),
-        ];
-        for (seconds, text) in cases {
-            assert_eq!(span(Duration::from_secs(seconds)), text);
-        }
-    }
-
-    #[test]
     fn a_configured_span_is_not_rounded() {
-        assert_eq!(exact(Duration::from_millis(1_500)), "1 s 500 ms");
-        assert_eq!(exact(Duration::from_secs(10)), "10 s");
-        assert_eq!(exact(Duration::from_secs(90)), "1 m 30 s");
+        assert_eq!(exact(Duration::from_millis(1_500)), "1s 500ms");
+        assert_eq!(exact(Duration::from_secs(10)), "10s");
+        assert_eq!(exact(Duration::from_secs(90)), "1m 30s");
     }
 }

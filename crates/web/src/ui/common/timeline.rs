@@ -29,7 +29,7 @@ pub(crate) fn bar(periods: &TargetHistory, uptime: &Uptime) -> Markup {
     }
 }
 
-/// "99.98 % up, down for 12 m 5 s".
+/// "99.98 % up, down for 12m 5s".
 pub(crate) fn summary(uptime: &Uptime) -> String {
     let Some(percent) = uptime.percent() else {
         return uptime.marked("no data yet".to_owned());
@@ -120,7 +120,7 @@ mod tests {
             short.contains("class=\"down\" d=\"M97.5 16v-4\""),
             "{short}"
         );
-        assert!(short.contains("99.72 % up, down for 10 s"), "{short}");
+        assert!(short.contains("99.72 % up, down for 10s"), "{short}");
         assert!(day(&[(0, 0, 3_600)]).contains("16v-16"));
     }
 }

@@ -85,7 +85,7 @@ impl Simple {
     }
 }
 
-/// "Daily at 03:00 Europe/Berlin for 1 h".
+/// "Daily at 03:00 Europe/Berlin for 1h".
 pub(super) fn describe(settings: &Map<String, Value>, window: &MaintenanceWindow) -> String {
     let (zone, duration) = (window.zone(), format::exact(window.duration));
     match (

@@ -167,10 +167,10 @@ document.addEventListener("visibilitychange", () => {
 
 function span(seconds) {
   const [minutes, hours, days] = [60, 3600, 86400].map((unit) => Math.floor(seconds / unit));
-  if (days) return `${days} d ${hours % 24} h`;
-  if (hours) return `${hours} h ${minutes % 60} m`;
-  if (minutes) return `${minutes} m ${seconds % 60} s`;
-  return `${seconds} s`;
+  const rest = (count, unit) => (count ? ` ${count}${unit}` : "");
+  if (days) return `${days}d${rest(hours % 24, "h")}`;
+  if (hours) return `${hours}h${rest(minutes % 60, "m")}`;
+  return minutes ? `${minutes}m${rest(seconds % 60, "s")}` : `${seconds}s`;
 }
 
 function tick() {
