@@ -54,9 +54,14 @@ pub(crate) use resource_list::checked_name;
 pub(crate) use timing::Timing;
 pub use view::{Versioned, View};
 #[doc(hidden)]
-pub use {
-    BootInfo as Birth, LogEvent as Said, Response as Answer, SessionId as Life, Versioned as Seen,
-};
+pub use {LogEvent as Said, Response as Answer, SessionId as Life};
+
+#[doc(hidden)]
+#[deprecated = "use `BootInfo`"]
+pub type Birth = BootInfo;
+#[doc(hidden)]
+#[deprecated = "use `Versioned`"]
+pub type Seen<T> = Versioned<T>;
 
 /// The time since the member's start, read from two clocks.
 ///

@@ -7,7 +7,6 @@
 //! themselves with [`World::scripted`].
 
 mod agenda;
-mod compat;
 mod disk;
 mod faults;
 mod machine;
@@ -28,8 +27,6 @@ pub use seeds::{fewer_seeds, seeds};
 pub use shrink::cut_down;
 pub use trace::Trace;
 pub use violation::Violation;
-#[doc(hidden)]
-pub use violation::Violation as Broken;
 pub use world::{EPOCH_MS, Packet, World};
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

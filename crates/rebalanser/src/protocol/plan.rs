@@ -15,7 +15,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::record::Name;
 
 #[doc(hidden)]
-pub use {Assignments as Shares, Candidate as Seat, Eligibility as Door};
+pub use Eligibility as Door;
+
+#[doc(hidden)]
+#[deprecated = "use `Assignments`"]
+pub type Shares = Assignments;
+#[doc(hidden)]
+#[deprecated = "use `Candidate`"]
+pub type Seat = Candidate;
 
 /// A member as an input to the planner.
 #[derive(Clone, Debug, PartialEq, Eq)]

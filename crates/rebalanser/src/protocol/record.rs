@@ -15,7 +15,17 @@ use serde::{Deserialize, Serialize};
 use super::{Silence, Strategy};
 
 #[doc(hidden)]
-pub use {GroupSettings as Charter, Heartbeat as Beat, MemberRecord as Card, SessionId as Life};
+pub use SessionId as Life;
+
+#[doc(hidden)]
+#[deprecated = "use `GroupSettings`"]
+pub type Charter = GroupSettings;
+#[doc(hidden)]
+#[deprecated = "use `Heartbeat`"]
+pub type Beat = Heartbeat;
+#[doc(hidden)]
+#[deprecated = "use `MemberRecord`"]
+pub type Card = MemberRecord;
 
 /// The name of a member or a resource.
 pub type Name = Arc<str>;

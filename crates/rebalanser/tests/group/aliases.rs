@@ -1,4 +1,5 @@
 //! The former names of renamed public items keep compiling.
+#![expect(deprecated, reason = "the former names are the subject")]
 
 use rebalanser::protocol::plan::{Door, Seat, Shares, Weights, plan};
 use rebalanser::protocol::record::{Beat, Card, Charter, Keys, Life as RecordLife};
