@@ -184,7 +184,7 @@ const CORES_MAY_USE: [&str; 1] = ["thiserror"];
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
 const PURE_FOLDERS: [&str; 10] = [
     "crates/base",
-    "crates/world",
+    "crates/sim-world",
     "crates/membership",
     "crates/store",
     "crates/ownership",

@@ -56,7 +56,7 @@ fn every_log_event_is_named_and_the_reference_is_accurate() {
         if !path.contains("/src/") {
             continue;
         }
-        let is_roundsman = !path.contains("/rebalanser") && !path.contains("/registry/");
+        let is_roundsman = !path.contains("/rebalanser");
         for (level, name) in events(&fs::read_to_string(&file).unwrap()) {
             match name {
                 None => unnamed.push(format!("{level}! in {path}")),
