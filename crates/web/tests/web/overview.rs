@@ -142,7 +142,7 @@ async fn warnings_have_a_tile_a_filter_and_a_badge_and_precede_healthy_targets()
     let page = get(&router, "/").await.text;
     assert!(between(&page, "href=\"/?warning=true\"", "</a>").contains(">3<"));
     assert!(row(&page, cert).contains("certificate expires in 8d"));
-    assert!(row(&page, slow).contains("slower than 300 ms"));
+    assert!(row(&page, slow).contains("slower than 300ms"));
     assert!(row(&page, flapping).contains("flapping"));
     assert_eq!(rows(&page)[3..6], [cert, flapping, slow]);
     assert_eq!(rows(&page).len(), 12);
