@@ -237,12 +237,12 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     handle.supervisor.stops();
     if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
         // Nothing has been checked yet, and the store file is crash-safe.
-        tracing::info!(target: "roundsman_node::run", event = "node_stopped", "stopped while loading");
+        tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped while loading");
         return Ok(());
     }
     if ended.is_none() && is_clustered {
         tracing::info!(
-            target: "roundsman_node::run", event = "node_leaving",
+            target: "roundsman_agent::run", event = "node_leaving",
             "handing over targets to other nodes; send a second signal to exit immediately"
         );
         let handover = async {
@@ -266,7 +266,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     }
     // Give responses in progress a moment to complete.
     let _ = tokio::time::timeout(Duration::from_millis(300), server).await;
-    tracing::info!(target: "roundsman_node::run", event = "node_stopped", "stopped");
+    tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped");
     ended.unwrap_or(Ok(()))
 }
 
