@@ -48,7 +48,7 @@ pub(crate) use model::alerting::*;
 pub(crate) use record::DeliveryRecord;
 use retry::Retries;
 pub use sender::Failure;
-use silences::{Coverage, Silences};
+use silences::Silences;
 
 use crate::defect::Defect;
 use crate::status::State;
@@ -100,8 +100,6 @@ pub(crate) enum Input {
     StoodStill,
     /// A node has returned, perhaps from the other side of a partition.
     Reconnected,
-    /// This node has just started or reconnected, and still waits for the verdicts of some targets.
-    CatchingUp,
     /// The delivery records were restored from a backup.
     Restored,
     /// The process is about to exit, so no further message may be started.
@@ -302,60 +300,6 @@ impl Alerts {
         sinks.map(move |it| it.has_outage(id))
     }
 
-    /// Whether one sink has an alert about the gap of `id`, but another lacks it only because it could not
-    /// be notified in time.
-    pub(crate) fn is_gap_partly_reported(&mut self, id: &str, wall: Wall) -> bool {
-        let subject = self.subjects.get_key_value(id);
-        let subject = subject.filter(|(_, it)| it.is_unchecked);
-        let Some(((id, subject), began)) = subject.zip(self.outage_began(id)) else {
-            return false;
-        };
-        let is_due = |sink: &Sink| {
-            let patterns = self.silences.patterns;
-            sink.subscriptions.down
-                && sink.subscriptions.unchecked
-                && after(began, sink.after) <= wall
-                && (sink.of.iter()).all(|it| it.holds(subject, Kind::Outage, patterns))
-        };
-        // Only a sink's sender fills `explained`, so also look for an alert about a dependency.
-        let lacks_alert = |it: &Delivery| {
-            it.sink.as_deref().is_some_and(is_due)
-                && !it.explained.contains(id)
-                && !it.has_outage(id)
-                && !self.knows_cause(it, subject)
-        };
-        if !self.has_outage_by_sink(id).any(|has| has) || !self.deliveries.values().any(lacks_alert)
-        {
-            return false;
-        }
-        let coverage = self.silences.coverage(id, subject, (Kind::Outage, None));
-        if coverage == Coverage::Unknown {
-            // Only a turn renews the budget for matching silences.
-            self.dispatch_at(Time::ZERO);
-        }
-        !matches!(coverage, Coverage::Silenced(_))
-    }
-
-    /// Whether a sink has an alert about the ongoing outage of a direct or indirect dependency.
-    fn knows_cause(&self, delivery: &Delivery, subject: &Subject) -> bool {
-        let (mut queue, mut seen) = (vec![subject], BTreeSet::new());
-        while let Some(dependent) = queue.pop() {
-            for id in &*dependent.depends_on {
-                if let Some(parent) = self.subjects.get(id)
-                    && parent.incident(Kind::Outage).is_some()
-                    && (dependent.is_unchecked || !parent.is_unchecked)
-                    && seen.insert(id)
-                {
-                    if delivery.has_outage(id) {
-                        return true;
-                    }
-                    queue.push(parent);
-                }
-            }
-        }
-        false
-    }
-
     /// The start time of the latest outage of `id` that any sink may have been notified of.
     pub(crate) fn outage_began(&self, id: &str) -> Option<Wall> {
         let records = self.deliveries.values().flat_map(|it| it.records(id));
@@ -402,7 +346,6 @@ impl Alerts {
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
-            Input::CatchingUp => self.backlog_until = self.backlog_until.max(now + FIRST_SYNC),
             Input::Restored => self.mark_restored(),
             Input::Stopping => {
                 self.is_stopping = true;

@@ -272,12 +272,6 @@ impl Gaps {
         gap.due.is_none().then_some(gap.since)
     }
 
-    /// The targets whose gaps have become incidents.
-    pub(crate) fn incidents(&self) -> impl Iterator<Item = Slot> {
-        let all = self.open.iter();
-        all.filter_map(|(slot, gap)| gap.due.is_none().then_some(*slot))
-    }
-
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;

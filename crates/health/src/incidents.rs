@@ -38,14 +38,6 @@ use warnings::Thresholds;
 
 /// A pause this long between two inputs means that the process was stalled.
 const STALL: Duration = Duration::from_millis(2_500);
-/// If peers are missing when a node starts, the node holds back its calls to a dead man's switch for this
-/// long after its first checks have finished.
-const FIRST_RESULTS: Duration = Duration::from_secs(10);
-/// The longest wait for verdicts after a start or reconnection. Without a limit, the wait might never end:
-/// among many targets, some check is always failing.
-const FIRST_VERDICTS_MAX: Duration = Duration::from_mins(5);
-/// The same limit for targets whose gaps only some sinks know of. It is longer, because an alert is missing.
-const OWED_VERDICTS_MAX: Duration = Duration::from_mins(30);
 
 /// An action that the `incidents` component requests from the rest of the node.
 #[derive(Debug)]
@@ -100,9 +92,6 @@ pub(crate) struct Incidents {
     zone_lost_at: Option<Wall>,
     /// When this process last resumed after a stall, which leaves its knowledge of the members outdated.
     woke_at: Option<Time>,
-    /// The last time at which this node was still busy with its first checks after a start. Calls to a dead
-    /// man's switch wait for those checks. `None` once that wait has ended.
-    checking_at: Option<Time>,
     /// Dead members that `membership` has forgotten, but whose incidents are still open.
     dropped: BTreeSet<Arc<str>>,
     /// Members that have recently been suspected or dead.
@@ -154,7 +143,6 @@ impl Incidents {
             zone_losses: BTreeMap::new(),
             zone_lost_at: None,
             woke_at: None,
-            checking_at: Some(Time::ZERO),
             dropped: BTreeSet::new(),
             unsteady: BTreeMap::new(),
             passed_over: Vec::new(),
@@ -295,42 +283,6 @@ impl Incidents {
         if idle > STALL {
             self.woke_at = Some(cx.now);
             self.make_outages_pending(cx, idle);
-        }
-    }
-
-    /// Delays calls to a dead man's switch while outages may be undetected. Called once a second.
-    ///
-    /// This applies in three cases. A node that starts without some peers does not know which outages they saw,
-    /// so it waits while `is_checking` returns true. A node whose uplink has just returned waits until each
-    /// failing target with an unreported gap has a verdict. After a start or a lost uplink, a node also
-    /// waits for the verdicts of those whose gaps were reported to only some sinks.
-    pub(crate) fn await_first_verdicts(
-        &mut self,
-        cx: &mut Context<'_>,
-        verdicts: &Verdicts,
-        is_checking: &dyn Fn(&Context<'_>) -> bool,
-    ) {
-        let is_recent = |at| cx.now.since(at) < FIRST_VERDICTS_MAX;
-        let restored = verdicts.uplink().restored();
-        let resumed = restored.unwrap_or(cx.cluster.began());
-        if restored.is_some_and(is_recent) && self.awaits_verdict(cx, verdicts)
-            || cx.now.since(resumed) < OWED_VERDICTS_MAX && self.owes_verdict(cx, verdicts)
-        {
-            self.handle(cx, alerts::Input::CatchingUp);
-        }
-        let Some(at) = self.checking_at else {
-            return;
-        };
-        let at = match !cx.cluster.is_ready() || is_checking(cx) {
-            true => cx.now,
-            false => at,
-        };
-        let waits = cx.cluster.lacks_cover()
-            && cx.now.since(at) < FIRST_RESULTS
-            && cx.now.since(cx.cluster.began()) < FIRST_VERDICTS_MAX;
-        self.checking_at = waits.then_some(at);
-        if waits {
-            self.handle(cx, alerts::Input::CatchingUp);
         }
     }
 

@@ -420,12 +420,6 @@ impl Cluster {
         members.filter(|(_, name)| self.living(name).is_none())
     }
 
-    /// Whether checks may have stopped while this node was down. This is the case if some members are missing
-    /// and no live member was running at that time.
-    pub(crate) fn lacks_cover(&self) -> bool {
-        self.missing().next().is_some() && !self.living_members().any(|it| self.is_senior(it))
-    }
-
     /// Whether a peer that is now the target's owner or standby was running while this node was down.
     pub(crate) fn was_covered(&self, slot: Slot) -> bool {
         let owners = self.ownership.owners(slot);

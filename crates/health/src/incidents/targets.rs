@@ -93,26 +93,6 @@ impl Incidents {
         }
     }
 
-    /// Whether some target is failing but has no verdict yet, and has a gap incident that no sink knows of.
-    pub(super) fn awaits_verdict(&self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
-        self.gaps.incidents().any(|slot| {
-            let mut sinks = self.core.has_outage_by_sink(cx.row(slot).name());
-            verdicts.is_failing(cx, slot) && !sinks.any(|has| has)
-        })
-    }
-
-    /// Whether some target is failing but has no verdict yet, and has a gap that only some of its sinks know
-    /// of. The others get no alert about a gap that is over, so they depend on the verdict.
-    pub(super) fn owes_verdict(&mut self, cx: &Context<'_>, verdicts: &Verdicts) -> bool {
-        let wall = cx.wall();
-        let mut slots = self.gaps.incidents().chain(self.pending.keys().copied());
-        slots.any(|slot| {
-            cx.targets.rows().get(slot).is_some_and(|row| {
-                verdicts.is_failing(cx, slot) && self.core.is_gap_partly_reported(row.name(), wall)
-            })
-        })
-    }
-
     /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>, away: Duration) {
         if away <= OLD {

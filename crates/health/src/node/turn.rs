@@ -95,11 +95,6 @@ impl Node {
         self.update_absences();
         let cx = &mut self.shared.context();
         self.incidents.review(cx, &self.verdicts);
-        let is_checking = |cx: &Context<'_>| {
-            self.scheduler.totals().waiting > 0 || self.scheduler.is_any_failing(cx)
-        };
-        self.incidents
-            .await_first_verdicts(cx, &self.verdicts, &is_checking);
         self.apply_effects();
         self.scheduler(Scheduler::except_hanging);
         self.origins.retire_earlier(&mut self.shared.context());

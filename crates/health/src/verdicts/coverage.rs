@@ -112,13 +112,6 @@ impl Verdicts {
         (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
     }
 
-    /// Whether the last check of a target has failed, as far as this node knows.
-    pub(crate) fn is_failing(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let active = &cx.active[slot.index()];
-        active.has_failed && active.counters.failures > 0
-            || self.reported_failure(cx, slot).is_some()
-    }
-
     fn missing_results(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let row = cx.row(slot);
         if row.is_paused() || Defect::LostZoneIsSilent.is_in(cx.defect) {
