@@ -52,19 +52,9 @@ use silences::Silences;
 
 use crate::defect::Defect;
 use crate::status::State;
+use crate::timing::{CATCH_UP, LOSSY_DELAY, SPREAD, STARTUP};
 use avoided::Avoided;
-pub(crate) use due::AHEAD;
 
-/// After a stall, sending pauses this long so that the node learns what its peers have sent.
-const CATCH_UP: Duration = Duration::from_secs(4);
-/// After a partition heals, sending pauses this long so that both sides exchange their delivery records.
-const MERGE: Duration = Duration::from_secs(2);
-/// The time that a newly started node needs to learn which alerts its peers have not delivered yet.
-const FIRST_SYNC: Duration = Duration::from_secs(5);
-/// The longest time that a recovery is withheld when a peer's record of a sent alert arrives before the
-/// incident itself. The incident then only seems to have ended. A lossy link can take this long to deliver
-/// the incident, or to deliver the deletion of the record if the peer failed to send the alert.
-const RECORD_AHEAD_MAX: Duration = Duration::from_secs(45);
 /// The minimum time between two searches for due alerts. If many targets and nodes are tracked, the minimum
 /// rises to `EVALUATE_PER_SUBJECT` times their number.
 const EVALUATE_EVERY: Duration = Duration::from_millis(50);
@@ -335,7 +325,7 @@ impl Alerts {
             Input::Plan(plan) => self.plan(&plan, wall),
             Input::Members(members) => {
                 if self.members.is_none() {
-                    self.backlog_until = now + FIRST_SYNC;
+                    self.backlog_until = now + STARTUP;
                 }
                 self.members = Some(members);
                 self.order_senders(wall);
@@ -357,8 +347,8 @@ impl Alerts {
             }
             // Each reconnection pauses sending until `hold_until`. Ignore a reconnection during or just after
             // a pause, so that a peer that keeps reconnecting cannot block all alerts.
-            Input::Reconnected if now < self.hold_until + MERGE / 2 => {}
-            Input::Reconnected => self.hold_until = now + MERGE,
+            Input::Reconnected if now < self.hold_until + SPREAD / 2 => {}
+            Input::Reconnected => self.hold_until = now + SPREAD,
         }
     }
 
@@ -617,7 +607,7 @@ impl Alerts {
                 };
                 if let Some(new) = record.iter().filter(is_ahead).find(is_new) {
                     let age = Duration::from_millis(wall.0.abs_diff(new.at.0));
-                    let wait = RECORD_AHEAD_MAX.saturating_sub(age).max(MERGE);
+                    let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
                     delivery.awaited.insert(Arc::clone(&id), now + wait);
                 }
                 if record.is_empty() {

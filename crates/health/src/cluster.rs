@@ -70,6 +70,7 @@ use crate::cluster_view::{Accusation, MemberView};
 use crate::defect::Defect;
 use crate::definition::Zones;
 use crate::slice::Slice;
+use crate::timing::TICK;
 use first_sync::{FirstSync, Sources};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
@@ -79,8 +80,6 @@ use peers::{Peers, StoredMember};
 use roster::Roster;
 use wire::PeerVersions;
 
-/// How often this node sends its watermarks and does its other periodic work.
-const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
 /// If the periodic work starts this late, the process was stalled or overloaded.
 const STALL_MIN: Duration = Duration::from_millis(100);
 /// This node's state as a member of the cluster.
@@ -148,9 +147,6 @@ pub(crate) struct Cluster {
     /// The last stall of this process, as `(until, length)`. A packet that is read before `until` is assumed
     /// to have waited in the socket for `length`.
     last_stall: (Time, Duration),
-    /// When this process last resumed after a long stall. Time before that does not count when this node
-    /// measures how long a peer has sent nothing.
-    stall_ended_at: Time,
     relay_at: Time,
     ping_at: Time,
     seek_at: Time,
@@ -251,7 +247,6 @@ impl Cluster {
             housekeeping_at: Time::ZERO,
             last_active: Time::ZERO,
             last_stall: (Time::ZERO, Duration::ZERO),
-            stall_ended_at: Time::ZERO,
             relay_at: Time::ZERO,
             ping_at: Time::ZERO,
             seek_at: Time::ZERO,
@@ -300,7 +295,7 @@ impl Cluster {
             self.send_watermarks();
         }
         if now >= self.housekeeping_at {
-            self.housekeeping_at = now + HOUSEKEEPING_EVERY;
+            self.housekeeping_at = now + TICK;
             self.accept_watermarks(Scan::All);
             self.become_ready();
             self.review_joint_start();
@@ -314,10 +309,7 @@ impl Cluster {
         let idle = now.since(std::mem::replace(&mut self.last_active, now));
         let is_late = self.began.is_some() && now > self.housekeeping_at + STALL_MIN;
         if is_late && idle > STALL_MIN {
-            self.last_stall = (now + HOUSEKEEPING_EVERY, idle);
-        }
-        if idle > HOUSEKEEPING_EVERY * 2 {
-            self.stall_ended_at = now;
+            self.last_stall = (now + TICK, idle);
         }
     }
 
@@ -604,15 +596,21 @@ impl Cluster {
     }
 
     /// In a cluster of exactly two members, the name of the other member if it has stopped sending packets.
-    /// If `zones` is given, only the members in those zones count.
-    pub(crate) fn lost_partner(&self, zones: Option<&Zones>) -> Option<Arc<str>> {
-        let other = self.quorum_in(zones).lost(self.now, self.stall_ended_at)?;
+    /// If `zones` is given, only the members in those zones count. Silence before `stalled` does not.
+    pub(crate) fn lost_partner(
+        &self,
+        zones: Option<&Zones>,
+        stalled: Option<Time>,
+    ) -> Option<Arc<str>> {
+        let other = self
+            .quorum_in(zones)
+            .lost(self.now, stalled.unwrap_or_default())?;
         Some(self.name_of(other))
     }
 
-    /// The time since this node started or last stalled.
-    pub(crate) fn awake_for(&self) -> Duration {
-        self.now.since(self.began().max(self.stall_ended_at))
+    /// Whether the node is configured to run without peers.
+    pub(crate) const fn is_alone(&self) -> bool {
+        self.is_alone
     }
 
     /// Whether this node may own targets.

@@ -11,6 +11,7 @@ use base::{Duration, NodeId, Time, Version, hash64};
 
 use crate::outcome::{CheckResult, Reason};
 use crate::status::State;
+use crate::timing::STALE_MARGIN;
 
 /// One member as readers see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -368,7 +369,7 @@ pub(crate) fn is_stale(
 
 /// The age up to which a result is not stale. [`is_stale`] adds the time between two watermarks.
 pub(crate) fn recent_for((interval, timeout): (Duration, Duration)) -> Duration {
-    interval * 2 + timeout + Duration::from_secs(5)
+    interval * 2 + timeout + STALE_MARGIN
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ use crate::catalogue::Entry;
 use crate::clock::NodeClock;
 use crate::cluster::{Cluster, Quorum};
 use crate::cluster_view::Owned;
+use crate::continuity::Continuity;
 use crate::defect::Defect;
 use crate::definition::Zones;
 use crate::row::Row;
@@ -20,7 +21,7 @@ use crate::view::View;
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) now: Time,
-    pub(crate) last_turn: Time,
+    pub(crate) continuity: Continuity,
     pub(crate) clock: NodeClock,
     pub(crate) cluster: Cluster,
     pub(crate) active: ActiveChecks,
@@ -35,7 +36,7 @@ impl Shared {
     pub(crate) fn new(cluster: Cluster, is_alone: bool, defect: Option<Defect>) -> Self {
         Self {
             now: Time::ZERO,
-            last_turn: Time::ZERO,
+            continuity: Continuity::default(),
             clock: NodeClock::default(),
             cluster,
             active: ActiveChecks::default(),
@@ -50,7 +51,7 @@ impl Shared {
     pub(crate) const fn context(&mut self) -> Context<'_> {
         Context {
             now: self.now,
-            last_turn: self.last_turn,
+            continuity: &self.continuity,
             clock: &self.clock,
             cluster: &mut self.cluster,
             active: &mut self.active,
@@ -67,8 +68,7 @@ impl Shared {
 /// and returns every other change as an effect.
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
-    /// When the event loop's latest turn began. If that is long before `now`, the process was stalled.
-    pub(crate) last_turn: Time,
+    pub(crate) continuity: &'a Continuity,
     pub(crate) clock: &'a NodeClock,
     pub(crate) cluster: &'a mut Cluster,
     pub(crate) active: &'a mut ActiveChecks,

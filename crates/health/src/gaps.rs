@@ -15,22 +15,8 @@ pub(crate) use crate::alerts::NO_UPLINK;
 use crate::alerts::after;
 use crate::definition::{Definition, ProbeSpec};
 use crate::outcome::{InconclusiveReason, Reason};
+use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
 
-/// The extra wait before a gap becomes an incident. It allows for a node's restart, and lets an alert about a
-/// lost zone be sent before those about the zone's targets.
-const GRACE: Duration = Duration::from_secs(25);
-/// The shorter [`GRACE`] for `push` targets, whose own grace period has already passed when the gap opens.
-const GRACE_OF_JOBS: Duration = Duration::from_secs(10);
-/// The wait for a `domain` target, which replaces all shorter ones. A registration changes slowly, whereas a
-/// registry may be down for hours, and a restarted node needs time to look up its domains again.
-const GRACE_OF_DOMAINS: Duration = Duration::from_hours(6);
-/// Even a gap that is resumed after a restart waits at least this long before it becomes an incident, because
-/// the restarted node may still be connecting. No other gap has a shorter wait.
-pub(crate) const GRACE_OF_RESUMED: Duration = Duration::from_secs(5);
-/// After a restart, a stored gap is discarded if it should have become an incident this long ago but did not.
-const OVERDUE_MAX: Duration = Duration::from_mins(1);
-/// The longest time that a restarted node needs to notice again that its peers are absent.
-const ABSENCES_FOUND_WITHIN: Duration = Duration::from_secs(10);
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
 
@@ -151,20 +137,20 @@ impl Gaps {
         // A node that is cut off has a gap for every job, including those that are not late.
         let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
         let grace = match is_late_job {
-            true => GRACE_OF_JOBS,
-            false => GRACE + definition.timeout,
+            true => JOB_GAP_GRACE,
+            false => GAP_GRACE + definition.timeout,
         };
         let full = definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
         let is_domain = definition.probe.tag() == ProbeSpec::DOMAIN_TAG;
         let least = match is_domain {
-            true => GRACE_OF_DOMAINS,
-            false => GRACE_OF_RESUMED,
+            true => DOMAIN_GAP_GRACE,
+            false => STARTUP,
         };
         let gap = self.open.entry(slot).or_insert_with(|| {
             let mut wait = full.max(least);
             let inherited = self.inherited.get(&cause.reason).map(|(it, _)| it);
-            let inherited = inherited
-                .filter(|it| it.has_incident || after(it.since, wait + OVERDUE_MAX) > wall);
+            let inherited =
+                inherited.filter(|it| it.has_incident || after(it.since, wait + NEWS_MAX) > wall);
             let since = inherited.map_or(wall, |it| it.since.max(floor).min(wall));
             if since < wall {
                 let left = u64::try_from(after(since, wait).0.saturating_sub(wall.0));
@@ -177,13 +163,13 @@ impl Gaps {
             group.found_within = group.found_within.max(definition.interval + grace);
             group.has_incident |= inherited.is_some_and(|it| it.has_incident);
             let joins_at = match is_late_job {
-                true => now + GRACE_OF_JOBS / 2,
-                false if is_domain => now + GRACE_OF_DOMAINS / 2,
+                true => now + JOB_GAP_GRACE / 2,
+                false if is_domain => now + DOMAIN_GAP_GRACE / 2,
                 // From `joins_at` on, this gap may share another gap's notification. A lost uplink gets the
-                // same short wait as a job, instead of the `GRACE` of a lost zone, because all targets become
+                // same short wait as a job, instead of the `GAP_GRACE` of a lost zone, because all targets become
                 // reachable at the same time when an uplink returns.
-                false if cause.is_no_uplink() => now + GRACE_OF_JOBS,
-                false => now + GRACE,
+                false if cause.is_no_uplink() => now + JOB_GAP_GRACE,
+                false => now + GAP_GRACE,
             };
             Gap {
                 since,
@@ -243,7 +229,7 @@ impl Gaps {
         let group = |since| Group {
             count: 1,
             since,
-            found_within: ABSENCES_FOUND_WITHIN,
+            found_within: PEER_TIMEOUT,
             has_incident: false,
         };
         let facts = Vec::from_iter(facts.into_iter().map(|(id, since)| (id, group(since))));

@@ -9,7 +9,7 @@ mod record;
 
 use base::Duration;
 
-pub(crate) use job::{EXTENSION_MAX, Job, Now};
+pub(crate) use job::{Job, Now};
 pub(crate) use model::{Calendar, between};
 pub(crate) use record::Record;
 

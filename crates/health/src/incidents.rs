@@ -5,6 +5,7 @@
 //! and absences, for the journal. Start reading at [`Incidents::turn`], and drain [`Incidents::poll`] after every call. The
 //! agent sends the messages.
 
+mod condition;
 mod faults;
 mod findings;
 pub(crate) mod holds;
@@ -15,13 +16,14 @@ mod warnings;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Version, Wall};
+use base::{Slot, Time, Version, Wall};
 
 use crate::alerts::{
     self, Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
     Warnings,
 };
 use crate::context::Context;
+use crate::continuity::Interruption;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::gaps::{Gaps, zone_loss};
@@ -33,11 +35,8 @@ use crate::status::State;
 use crate::verdicts::Verdicts;
 use findings::Findings;
 use holds::{Holds, Sources};
-pub(crate) use nodes::Presence;
+pub(crate) use nodes::Attendance;
 use warnings::Thresholds;
-
-/// A pause this long between two inputs means that the process was stalled.
-const STALL: Duration = Duration::from_millis(2_500);
 
 /// An action that the `incidents` component requests from the rest of the node.
 #[derive(Debug)]
@@ -69,17 +68,12 @@ pub(crate) struct Incidents {
     pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
     relocated: BTreeSet<Slot>,
-    /// Targets whose incident is on hold until a check result arrives, each with an optional deadline.
-    pending: BTreeMap<Slot, Option<Time>>,
-    /// The targets in `pending` that are down, but have passed a check on this node.
-    recovering: BTreeSet<Slot>,
+    /// The targets whose incidents a check result may change.
+    watches: BTreeMap<Slot, condition::Watch>,
     /// Down targets that need an early check after a partition, each with the time at which a peer returned.
     rechecks: BTreeMap<Slot, Time>,
     /// Targets that are down in one of their zones, each with the deadline for the owner's report of that.
     reports_due: BTreeMap<Slot, Time>,
-    /// Targets that have results again after a gap, each with the time from which the results count as
-    /// steady. While the uplink loses packets, the gap's incident stays open until that time.
-    steady: BTreeMap<Slot, Time>,
     warnings: Warnings,
     thresholds: Thresholds,
     pending_writes: PendingWrites<Vec<u8>>,
@@ -90,12 +84,8 @@ pub(crate) struct Incidents {
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
     /// When this node's zone lost its last live node before this process started, as reported by a peer.
     zone_lost_at: Option<Wall>,
-    /// When this process last resumed after a stall, which leaves its knowledge of the members outdated.
-    woke_at: Option<Time>,
     /// Dead members that `membership` has forgotten, but whose incidents are still open.
     dropped: BTreeSet<Arc<str>>,
-    /// Members that have recently been suspected or dead.
-    unsteady: BTreeMap<Arc<str>, nodes::Unsteady>,
     /// Members that are passed over as senders of alerts, because they were recently suspected or dead. Empty
     /// unless this node's uplink loses packets.
     passed_over: Vec<Arc<str>>,
@@ -131,20 +121,16 @@ impl Incidents {
             findings: Findings::default(),
             holds: Holds::default(),
             relocated: BTreeSet::new(),
-            pending: BTreeMap::new(),
-            recovering: BTreeSet::new(),
+            watches: BTreeMap::new(),
             rechecks: BTreeMap::new(),
             reports_due: BTreeMap::new(),
-            steady: BTreeMap::new(),
             warnings: BTreeMap::new(),
             pending_writes: PendingWrites::default(),
             unconfirmed: BTreeMap::new(),
             absences: Absences::default(),
             zone_losses: BTreeMap::new(),
             zone_lost_at: None,
-            woke_at: None,
             dropped: BTreeSet::new(),
-            unsteady: BTreeMap::new(),
             passed_over: Vec::new(),
             isolated: BTreeSet::new(),
             able: BTreeMap::new(),
@@ -174,10 +160,8 @@ impl Incidents {
         self.holds.remove(slot, name, wall);
         self.gaps.close(slot);
         self.findings.remove(slot);
-        self.pending.remove(&slot);
-        self.recovering.remove(&slot);
+        self.watches.remove(&slot);
         self.rechecks.remove(&slot);
-        self.steady.remove(&slot);
         self.relocated.remove(&slot);
         if self.is_watching {
             self.gone.push(name.into());
@@ -274,15 +258,13 @@ impl Incidents {
         }
     }
 
-    /// Pauses notifications while the delivery records may be outdated: after the process stalled, or while
-    /// the store is being resynchronized from a peer. `idle` is the time since the previous input.
-    pub(crate) fn note_stall(&mut self, cx: &mut Context<'_>, idle: Duration) {
-        if (idle > STALL || cx.cluster.store.is_resetting()) && self.is_watching {
+    /// Pauses notifications while the delivery records may be outdated.
+    pub(crate) fn interrupted(&mut self, cx: &mut Context<'_>, interruption: Interruption) {
+        if self.is_watching {
             self.handle(cx, alerts::Input::StoodStill);
         }
-        if idle > STALL {
-            self.woke_at = Some(cx.now);
-            self.make_outages_pending(cx, idle);
+        if interruption == Interruption::Sleep {
+            self.make_outages_pending(cx);
         }
     }
 

@@ -14,6 +14,7 @@ mod cluster_view;
 mod commits;
 mod config_sync;
 mod context;
+mod continuity;
 mod defect;
 mod event_log;
 mod gaps;
@@ -50,6 +51,7 @@ mod status_entry;
 mod targets;
 #[cfg(test)]
 mod testing;
+mod timing;
 mod uplink;
 mod verdict;
 mod verdicts;

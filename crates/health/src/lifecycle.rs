@@ -4,8 +4,8 @@ use base::{Duration, Time};
 
 use crate::active_checks::Role;
 use crate::context::Context;
+use crate::timing::TICK;
 
-const HOUSEKEEPING_EVERY: Duration = Duration::from_secs(1);
 /// How often a leaving node checks whether the handover is complete.
 const LEAVING_EVERY: Duration = Duration::from_millis(100);
 /// How long a leaving node waits for a member that could take its targets.
@@ -49,7 +49,7 @@ impl Lifecycle {
     pub(crate) fn start_housekeeping(&mut self, now: Time) -> bool {
         let is_due = now >= self.housekeeping_at;
         if is_due {
-            self.housekeeping_at = now + HOUSEKEEPING_EVERY;
+            self.housekeeping_at = now + TICK;
         }
         is_due
     }

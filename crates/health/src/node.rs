@@ -393,7 +393,9 @@ impl Node {
             || self.scheduler.is_reviewing()
             || self.shared.targets.is_reviewing_zones()
             || self.verdicts.overalls().is_due()
-            || self.scheduler.is_handover_due(self.shared.last_turn)
+            || self
+                .scheduler
+                .is_handover_due(self.shared.continuity.last_turn())
     }
 
     /// The current view.

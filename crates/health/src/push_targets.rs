@@ -20,11 +20,7 @@ use crate::definition::{Definition, Push};
 use crate::heartbeat::{Calendar, Job, Now};
 use crate::pending::PendingWrites;
 use crate::status::Status;
-use contact::Missing;
 pub(crate) use waits::{AFTER_MAINTENANCE, Runs, is_waiting};
-
-/// For this long after a peer becomes reachable again, heartbeats replicated from that peer may be old.
-const REJOIN: Duration = Duration::from_secs(10);
 
 /// An action that `PushTargets` requests from the rest of the node.
 #[derive(Debug)]
@@ -57,18 +53,8 @@ pub(crate) struct PushTargets {
     restored: Vec<Arc<str>>,
     /// The node started from a backup, which lacks the heartbeats that arrived after it was made.
     is_from_backup: bool,
-    /// Since when each living member has been reachable, by the hash of its name.
-    reachable: BTreeMap<u64, Time>,
-    /// Until this time, a heartbeat record that arrives from a peer may have been written long ago.
-    catching_up_until: Time,
-    /// Until this time, a heartbeat that was sent on time may be unread in a socket, or not yet replicated.
-    draining_until: Time,
-    /// When the latest long stall of this process ended.
-    woke_at: Time,
     /// When a due heartbeat last triggered an uplink test.
     tested_at: Time,
-    /// The members that are or recently were unreachable, by the hash of their name.
-    missing: BTreeMap<u64, Missing>,
     pending: PendingWrites<Arc<str>>,
     effects: VecDeque<Effect>,
 }

@@ -19,20 +19,19 @@ use base::{Duration, NodeId, Slot, Time, hash64};
 use model::outcome::Probed;
 use model::{Connection, Distance, Proxy, Server, Subnet};
 
-pub(crate) use path::{Attempt, Path, Proof, RETEST_EVERY, SETTLE, Symptom};
+pub(crate) use path::{Attempt, Path, Proof, Symptom};
 pub(crate) use witness::Contact;
 pub use witness::Finding;
 
 use crate::alerts::avoided::Avoided;
 use crate::status::State;
+use crate::timing::PATH_USED_FOR;
 
 /// A target that responds this often in a row while its path seems silent does not depend on that path.
 const INDEPENDENT: u8 = 4;
 /// Once peers have reached this many targets that timed out here, and no target has responded since, this
 /// node's route to the targets is broken, even if other hosts respond.
 const OUTVOTED_MAX: u8 = 5;
-/// A path stays in use this long after its next check was due, which outlasts a yield.
-const USED_FOR: Duration = Duration::from_mins(15);
 
 /// Twice the distance beyond the link, plus 1 for IPv6; or [`NOWHERE`]; or a hash of a proxy's name.
 pub(crate) type PathId = u32;
@@ -196,7 +195,7 @@ impl Uplink {
             None if probed.transit.is_forwarded => return None,
             None => self.locate(probed.address.filter(|_| !probed.local)?)?,
         };
-        let until = Some(now + span + USED_FOR).max(self.path(id).used_until);
+        let until = Some(now + span + PATH_USED_FOR).max(self.path(id).used_until);
         if std::mem::replace(&mut self.path(id).used_until, until).is_none() {
             self.place_witnesses(now);
         }

@@ -9,10 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::{Subject, node_id, zone_as_node};
-use crate::gaps::GRACE_OF_RESUMED;
-
-/// How long a node or zone must be absent before an alert is sent. This leaves time for a restart.
-pub(crate) const GRACE: Duration = Duration::from_secs(20);
+use crate::timing::{RESTART, STARTUP};
 
 /// Why a node or a zone is absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,10 +75,7 @@ impl Absences {
                 None => {
                     let since = inherited(&node_id(&name)).map_or(wall, |it| it.min(wall));
                     let elapsed = Duration::from_millis(wall.0.abs_diff(since.0));
-                    (
-                        since,
-                        now + GRACE.saturating_sub(elapsed).max(GRACE_OF_RESUMED),
-                    )
+                    (since, now + RESTART.saturating_sub(elapsed).max(STARTUP))
                 }
             };
             let is_reported = why.text.is_some() && due <= now;
@@ -89,7 +83,7 @@ impl Absences {
                 let zone = why.zone.iter().map(|zone| node_id(&zone_as_node(zone)));
                 let subject = Subject {
                     depends_on: zone.collect(),
-                    rises_in: GRACE,
+                    rises_in: RESTART,
                     ..Subject::lost_node(&name, since, why.text.as_deref().unwrap_or(""))
                 };
                 let subject = if is_reported {

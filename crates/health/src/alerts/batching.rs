@@ -13,35 +13,19 @@ use super::Act;
 use super::Sink;
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Evaluation};
-use super::faults::GATHER;
 use super::retry::Retries;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::silences::Coverage;
 use super::{Alerts, SLICE_EVERY};
 use super::{Kind, after};
 use crate::defect::Defect;
+use crate::timing::{
+    BACKLOG, BATCH_WAIT_MAX, GATHER, LOSSY_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK,
+    SETTLE,
+};
 
-/// The longest delay for batching.
-const BATCH_WAIT_MAX: Duration = Duration::from_secs(15);
-/// An outage alert that has been due for this long is sent without waiting for others to batch it with.
-const OVERDUE: Duration = Duration::from_secs(20);
-/// After this node last saw a failing target with no verdict, outage alerts wait this much longer. Outages
-/// that peers find in the meantime can then be sent in the same message.
-const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
-/// The polling interval while a message is delayed.
-const POLL_EVERY: Duration = Duration::from_millis(250);
-/// How long an outage alert waits for other targets that are being checked again after a silence.
-const RECHECK_WAIT: Duration = Duration::from_secs(5);
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
-/// The time allowed for any node to batch and send the alerts that accumulated during a disconnection.
-const BACKLOG: Duration = Duration::from_secs(30);
-/// The extra wait before a recovery is sent for an alert that a peer may have failed to deliver. The peer
-/// deletes the alert's delivery record after such a failure, but a lossy link can delay the deletion.
-const WITHDRAWAL_MAX: Duration = Duration::from_mins(5);
-/// If a sink was unreachable for this long, alerts may have piled up, so calls to a dead man's switch (an
-/// external monitor) are suspended. Shorter failures are ignored, because a lossy link has many of them.
-const DISCONNECTION_MIN: Duration = Duration::from_secs(20);
 
 impl Alerts {
     /// Begins to rebuild a sink's queue from the current state.
@@ -56,7 +40,7 @@ impl Alerts {
         if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
             delivery.avoided_since.get_or_insert(now);
         } else if let Some(since) = delivery.avoided_since.take()
-            && now.since(since) >= DISCONNECTION_MIN
+            && now.since(since) >= SETTLE
         {
             delivery.settled_at = now + BACKLOG;
         }
@@ -67,14 +51,14 @@ impl Alerts {
             delivery.awaited.retain(|id, until| {
                 let mut records = records.get(id).into_iter().flatten();
                 let may_be_withdrawn = self.has_lossy_peer && records.all(|it| it.times == 0);
-                *until + WITHDRAWAL_MAX * u32::from(may_be_withdrawn) > now
+                *until + LOSSY_MAX * u32::from(may_be_withdrawn) > now
             });
         }
         if let Some(until) = delivery.awaited.values().min() {
             self.wake((*until).max(now + POLL_EVERY * 4));
         }
         let failure = delivery.failures.get(FAILING);
-        let has_backlog = failure.is_some_and(|it| after(it.at, DISCONNECTION_MIN) <= wall);
+        let has_backlog = failure.is_some_and(|it| after(it.at, SETTLE) <= wall);
         if std::mem::replace(&mut delivery.has_backlog, has_backlog) && failure.is_none() {
             self.backlog_until = now + BACKLOG;
         }
@@ -317,7 +301,7 @@ impl Alerts {
                         .is_some_and(|it| !it.is_unchecked && !it.is_node)
             };
             due.is_incomplete
-                || due.awaits_checks && waited < RECHECK_WAIT
+                || due.awaits_checks && waited < RECHECK
                 || due.next.is_some_and(is_soon)
                 || !(self.members.is_some() && begins.iter().any(is_overdue))
                     && self.expects_more(&begins, waited, (now, wall), fails)

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::{Duration, Time, Wall, hash64};
+use base::{Time, Wall, hash64};
 
 use super::Sink;
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
@@ -15,16 +15,8 @@ use super::{Alerts, Output};
 use super::{Kind, Subject};
 use crate::defect::Defect;
 use crate::status::State;
+use crate::timing::{RESULT_GRACE, SAFE_AFTER, SLOW_SINK, SPREAD};
 
-/// A message is sent after this long even if its delivery records are not durable yet.
-const SAFE_AFTER: Duration = Duration::from_secs(1);
-/// How long after the request timeout (`Sink::deadline`) to wait for the agent to report the result.
-const GRACE: Duration = Duration::from_secs(5);
-/// After a message has been in flight this long, the next one may be sent.
-const SLOW: Duration = Duration::from_secs(2);
-/// How long nodes wait before they send to a new sink. Each node at first assumes that it is the only sender,
-/// so the nodes need time to learn of each other and agree on one.
-const NEW_SINK_DELAY: Duration = Duration::from_secs(2);
 /// How many timed-out attempts are kept for their late response.
 const LATE_MAX: usize = 16;
 
@@ -55,12 +47,12 @@ impl Alerts {
             } else {
                 self.start(sink, delivery, (now, wall), batch);
             }
-            self.dispatch_at(now + SLOW);
+            self.dispatch_at(now + SLOW_SINK);
         }
         for attempt in &mut delivery.attempts {
             let is_ready = attempt.waits.is_empty() || attempt.until <= now;
             if let Some(message) = attempt.unsent.take_if(|_| is_ready) {
-                attempt.until = now + sink.deadline + GRACE;
+                attempt.until = now + sink.deadline + RESULT_GRACE;
                 self.outputs.push_back(Output::Send(message));
             }
             self.dispatch_at(attempt.until);
@@ -74,12 +66,12 @@ impl Alerts {
         if delivery.queue.is_empty() || is_held || !self.is_sender(delivery) {
             return None;
         }
-        let overtakes = delivery.attempts.last().map(|last| last.started + SLOW);
+        let overtakes = delivery
+            .attempts
+            .last()
+            .map(|last| last.started + SLOW_SINK);
         let resumes = delivery.postponed.as_ref().map(|(until, _)| *until);
-        let agreed = self
-            .members
-            .is_some()
-            .then(|| usable_since + NEW_SINK_DELAY);
+        let agreed = self.members.is_some().then(|| usable_since + SPREAD);
         if let Some(at) = overtakes.max(resumes).max(agreed).filter(|at| *at > now) {
             self.dispatch_at(at);
             return None;

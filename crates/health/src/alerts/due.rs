@@ -19,13 +19,7 @@ use super::silences::{Coverage, Silences};
 use super::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
 use super::{FLAPS, STEPS};
 use crate::defect::Defect;
-
-/// The outage of a flapping target gets its own alert once it has lasted this long.
-const FLAPPING_OUTAGE_MIN: Duration = Duration::from_mins(2);
-/// After a restore from backup, each open incident is sent again once its last notification is this old.
-const RESTORED_AFTER: Duration = Duration::from_mins(1);
-/// A timestamp this far in the future comes from a wrong clock.
-pub(crate) const AHEAD: Duration = Duration::from_mins(10);
+use crate::timing::{CLOCK_AHEAD, FLAPPING_OUTAGE_MIN, RESTORED_AFTER};
 
 /// The inputs for working out which alerts are due for one sink.
 pub(super) struct Evaluation<'a> {
@@ -106,7 +100,7 @@ impl Evaluation<'_> {
     }
 
     fn has_lasted(&mut self, since: Wall, span: Duration) -> bool {
-        span.is_zero() || since > after(self.wall, AHEAD) || self.is_due(after(since, span))
+        span.is_zero() || since > after(self.wall, CLOCK_AHEAD) || self.is_due(after(since, span))
     }
 
     fn is_for_sink(&self, subject: &Subject, incident: &Incident) -> bool {

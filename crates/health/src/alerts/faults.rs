@@ -1,6 +1,6 @@
 //! Faults of the checker itself, which would otherwise appear only in its log.
 //!
-//! The agent detects each [`Fault`] and reports whether it is present. Once a fault has lasted for [`GRACE`],
+//! The agent detects each [`Fault`] and reports whether it is present. Once a fault has lasted for [`FAULT_GRACE`],
 //! the node publishes it under its own store key. Every node turns these entries into warnings, so that
 //! whichever node sends to a sink can send them. A warning ends only when the agent reports that the fault is
 //! over, or when the node is removed.
@@ -9,18 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Duration, Time, Wall};
+use base::{Time, Wall};
 
 use super::{Fault, Incident, Kind, Subject, fault_id};
 use crate::status::State;
+use crate::timing::{FAULT_GRACE, GATHER, NEWS_MAX};
 
-/// How long a fault must last to raise a warning, and how long it must be absent to end one.
-const GRACE: Duration = Duration::from_secs(15);
-/// How long to delay an alert about a fault or its end, so that other nodes' reports can join the message.
-pub(super) const GATHER: Duration = Duration::from_secs(5);
-/// How long to keep the stored faults of an unknown node. A new node's faults may arrive before this node
-/// learns that the new node has joined.
-const ORPHAN_TTL: Duration = Duration::from_secs(60);
 /// The longest description, in bytes.
 const TEXT_MAX: usize = 2_000;
 
@@ -34,7 +28,7 @@ struct Report {
     text: Option<Arc<str>>,
     /// When the fault last appeared or disappeared.
     changed: Time,
-    /// When the fault began. This is reset only if the fault returns after being over for at least [`GRACE`].
+    /// When the fault began. This is reset only if the fault returns after being over for at least [`FAULT_GRACE`].
     first_failure: Option<Time>,
 }
 
@@ -82,7 +76,7 @@ impl Faults {
             let lasted = now.since(report.first_failure.unwrap_or(now));
             match (&report.text, entry.get_mut(fault)) {
                 (Some(text), Some(published)) => published.1 = Arc::clone(text),
-                (Some(text), None) if lasted >= GRACE && !self.is_shared(*fault, text) => {
+                (Some(text), None) if lasted >= FAULT_GRACE && !self.is_shared(*fault, text) => {
                     let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
                     let began = Wall(wall.0.saturating_sub(millis));
                     entry.insert(*fault, (began, Arc::clone(text)));
@@ -147,14 +141,14 @@ impl Faults {
         let unknown = self.entries.keys().filter(|node| !is_member(node));
         self.orphans = unknown.map(|it| (Arc::clone(it), since(it))).collect();
         let all = self.orphans.iter();
-        let expired = all.filter(|(_, since)| now.since(**since) >= ORPHAN_TTL);
+        let expired = all.filter(|(_, since)| now.since(**since) >= NEWS_MAX);
         expired.map(|(node, _)| Arc::clone(node)).collect()
     }
 }
 
 impl Report {
     fn is_over(&self, now: Time) -> bool {
-        self.text.is_none() && now.since(self.changed) >= GRACE
+        self.text.is_none() && now.since(self.changed) >= FAULT_GRACE
     }
 }
 

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Wall};
+use base::Wall;
 
 use super::{Incident, Kind, Subject, after};
 use crate::pause::{Pause, Pauses};
 use crate::row::Row;
+use crate::timing::PAUSE_TOO_LONG;
 
-/// The age at which a pause without an expiry raises a warning.
-const TOO_LONG: Duration = Duration::from_hours(7 * 24);
-
-/// The pauses that were older than [`TOO_LONG`] at the last refresh.
+/// The pauses that were older than [`PAUSE_TOO_LONG`] at the last refresh.
 #[derive(Debug, Default)]
 pub(crate) struct LongPauses(Vec<Arc<Pause>>);
 
@@ -29,7 +27,7 @@ impl LongPauses {
 }
 
 fn is_too_long(pause: &Pause, wall: Wall) -> bool {
-    pause.until.is_none() && after(pause.since, TOO_LONG) <= wall
+    pause.until.is_none() && after(pause.since, PAUSE_TOO_LONG) <= wall
 }
 
 /// Adds a warning to `subject` about the oldest overly long pause of the target, if there is one.

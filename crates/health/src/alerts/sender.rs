@@ -8,13 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Duration, Time, Wall};
+use base::{Time, Wall};
 use ownership::Member;
 
 use crate::Private;
-
-/// After a node has failed to reach a sink, other nodes are preferred as senders for this long.
-const FAILURE_EXPIRY: Duration = Duration::from_mins(10);
+use crate::timing::PASSED_OVER_FOR;
 
 /// The sink's latest rejection of a message is stored like a node's failure, under this placeholder name.
 pub(super) const REJECTED: &str = "";
@@ -124,7 +122,7 @@ impl Failures {
     /// The expiry time and the node name of the failure record that expires first.
     pub(super) fn next_expiry(&self) -> Option<(Time, Arc<str>)> {
         let all = self.0.iter();
-        all.map(|(node, (_, at))| (*at + FAILURE_EXPIRY, Arc::clone(node)))
+        all.map(|(node, (_, at))| (*at + PASSED_OVER_FOR, Arc::clone(node)))
             .min()
     }
 
@@ -169,7 +167,7 @@ mod tests {
         }
         assert_eq!(
             failures.next_expiry(),
-            Some((Time(2) + FAILURE_EXPIRY, Arc::clone(&order[2])))
+            Some((Time(2) + PASSED_OVER_FOR, Arc::clone(&order[2])))
         );
     }
 }

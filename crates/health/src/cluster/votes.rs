@@ -19,6 +19,7 @@ use super::packet::VoteReply;
 use crate::cluster_view::Vote;
 use crate::definition::Zones;
 use crate::outcome::{CheckResult, Reason};
+use crate::timing::{PEER_TIMEOUT, TICK};
 
 /// The maximum number of open rounds. At this limit, a target must wait for its next failure to open a round.
 const VOTE_ROUNDS_MAX: usize = 100_000;
@@ -372,8 +373,6 @@ pub(crate) struct Quorum {
     unmet: usize,
 }
 
-/// In a two-node cluster, the peer counts as gone after this much silence. Peers normally send every second.
-const GONE_AFTER: Duration = Duration::from_secs(10);
 /// The maximum number of members that the quorum is computed over.
 const QUORUM_MEMBERS_MAX: usize = 50;
 
@@ -423,13 +422,13 @@ impl Quorum {
         (last_packet + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
     }
 
-    /// In a two-node cluster, returns the peer if it has been silent for `GONE_AFTER`. `stall_ended_at` is
+    /// In a two-node cluster, returns the peer if it has been silent for `PEER_TIMEOUT`. `stall_ended_at` is
     /// when this node's own process last resumed after a stall.
     pub(crate) fn lost(&self, now: Time, stall_ended_at: Time) -> Option<NodeId> {
         let other = *self.known.first()?;
         let last_packet = self.last_packet.get(&other).copied().unwrap_or_default();
         // Silence during this node's own stall does not count.
-        let is_gone = now.since(last_packet.max(stall_ended_at)) >= GONE_AFTER;
+        let is_gone = now.since(last_packet.max(stall_ended_at)) >= PEER_TIMEOUT;
         (self.others() == 1 && is_gone).then_some(other)
     }
 
@@ -442,7 +441,7 @@ impl Quorum {
 
 /// How long a vote round waits for votes, given the `timeout` of the target's checks.
 pub(crate) fn vote_timeout(timeout: Duration) -> Duration {
-    timeout + Duration::from_millis(1_000)
+    timeout + TICK
 }
 
 #[cfg(test)]

@@ -11,15 +11,7 @@ use super::{Calendar, FIRST_HEARTBEAT, Heartbeat, Record, between};
 use crate::definition::Push;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::{State, Status};
-
-/// Two clock readings that differ by at most this much are considered equal.
-const TOLERANCE: Duration = Duration::from_secs(3);
-/// A wall clock step up to this size does not cause the due time to be recomputed.
-const STEP_MIN: Duration = Duration::from_millis(100);
-/// The longest extension of a deadline, granted when a heartbeat was due while no node could receive it.
-pub(crate) const EXTENSION_MAX: Duration = Duration::from_hours(1);
-/// A job may send its heartbeat up to this long before the due time.
-const JITTER: Duration = Duration::from_secs(1);
+use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, JITTER, STEP_MIN};
 
 /// The current time on both clocks, and the calendar.
 #[derive(Clone, Copy, Debug)]
@@ -102,10 +94,10 @@ impl Job {
     pub(crate) fn next(&self, heartbeat: Heartbeat, now: Now) -> Record {
         // The new heartbeat's logical timestamp is the previous timestamp plus the elapsed time, so a wrong
         // wall clock cannot reorder heartbeats. That sum can be too low by the previous heartbeat's
-        // replication delay, so prefer the wall clock if it is within `TOLERANCE` of the sum.
+        // replication delay, so prefer the wall clock if it is within `CLOCK_TOLERANCE` of the sum.
         let age = i64::try_from(self.age(now).as_millis()).unwrap_or(i64::MAX);
         let elapsed = self.record.order.saturating_add(age);
-        let agrees = Duration::from_millis(elapsed.abs_diff(now.wall.0)) <= TOLERANCE;
+        let agrees = Duration::from_millis(elapsed.abs_diff(now.wall.0)) <= CLOCK_TOLERANCE;
         let order = if agrees { now.wall } else { Wall(elapsed) };
         Record {
             stamps: vec![now.wall],
@@ -113,10 +105,11 @@ impl Job {
         }
     }
 
-    /// Whether `record` reached this node late, with all its timestamps more than `TOLERANCE` in the past. A
+    /// Whether `record` reached this node late, with all its timestamps more than `CLOCK_TOLERANCE` in the past. A
     /// timestamp before the last known heartbeat indicates a wrong clock, so it does not count as a delay.
     pub(crate) fn is_delayed(&self, record: &Record, now: Now) -> bool {
-        let is_past = |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > TOLERANCE;
+        let is_past =
+            |at: &Wall| *at >= self.arrival(now) && between(*at, now.wall) > CLOCK_TOLERANCE;
         record.stamps.iter().all(is_past)
     }
 
@@ -125,7 +118,7 @@ impl Job {
         // Timestamps in the future are certainly wrong, so use the latest one that is not. If any timestamp
         // is right, this choice cannot overestimate the age, and so cannot cause a false alert.
         let mut stamps = self.record.stamps.iter();
-        let Some(stamp) = stamps.rfind(|at| between(now.wall, **at) <= TOLERANCE) else {
+        let Some(stamp) = stamps.rfind(|at| between(now.wall, **at) <= CLOCK_TOLERANCE) else {
             return;
         };
         let age = between(*stamp, now.wall);
@@ -151,10 +144,10 @@ impl Job {
     }
 
     /// Adds the heartbeat's arrival time on this node's wall clock to the record, so that the age survives a
-    /// restart. Does nothing if a stored timestamp is within `TOLERANCE`. Returns whether the record changed.
+    /// restart. Does nothing if a stored timestamp is within `CLOCK_TOLERANCE`. Returns whether the record changed.
     pub(crate) fn add_own_stamp(&mut self, now: Now) -> bool {
         let (own, stamps) = (self.arrival(now), &self.record.stamps);
-        let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > TOLERANCE;
+        let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > CLOCK_TOLERANCE;
         let is_needed = stamps.len() < STAMPS_MAX && stamps.iter().all(differs);
         if is_needed {
             self.record.add_stamp(own);
@@ -168,10 +161,10 @@ impl Job {
         if self.due.is_none_or(|(at, _)| step(at) > STEP_MIN) {
             // After a small clock step, stay close to the cached due time, so that the heartbeat is not
             // attributed to a different scheduled run.
-            let kept = self.due.filter(|(at, _)| step(*at) <= TOLERANCE);
+            let kept = self.due.filter(|(at, _)| step(*at) <= CLOCK_TOLERANCE);
             let due = now.calendar.due_after(push, arrival);
             let due = match kept {
-                Some((_, kept)) => due.map(|due| due.clamp(kept, kept + TOLERANCE)),
+                Some((_, kept)) => due.map(|due| due.clamp(kept, kept + CLOCK_TOLERANCE)),
                 None => due,
             };
             self.due = due.map(|due| (arrival, due));
@@ -207,7 +200,7 @@ impl Job {
         }
         let due = self.due(push, now)?;
         let usual = due + now.calendar.delay_of(push, self.arrival(now)) * 2;
-        Some((usual + TOLERANCE.max(push.grace / 10)).saturating_sub(self.age(now)))
+        Some((usual + CLOCK_TOLERANCE.max(push.grace / 10)).saturating_sub(self.age(now)))
     }
 
     /// Extends the deadline to the following run, if a heartbeat may have been sent while no node could
@@ -318,7 +311,7 @@ impl Job {
     fn reason_to_wait(&self, push: &Push, status: &Status, now: Now) -> Option<&'static str> {
         // Ignore an extended deadline that is more than `EXTENSION_MAX` away: it comes from a wrong clock.
         let left = self.record.extension.checked_sub(self.age(now));
-        let is_plausible = |left: &Duration| *left <= EXTENSION_MAX + TOLERANCE;
+        let is_plausible = |left: &Duration| *left <= EXTENSION_MAX + CLOCK_TOLERANCE;
         let corrected = left.and_then(|left| left.checked_sub(self.correction));
         if left.iter().chain(&corrected).any(is_plausible) {
             return Some("the heartbeat was due while the node could not receive it");

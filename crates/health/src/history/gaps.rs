@@ -11,12 +11,11 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::cell_store::Location;
 use super::{Cell, History, LastRun, NOTES_LAG, Record, Ring, Terms};
+use crate::timing::SLEEP;
 
 /// How long to wait before a gap is stored, so that peers can send their history and this node can take over
 /// its targets.
 const SETTLE: Duration = Duration::from_secs(30);
-/// A running node gets an input every second. After this long without one, it counts as having slept.
-const ASLEEP: Duration = Duration::from_secs(5);
 /// The longest downtime that `History::keep_first_absence` records for a node whose file has no [`LastRun`].
 const FIRST_ABSENCE: Duration = Duration::from_hours(1);
 /// The time, in milliseconds, that a change of owner may leave unrecorded without causing a gap.
@@ -153,7 +152,7 @@ impl History {
         {
             *until = wall;
             gaps.unsettle(self.now);
-        } else if silence > ASLEEP {
+        } else if silence > SLEEP {
             let earlier = gaps.absence.map_or(0, |(from, until)| until.0 - from.0);
             let from = Wall(wall.0 - silence.as_millis() as i64 - earlier.max(0));
             (gaps.absence, gaps.returned_at) = (Some((from, wall)), wall);

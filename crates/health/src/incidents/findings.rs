@@ -7,16 +7,12 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::Incidents;
 use super::nodes::is_remembered;
-use crate::alerts::{self, Kind, Message, PENDING, Subject, absences};
+use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::gaps::NO_PEER;
 use crate::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
+use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
 use crate::verdicts::Verdicts;
-
-/// A node that has received no packet for this long is cut off, even if it still counts its peers as alive.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// The time for a node that was cut off to learn that its peers have results.
-const CATCH_UP: Duration = Duration::from_secs(30);
 
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
@@ -70,7 +66,7 @@ impl Incidents {
         } else if self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some() {
             return true;
         }
-        self.pending.remove(&slot);
+        self.watches.remove(&slot);
         self.findings.remove(slot);
         false
     }
@@ -107,14 +103,14 @@ impl Incidents {
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
         let cluster = &*cx.cluster;
         let is_minority = cluster.living_in(None) * 2 <= cluster.others() + 1;
-        if cluster.others() > 0 && (is_minority || cx.now.since(cluster.last_packet) > SILENCE_MAX)
+        if cluster.others() > 0 && (is_minority || cx.now.since(cluster.last_packet) > PEER_TIMEOUT)
         {
             self.findings.cut_off_at = Some(cx.now);
         }
         let cut_off_at = self.findings.cut_off_at;
         let gaps = self.findings.gaps.values().filter_map(|(gap, is_own)| {
             let began = match cut_off_at.filter(|_| *is_own) {
-                Some(at) if cx.now.since(at) < CATCH_UP => return None,
+                Some(at) if cx.now.since(at) < BACKLOG => return None,
                 Some(at) => gap.began.max(cx.clock.wall(at)),
                 None => gap.began,
             };
@@ -156,8 +152,7 @@ impl Incidents {
             IncidentKind::Outage | IncidentKind::Uplink => return None,
         };
         // After a start or a stall, this node's knowledge of the members is outdated.
-        let awake_since = self.woke_at.unwrap_or(cx.cluster.began());
-        if self.absences.contains(&id) || cx.now.since(awake_since) < absences::GRACE {
+        if self.absences.contains(&id) || cx.continuity.running_for(cx.now) < RESTART {
             return None;
         }
         match is_back {
@@ -186,7 +181,7 @@ impl Incidents {
             return Some((outage.map_or(row.since(), |it| it.began), Ending::Down));
         }
         let is_checked = !self.gaps.is_open(slot)
-            && !self.pending.contains_key(&slot)
+            && !self.watches.contains_key(&slot)
             && verdicts.gap_cause(cx, slot).is_none()
             && verdicts.has_result(cx, slot, None);
         is_checked.then(|| (cx.wall(), Ending::Recovered))

@@ -20,12 +20,11 @@ use crate::context::Context;
 use crate::definition::{ProbeKinds, Push, split_zone};
 use crate::push_targets::{PushTargets, Runs};
 use crate::row::{OpenRow, Row};
+use crate::timing::NEWS_MAX;
 use crate::verdicts::Verdicts;
 use covers::{Covers, End, is_window};
 use release::Hold;
 
-/// How long a recovery is remembered, for dependents whose status is still on its way to this node.
-const RECOVERY_KEPT: Duration = Duration::from_mins(1);
 /// Matching a target against this many covers counts as much as examining it.
 const MATCHES_PER_TARGET: usize = 16;
 
@@ -175,7 +174,7 @@ impl Holds {
     /// Repeats checks and ends the holds that are over. Call it once a second.
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
-        (self.recoveries).retain(|_, (end, _)| wall < after(end.at, RECOVERY_KEPT));
+        (self.recoveries).retain(|_, (end, _)| wall < after(end.at, NEWS_MAX));
         // A dead job keeps its hold until it succeeds, which changes its row.
         let is_idle =
             |slot, it: &Hold| it.is_for_run() && !it.is_active && cx.row(slot).is_outage();

@@ -3,39 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Time};
+use base::NodeId;
 
 use super::Incidents;
-use crate::alerts::absences::{self, Why};
+use crate::alerts::absences::Why;
 use crate::alerts::{self, Able, Key, Subject};
 use crate::context::Context;
 use crate::gaps::{Gaps, unseen_member};
+use crate::timing::RESTART;
 use crate::uplink::Uplink;
 use crate::verdicts::Verdicts;
 
 const SILENT: &str = "the node does not respond to other nodes";
-/// How long a member is remembered as [`Unsteady`] after it was last suspected or dead.
-const UNSTEADY_FOR: Duration = Duration::from_mins(1);
-
-/// A member that is or recently was suspected or dead.
-#[derive(Debug, Default)]
-pub(super) struct Unsteady {
-    until: Time,
-    is_absent: bool,
-    /// How many times the member has gone missing. Resets after it has been present for [`UNSTEADY_FOR`].
-    absences: u32,
-}
-
-impl Unsteady {
-    /// Whether the member comes and goes more often than restarts would explain.
-    pub(super) const fn is_flapping(&self) -> bool {
-        self.absences >= 3
-    }
-}
 
 /// The state of nodes and zones, as collected from other components.
 #[derive(Debug)]
-pub(crate) struct Presence {
+pub(crate) struct Attendance {
     /// The members under suspicion.
     pub(crate) suspects: Vec<Arc<str>>,
     /// The members whose watermarks are overdue.
@@ -52,7 +35,7 @@ impl Incidents {
         &mut self,
         cx: &mut Context<'_>,
         verdicts: &Verdicts,
-        presence: &Presence,
+        attendance: &Attendance,
     ) {
         if !cx.cluster.is_ready() {
             return;
@@ -63,8 +46,8 @@ impl Incidents {
         for name in returned {
             self.write_entry(cx, Key::Dropped(name), None);
         }
-        self.pass_over_unsteady(cx, verdicts.uplink(), presence);
-        let absent = self.absent(cx, verdicts, presence);
+        self.pass_over_unsteady(cx, verdicts.uplink());
+        let absent = self.absent(cx, verdicts, attendance);
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.recheck_outages(cx);
@@ -81,16 +64,16 @@ impl Incidents {
                 continue;
             }
             let is_back = match alerts::node_as_zone(&name) {
-                Some(zone) => presence.live_zones.contains(zone),
+                Some(zone) => attendance.live_zones.contains(zone),
                 None => cx.cluster.living(&name).is_some(),
             };
-            let is_recent = |at| now.since(at) < absences::GRACE;
+            let is_recent = |at| now.since(at) < RESTART;
             let has_just_started = is_recent(cx.cluster.began());
             let is_judged =
                 |id| cx.cluster.watermarks.holds_any(id) && verdicts.is_lateness_current(now);
             let lacks_watermark = |id| id != cx.cluster.me && !is_judged(id);
             let subject = match is_back {
-                true if self.woke_at.is_some_and(is_recent) => continue,
+                true if cx.continuity.stalled().is_some_and(is_recent) => continue,
                 // The member is back but has sent no watermark, so its checks may be overdue. Keep the
                 // incident open until a watermark has arrived and has been reviewed.
                 true if has_just_started
@@ -112,29 +95,11 @@ impl Incidents {
     /// While this node's uplink loses packets, excludes recently suspected members from sending alerts. Such
     /// a member may look alive while its report that it cannot reach a sink gets lost. Without the exclusion,
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
-    fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink, presence: &Presence) {
-        let missing = cx.cluster.missing().map(|(name, _)| name);
-        let missing = BTreeSet::from_iter(missing.chain(&presence.suspects));
-        for name in &missing {
-            let member = self.unsteady.entry(Arc::clone(name)).or_default();
-            member.until = cx.now + UNSTEADY_FOR;
-            member.absences += u32::from(!member.is_absent);
-        }
-        self.unsteady.retain(|name, member| {
-            member.is_absent = missing.contains(name);
-            member.until > cx.now && *name != cx.cluster.name
-        });
-        let is_recent_packet = |at| cx.now.since(at) < absences::GRACE;
-        let mut last_packets = self
-            .unsteady
-            .keys()
-            .filter_map(|it| cx.cluster.last_packet_at(it));
-        self.core.has_lossy_peer = last_packets.any(is_recent_packet);
-        let names = self
-            .unsteady
-            .keys()
-            .filter(|_| uplink.loses_packets(cx.now));
-        let names = Vec::from_iter(names.cloned());
+    fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
+        let unsteady = cx.continuity.unsteady().map(|it| &it.name);
+        let mut last_packets = (unsteady.clone()).filter_map(|it| cx.cluster.last_packet_at(it));
+        self.core.has_lossy_peer = last_packets.any(|at| cx.now.since(at) < RESTART);
+        let names = Vec::from_iter(unsteady.filter(|_| uplink.loses_packets(cx.now)).cloned());
         self.are_members_old |= names != self.passed_over;
         self.passed_over = names;
     }
@@ -143,10 +108,10 @@ impl Incidents {
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
-        presence: &Presence,
+        attendance: &Attendance,
     ) -> BTreeMap<Arc<str>, Why> {
-        let (cluster, zones) = (&*cx.cluster, &presence.lost_zones);
-        let suspects = presence.suspects.iter().cloned();
+        let (cluster, zones) = (&*cx.cluster, &attendance.lost_zones);
+        let suspects = attendance.suspects.iter().cloned();
         let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
         let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
             let (text, zone) = (Some(text.into()), zone.cloned());
@@ -156,7 +121,7 @@ impl Incidents {
         // alive. A lone node raises alerts about the gaps in its targets' checks instead.
         let is_live_peer =
             |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
-        for name in presence.late.iter().filter(|name| is_live_peer(name)) {
+        for name in attendance.late.iter().filter(|name| is_live_peer(name)) {
             add(name, "the node's checks are overdue", None);
         }
         for name in self.isolated.iter().filter(|name| is_live_peer(name)) {

@@ -1,15 +1,15 @@
 //! Turns each target's row into a `Subject`, which describes the target to the alerts state machine.
 //!
-//! A gap in the results is an incident like an outage. An incident is *pending* while this node
-//! lacks the evidence to begin or end it, and is then examined again every second.
+//! A gap in the results is an incident like an outage. This file collects the facts, and `condition.rs` decides.
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Wall};
+use base::{Slot, Time, Wall};
 
+use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
 use super::{Effect, Incidents};
 use crate::active_checks::Role;
-use crate::alerts::{self, Absences, Key, Subject};
+use crate::alerts::{self, Absences, Key, Subject, after};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::split_zone;
@@ -18,18 +18,8 @@ use crate::outcome::{InconclusiveReason, Reason};
 use crate::pause::Pauses;
 use crate::row::OpenRow;
 use crate::status::State;
+use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
 use crate::verdicts::Verdicts;
-
-/// The age from which an outage is old news. If a node first learns of an outage this late, a partition or
-/// restart delayed the news, and the outage may already be over.
-const OLD: Duration = Duration::from_secs(10);
-/// How long to wait for a check to confirm an [`OLD`] outage. After that, sinks are notified anyway.
-const CONFIRM_MAX: Duration = Duration::from_secs(20);
-/// Over a lossy link, a gap's incident ends only after results have kept coming for this long plus two
-/// intervals. A single result may be luck, and the next gap would then cause another alert.
-const STEADY: Duration = Duration::from_secs(45);
-/// After a lost zone returns, the time of its loss stays in the store for this long.
-const ZONE_LOSS_KEPT: Duration = Duration::from_secs(30);
 
 impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
@@ -55,11 +45,8 @@ impl Incidents {
             let key = Key::Gaps(Arc::clone(&cx.cluster.name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
         }
-        let pending = std::mem::take(&mut self.pending);
-        for (&slot, &until) in pending
-            .iter()
-            .filter(|(slot, _)| cx.targets.rows().get(**slot).is_some())
-        {
+        let watches = self.watches.iter().map(|(slot, it)| (*slot, it.until));
+        for (slot, until) in watches.filter(|(slot, _)| cx.targets.rows().get(*slot).is_some()) {
             if until.is_some_and(|until| needs_check(cx, slot, until - CONFIRM_MAX)) {
                 self.effects.push_back(Effect::CheckSoon(slot));
             }
@@ -69,7 +56,6 @@ impl Incidents {
                 self.touched.push(slot);
             }
         }
-        self.pending = pending;
         let due = self.reports_due.extract_if(.., |_, at| *at <= cx.now);
         self.touched.extend(due.map(|(slot, _)| slot));
         self.rechecks
@@ -94,13 +80,10 @@ impl Incidents {
     }
 
     /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
-    pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>, away: Duration) {
-        if away <= OLD {
-            return;
-        }
+    pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>) {
         (self.absences, self.are_members_old) = (Absences::default(), true);
         for entry in self.core.outages().filter_map(|name| cx.known(name)) {
-            self.pending.insert(entry.slot, Some(cx.now + CONFIRM_MAX));
+            self.watches.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
             self.touched.push(entry.slot);
         }
     }
@@ -157,14 +140,14 @@ impl Incidents {
         else {
             return cause;
         };
-        let is_flapping = (self.unsteady.get(&owner.name)).is_some_and(|it| it.is_flapping());
+        let is_flapping = cx.continuity.is_flapping(cx.now, &owner.name);
         // A late report from the owner keeps an open gap open, because over a lossy link the gap's first
         // cause comes and goes. This applies only if the zone's failure is current: a zone that was absent
         // may still show a failure that ended long ago.
         let is_current = verdicts.has_current_failure(cx, slot);
         let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
         if !is_overdue {
-            let wait = limit.saturating_sub(delay).max(OLD / 2);
+            let wait = limit.saturating_sub(delay).max(OLD_NEWS / 2);
             self.reports_due.insert(slot, cx.now + wait);
         }
         if !is_overdue && !is_current {
@@ -179,142 +162,137 @@ impl Incidents {
 
     fn subject_of(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: &Context<'_>,
         verdicts: &Verdicts,
         pauses: &Pauses,
         slot: Slot,
     ) -> Option<Subject> {
-        let (now, wall) = (cx.now, cx.wall());
+        let wall = cx.wall();
         let cause = self.cause_of_gap(cx, verdicts, slot);
-        let gap_began = self.gaps.incident(slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
+        let (gap_began, watch) = (self.gaps.incident(slot), self.watches.remove(&slot));
         // While a target's zones have no live node, its row is masked as `unknown`. Use the real status
         // behind the mask, so that an ongoing outage does not alert a second time.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
-        let is_new = row.transition() == 0 && !self.core.knows(row.name());
-        let row = (!is_new || cause.is_some()).then(|| row.open());
-        let waited = self.pending.remove(&slot).flatten();
-        let steady_at = self.steady.remove(&slot);
-        let was_recovering = self.recovering.remove(&slot);
-        // News of an outage may have been delayed by a partition, and the outage may be over. Only a check
-        // that ran after this node learned of the outage (`since`) can therefore confirm it.
-        let is_outage = row.as_ref().is_some_and(|row| row.is_outage());
-        let since = is_outage.then(|| waited.map_or(now, |until| until - CONFIRM_MAX));
-        let is_confirmed = cause.is_none() && verdicts.has_result(cx, slot, since)
-            || cx.row(slot).is_paused()
-            || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
-        let gap = match (&row, &cause) {
-            (Some(row), Some(cause)) => {
-                let has_had_result = cx.active[slot.index()].passed.get().is_some();
-                let floor = if has_had_result { wall } else { gap_floor(row) };
-                self.findings
-                    .unchecked(slot, (wall, gap_floor(row)), cause.delay);
-                self.gaps
-                    .open((now, wall), (slot, floor), &row.definition, cause)
-            }
-            // The gap's cause is gone, but the target has no new result yet. Keep the gap open, because over
-            // a lossy link the cause comes and goes, and the gap must not restart each time.
-            (Some(row), None) if self.gaps.is_open(slot) && !is_confirmed && !row.is_outage() => {
-                self.pending.insert(slot, None);
-                None
-            }
-            _ => {
-                self.gaps.close(slot);
-                None
-            }
-        };
-        let row = row?;
+        if row.transition() == 0 && !self.core.knows(row.name()) && cause.is_none() {
+            self.gaps.close(slot);
+            return None;
+        }
+        let (row, watch) = (row.open(), watch.unwrap_or_default());
+        let mut facts = self.facts(cx, verdicts, (slot, &row), cause.as_ref(), watch);
+        facts.gap = self.update_gap(cx, (slot, &row), cause.as_ref(), &facts);
+        let (condition, watch) = condition(&facts, watch, cx.now);
+        self.watches.extend(watch.map(|it| (slot, it)));
+        if condition == Condition::Clear && facts.notified.is_none() {
+            self.relocated.remove(&slot);
+        }
         let warnings = self.warnings.get(row.name());
         let warnings = warnings.map_or(&[][..], |warnings| warnings);
         let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
         alerts::add_long_pause(&mut subject, pauses, &row, wall);
-        if row.is_outage() {
-            // The target may have recovered while the uplink was down. If the uplink has just returned,
-            // extend the wait for confirmation by the `rise` checks that a recovery needs.
-            let is_reconnected =
-                cause.as_ref().is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
-            let rise = row.definition.interval * u32::from(row.definition.rule.rise);
-            let until = waited.unwrap_or(now + CONFIRM_MAX + rise * u32::from(is_reconnected));
-            // Measure the outage's age from its start, not from its verdict, as a partition can delay votes.
-            let outage = subject.incident(alerts::Kind::Outage);
-            let began = outage.map_or(row.status.since, |it| it.began);
-            let is_misdated = began > alerts::after(wall, alerts::AHEAD);
-            let is_late = (alerts::after(began, OLD) < wall || is_misdated)
-                && (waited.is_some()
-                    || !self.core.has_outage(row.name())
-                    || self.core.has_gap(row.name())
-                    || is_reconnected && cx.owns(slot));
-            // Once a down target has passed a check on this node, treat the target as recovering. Keep doing
-            // so after this node has handed the target over (`Role::None`).
-            let active = &cx.active[slot.index()];
-            let has_passed =
-                active.counters.successes > 0 || was_recovering && active.role == Role::None;
-            let is_recovering = has_passed && now < until + rise;
-            let is_first_verdict = cx.zones_of(slot).is_some_and(|it| it.len() == 1)
-                && cx.owns(slot)
-                && !active.has_passed
-                && now.since(cx.cluster.began()) < row.definition.verdict_time() + CONFIRM_MAX;
-            let before = gap_began.or(self.core.known_outage(row.name()));
-            let subject =
-                subject.continuing(before.or(self.zone_lost_at.filter(|_| is_first_verdict)));
-            if is_confirmed || !is_late || until <= now && !is_recovering {
-                return Some(subject);
+        let cause = cause.unwrap_or_else(|| match facts.is_lossy {
+            true => Cause::of(InconclusiveReason::NothingAnswers, None),
+            false => Cause::no_result(),
+        });
+        let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
+        let (why, floor) = ((cause.reason, cause.detail), gap_floor(&row));
+        let subject = match condition {
+            Condition::Clear => return Some(subject),
+            Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
+            Condition::Outage | Condition::PendingOutage => {
+                let before = gap_began.or(self.core.known_outage(row.name()));
+                subject.continuing(before.or(self.zone_lost_before(cx, slot, &row)))
             }
-            self.recovering.extend(is_recovering.then_some(slot));
-            self.pending.insert(slot, Some(until));
-            return Some(subject.pending());
-        }
-        let floor = gap_floor(&row);
-        if let Some((since, cause)) = gap.zip(cause.clone()) {
-            // After a restart, keep the incident's original start, so the sinks' `after` delays do not reset.
-            let since = since.min(self.core.outage_began(row.name()).unwrap_or(since));
-            let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-            let zones = zones.map_or(&[][..], |zones| zones);
-            // If the uplink or zone has just returned, delay the alert. The next check may end the gap.
-            let wait = OLD + row.definition.timeout;
-            let restored = verdicts
-                .uplink()
-                .restored()
-                .filter(|_| cause.is_no_uplink())
-                .max(self.gaps.returned(slot));
-            let subject = subject.unchecked((since, floor), (cause.reason, cause.detail), zones);
-            let Some(until) = restored.map(|at| at + wait).filter(|it| *it > now) else {
-                return Some(subject);
-            };
-            self.pending.insert(slot, Some(until));
-            return Some(subject.pending());
-        }
-        let Some(began) = self.core.outage_began(row.name()) else {
-            self.relocated.remove(&slot);
-            return Some(subject);
+            Condition::Gap(since) | Condition::PendingGap(since) => {
+                // After a restart, keep the original start, so that the sinks' `after` delays do not reset.
+                let since = since.min(facts.notified.unwrap_or(since));
+                subject.unchecked((since, floor), why, zones.map_or(&[], |zones| zones))
+            }
+            Condition::AwaitingResult => subject.unchecked((wall, floor), why, &[]),
         };
-        if let Some(reason) = verdicts.lasting_failure(cx, slot, began)
-            && began < floor
-            && !self.relocated.contains(&slot)
-            && !row.is_paused()
-        {
-            return Some(subject.still_down(began, reason));
-        }
-        // The target has an open incident but is not down. A gap does not change the status, so no state
-        // change will end the incident. Wait for a check result instead.
-        let is_lossy = verdicts.uplink().loses_packets(now) && self.core.lacks_uplink(row.name());
-        let steady_at = steady_at.unwrap_or(now + STEADY + row.definition.interval * 2);
-        if is_confirmed && (!is_lossy || steady_at <= now) || began < floor {
-            return Some(subject);
-        }
-        if cause.is_none() {
-            self.pending.insert(slot, None);
-            self.steady
-                .extend(is_confirmed.then_some((slot, steady_at)));
-        }
-        let cause =
-            cause.or_else(|| is_lossy.then(|| Cause::of(InconclusiveReason::NothingAnswers, None)));
-        let cause = cause.unwrap_or_else(Cause::no_result);
-        Some(
+        let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
+        Some(if is_certain {
             subject
-                .unchecked((wall, floor), (cause.reason, cause.detail), &[])
-                .pending(),
-        )
+        } else {
+            subject.pending()
+        })
+    }
+
+    /// Collects the facts about a target, except for its gap.
+    fn facts(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        (slot, row): (Slot, &OpenRow),
+        cause: Option<&Cause>,
+        watch: Watch,
+    ) -> Facts {
+        let (name, wall, active) = (row.name(), cx.wall(), &cx.active[slot.index()]);
+        let outage = row.is_outage().then(|| {
+            // Measure the age from the outage's start, not from its verdict, as a partition can delay votes.
+            let began = alerts::outage(&row.status).map_or(row.status.since, |it| it.began);
+            let is_reconnected =
+                cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
+            let is_known = self.core.has_outage(name) && !self.core.has_gap(name);
+            Outage {
+                is_old: after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD),
+                is_news: !is_known || is_reconnected && cx.owns(slot),
+                is_reconnected,
+                has_passed: (active.role != Role::None).then_some(active.counters.successes > 0),
+            }
+        });
+        let learned_at = outage.map(|_| watch.until.map_or(cx.now, |until| until - CONFIRM_MAX));
+        let notified = self.core.outage_began(name);
+        let is_zonal = !self.relocated.contains(&slot) && !row.is_paused();
+        Facts {
+            interval: row.definition.interval,
+            timeout: row.definition.timeout,
+            rise: row.definition.rule.rise.into(),
+            outage,
+            gap: Gap::None,
+            is_confirmed: cause.is_none() && verdicts.has_result(cx, slot, learned_at)
+                || cx.row(slot).is_paused()
+                || Defect::IncidentsNeedNoEvidence.is_in(cx.defect),
+            notified,
+            has_changed: notified.is_some_and(|began| began < gap_floor(row)),
+            lasting_failure: (notified.filter(|_| is_zonal))
+                .and_then(|began| verdicts.lasting_failure(cx, slot, began)),
+            is_lossy: verdicts.uplink().loses_packets(cx.now) && self.core.lacks_uplink(name),
+        }
+    }
+
+    /// Opens, keeps or closes a target's gap.
+    fn update_gap(
+        &mut self,
+        cx: &Context<'_>,
+        (slot, row): (Slot, &OpenRow),
+        cause: Option<&Cause>,
+        facts: &Facts,
+    ) -> Gap {
+        let Some(cause) = cause else {
+            if self.gaps.is_open(slot) && !facts.is_confirmed && facts.outage.is_none() {
+                return Gap::Ending;
+            }
+            self.gaps.close(slot);
+            return Gap::None;
+        };
+        let (wall, floor) = (cx.wall(), gap_floor(row));
+        self.findings.unchecked(slot, (wall, floor), cause.delay);
+        let has_had_result = cx.active[slot.index()].passed.get().is_some();
+        let floor = if has_had_result { wall } else { floor };
+        let since = (self.gaps).open((cx.now, wall), (slot, floor), &row.definition, cause);
+        let reconnected = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
+        let returned = reconnected.max(self.gaps.returned(slot));
+        since.map_or(Gap::Young, |since| Gap::Lasting(since, returned))
+    }
+
+    /// When this node's zone was lost, if the target's first verdict since then is this node's.
+    fn zone_lost_before(&self, cx: &Context<'_>, slot: Slot, row: &OpenRow) -> Option<Wall> {
+        let is_first_verdict = cx.zones_of(slot).is_some_and(|it| it.len() == 1)
+            && cx.owns(slot)
+            && !cx.active[slot.index()].has_passed
+            && cx.now.since(cx.cluster.began()) < row.definition.verdict_time() + CONFIRM_MAX;
+        self.zone_lost_at.filter(|_| is_first_verdict)
     }
 }
 

@@ -16,12 +16,11 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::{Definition, ProbeSpec};
 use crate::outcome::{CheckResult, Probed};
+use crate::timing::DOMAIN_DATES_DIFFER_MAX;
 use crate::{Asset, Expiry};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
-/// A registry and a registrar may date the end of one term differently, by up to this time.
-const DOMAIN_DATES_DIFFER_MAX: Duration = Duration::from_hours(48);
 /// The encoding tag under which the stored warnings record the warning period that produced them.
 const THRESHOLD_TAG: u64 = 3;
 

@@ -14,8 +14,9 @@ use crate::cluster::{Effect, Kind, kind_of};
 use crate::commits::Reply;
 use crate::config_sync::ConfigSync;
 use crate::context::Context;
+use crate::continuity::Interruption;
 use crate::defect::Defect;
-use crate::incidents::{Incidents, Presence};
+use crate::incidents::{Attendance, Incidents};
 use crate::input::Output;
 use crate::origins;
 use crate::push_targets::PushTargets;
@@ -25,8 +26,12 @@ use crate::verdicts::Verdicts;
 impl Node {
     pub(super) fn turn(&mut self) {
         let now = self.shared.now;
-        let idle = now.since(std::mem::replace(&mut self.shared.last_turn, now));
-        self.push_targets(|it, cx| it.note_stall(cx, idle));
+        let idle = now.since(self.shared.continuity.last_turn());
+        let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
+        let has_slept = interruption == Some(Interruption::Sleep);
+        if has_slept && !self.shared.is_booting {
+            self.push_targets(PushTargets::requests_refused);
+        }
         if self.shared.cluster.deadline() <= now {
             self.shared.cluster.tick(now);
         }
@@ -35,8 +40,12 @@ impl Node {
         if Defect::BurstAfterPause.is_in(self.shared.defect) && idle >= Duration::from_secs(2) {
             self.check_all_owned();
         }
-        self.incidents(|it, cx| it.note_stall(cx, idle));
-        self.verdicts.note_stall(now, idle);
+        if let Some(interruption) = interruption {
+            self.incidents(|it, cx| it.interrupted(cx, interruption));
+        }
+        if has_slept {
+            self.verdicts.woke(now);
+        }
         self.push_targets(PushTargets::allow_for_restart);
         self.verdicts(Verdicts::turn_uplink);
         self.verdicts(Verdicts::decide_votes);
@@ -67,6 +76,7 @@ impl Node {
         self.update_zones();
         // Run the uplink logic again, because the steps above may have requested a test of the uplink.
         self.verdicts(Verdicts::turn_uplink);
+        (self.shared.continuity).set_reconnected(self.verdicts.uplink().restored());
         self.update_holds(is_housekeeping_due);
         self.update_incidents();
         // The steps above write to the store, which produces further effects.
@@ -92,6 +102,7 @@ impl Node {
             self.cluster_housekeeping();
         }
         self.verdicts(Verdicts::retry);
+        self.review_continuity();
         self.update_absences();
         let cx = &mut self.shared.context();
         self.incidents.review(cx, &self.verdicts);
@@ -109,8 +120,6 @@ impl Node {
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
         }
-        self.push_targets
-            .track_contact(&self.shared.context(), self.scheduler.suspects());
         self.push_targets(PushTargets::add_timestamps);
         self.pauses.expire(&mut self.shared.context());
         if let Some(warning) = self.scheduler.review_overload(now) {
@@ -129,6 +138,11 @@ impl Node {
         }
         self.lifecycle
             .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
+    }
+
+    fn review_continuity(&mut self) {
+        let (shared, suspects) = (&mut self.shared, self.scheduler.suspects());
+        (shared.continuity).review(shared.now, &shared.cluster, suspects);
     }
 
     fn review_journal(&mut self) {
@@ -220,9 +234,7 @@ impl Node {
             Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
             Effect::Suspect(name, is_suspect) => {
                 if self.scheduler.set_suspect(&name, is_suspect) {
-                    // On a lossy link, most suspicions are refuted before the next periodic update.
-                    self.push_targets
-                        .track_contact(&self.shared.context(), self.scheduler.suspects());
+                    self.review_continuity();
                     self.review_roles();
                 }
             }
@@ -437,7 +449,7 @@ impl Node {
 
     fn update_absences(&mut self) {
         let (cluster, targets) = (&self.shared.cluster, &self.shared.targets);
-        let mut presence = Presence {
+        let mut attendance = Attendance {
             suspects: self.scheduler.suspects().iter().map(Arc::clone).collect(),
             late: self
                 .verdicts
@@ -448,11 +460,11 @@ impl Node {
             lost_zones: targets.lost_zones(cluster).into_iter().collect(),
         };
         if Defect::LostZoneIsSilent.is_in(self.shared.defect) {
-            presence.lost_zones.clear();
+            attendance.lost_zones.clear();
         }
-        self.verdicts(|it, cx| it.set_late(cx, &presence.late));
+        self.verdicts(|it, cx| it.set_late(cx, &attendance.late));
         self.incidents
-            .update_absences(&mut self.shared.context(), &self.verdicts, &presence);
+            .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
         self.apply_effects();
     }
 }

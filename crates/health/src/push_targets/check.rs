@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
-use super::{AFTER_MAINTENANCE, Effect, PushTargets, REJOIN};
+use super::{AFTER_MAINTENANCE, Effect, PushTargets};
 use crate::active_checks::Role;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -12,18 +12,10 @@ use crate::definition::Push;
 use crate::heartbeat::{FIRST_HEARTBEAT, Record};
 use crate::outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use crate::status::{State, Status};
+use crate::timing::{DUE_TEST_EVERY, OVERDUE, REJOIN, SETTLE, SPREAD, TICK};
 use crate::uplink::{self, Proof};
 use crate::verdicts::Verdicts;
 
-/// The longest time between two tests of the uplink while a heartbeat is due.
-const TEST_EVERY_MAX: Duration = Duration::from_mins(1);
-/// After a job reports a failed run, its target stays down for a time, even if a successful run follows. Once
-/// an alert is being sent, that time is `HOLD_MIN`, so that every node that sends alerts sees the outage.
-/// Until then, that time is `HOLD_MAX`, which is longer than any delay for batching alerts.
-const HOLD_MIN: Duration = Duration::from_secs(2);
-const HOLD_MAX: Duration = Duration::from_secs(20);
-/// How much later than requested the check of an [`Effect::Retry`] may run.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 const LATE: &str = "the heartbeat is late, unless it was sent while no node could receive it";
 
 impl PushTargets {
@@ -66,10 +58,9 @@ impl PushTargets {
             false => Proof::Given,
         };
         let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
-        let is_listening = obstacle.is_none()
-            && cx.now > self.draining_until.max(self.catching_up_until)
-            && self.restored.is_empty();
-        let awake = cx.now.since(self.woke_at.max(cx.cluster.began()));
+        let is_settled = self.is_settled(cx);
+        let is_listening = obstacle.is_none() && is_settled && cx.continuity.is_current(cx.now);
+        let awake = cx.now.since(cx.continuity.woke());
         let waited = match status.state {
             State::Unknown => awake.min(cx.now.since(defined)),
             State::Up | State::Down | State::Paused => Duration::ZERO,
@@ -94,7 +85,7 @@ impl PushTargets {
         }
         let is_extended = !job.record.extension.is_zero();
         if result == CheckResult::Failed(Reason::Missed) && !job.record.is_missed {
-            if cx.now < self.draining_until {
+            if !is_settled {
                 return waiting;
             }
             if proof == Proof::Pending {
@@ -197,7 +188,7 @@ impl PushTargets {
             Some(left) => left,
             None => return,
         };
-        if wait.saturating_add(RETRY_DELAY) < cx.active[slot.index()].interval {
+        if wait.saturating_add(TICK) < cx.active[slot.index()].interval {
             self.effects.push_back(Effect::Retry(slot, cx.now + wait));
         }
     }
@@ -220,12 +211,12 @@ impl PushTargets {
             return Proof::Given;
         }
         let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
-        let since = cx.now - cx.active[slot.index()].interval - Duration::from_secs(1);
+        let since = cx.now - cx.active[slot.index()].interval - TICK;
         let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
         // Rate-limit the uplink tests, because a heartbeat can stay due for a long time: throughout the grace
         // period, or until the job's first run.
         let is_overdue = !job.overdue(push, now).is_zero();
-        let pause = (push.every / 20).min(TEST_EVERY_MAX);
+        let pause = (push.every / 20).min(DUE_TEST_EVERY);
         let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
         let is_test_due = is_overdue || has_become_late || cx.now.since(self.tested_at) >= pause;
         if proof == Proof::Missing && job.extend(push, now, false) {
@@ -253,7 +244,7 @@ impl PushTargets {
         let detail = outcome.detail.clone().map(Into::into);
         // After a stall or a disconnection, a heartbeat may be unread in a socket or not yet replicated. Do
         // not set the target to `unknown` during that time, even if its status becomes stale.
-        let is_settled = cx.now > self.draining_until.max(self.catching_up_until);
+        let is_settled = self.is_settled(cx) && cx.continuity.is_current(cx.now);
         match outcome.result {
             _ if status.state != State::Up => {}
             CheckResult::Inconclusive(InconclusiveReason::Waiting) if is_settled => {
@@ -284,13 +275,12 @@ impl PushTargets {
         };
         job.down_since = is_outage.then(|| job.down_since.unwrap_or(cx.now));
         job.is_notified &= is_outage;
-        // No alert is sent right after a reconnection, so that time does not count towards `HOLD_MAX`.
-        let sends_from =
-            (verdicts.uplink().restored()).map_or(Time::ZERO, |at| at + uplink::SETTLE);
+        // No alert is sent right after a reconnection, so that time does not count towards `OVERDUE`.
+        let sends_from = (cx.continuity.reconnected()).map_or(Time::ZERO, |at| at + SETTLE);
         let shown_at = |since: Time| match (has_sinks, job.is_notified) {
             (false, _) => since,
-            (true, true) => since + HOLD_MIN,
-            (true, false) => since.max(sends_from) + HOLD_MAX,
+            (true, true) => since + SPREAD,
+            (true, false) => since.max(sends_from) + OVERDUE,
         };
         let is_shown = job.down_since.is_some_and(|at| shown_at(at) <= cx.now);
         // If a successful run follows a failed run, voters on older releases see only the success and vote

@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Version, hash64};
+use base::{Version, hash64};
 
-use super::{Effect, PushTargets, REJOIN};
+use super::{Effect, PushTargets};
 use crate::alerts::Key;
 use crate::commits::Reply;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::heartbeat::{Heartbeat, Job, Record};
 use crate::input::Answer;
-
-/// A job's repeated heartbeats are stored at most this often.
-const WRITTEN_EVERY: Duration = Duration::from_millis(500);
+use crate::timing::{REJOIN, WRITTEN_EVERY};
 
 fn key_of(target: &Arc<str>) -> Vec<u8> {
     Key::Heartbeat(Arc::clone(target)).to_bytes()
@@ -93,7 +91,7 @@ impl PushTargets {
         let known = self.jobs.get(target);
         let has_new_stamps = known.is_none_or(|job| job.record.stamps != record.stamps);
         let is_marked_late = record.is_late && !has_new_stamps;
-        self.set_job(cx, target, record, self.is_in_contact(cx));
+        self.set_job(cx, target, record, Self::is_in_contact(cx));
         self.unstamped.insert(Arc::clone(target));
         // A record that arrives during startup may be old, and its timestamps may be wrong. Treat it like a
         // record from disk: `allow_for_restart` extends the deadlines in `restored` for this node's downtime.
@@ -117,7 +115,7 @@ impl PushTargets {
             .filter_map(|held| Record::decode(held.value?).ok());
         let records = stored.chain(known.map(|job| job.record.clone()));
         if let Some(record) = records.reduce(Record::merge) {
-            self.set_job(cx, target, record, self.is_in_contact(cx));
+            self.set_job(cx, target, record, Self::is_in_contact(cx));
         }
     }
 
@@ -131,10 +129,8 @@ impl PushTargets {
         let now = self.clocks(cx);
         if let Some(job) = self.jobs.get_mut(target) {
             // A peer that was unreachable may deliver old heartbeats, which must not count as new.
-            let may_be_old = record.receiver.is_some_and(|receiver| {
-                let since = self.reachable.get(&receiver);
-                since.is_none_or(|since| cx.now.since(*since) < REJOIN)
-            });
+            let is_steady = |node| cx.continuity.covers(cx.now - REJOIN, node);
+            let may_be_old = !record.receiver.is_none_or(is_steady);
             let is_old = may_be_old && job.is_delayed(&record, now);
             let is_first = job.record.last.is_none() && record.last.is_some();
             job.update(record, now, is_live && !is_old);

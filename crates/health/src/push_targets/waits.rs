@@ -7,9 +7,10 @@ use base::{Slot, Wall};
 use super::PushTargets;
 use crate::alerts::after;
 use crate::context::Context;
-use crate::heartbeat::{EXTENSION_MAX, between};
+use crate::heartbeat::between;
 use crate::outcome::CheckResult;
 use crate::status::{State, Status};
+use crate::timing::EXTENSION_MAX;
 
 /// Why a job is `unknown` after a maintenance window.
 pub(crate) const AFTER_MAINTENANCE: &str = "no run has been due since the maintenance ended";

@@ -3,9 +3,9 @@
 //! A check starts at its due time, or queues if the node is at its limit. A ticket number matches the result
 //! to the check. This code runs for every check, so it takes single fields instead of a [`Context`].
 
-use base::{Duration, Slot, Time};
+use base::{Slot, Time};
 
-use super::schedule::{Next, SKIP_COSTS_MAX, TOO_LATE, next_due, phase};
+use super::schedule::{Next, next_due, phase};
 use super::{Scheduler, Timing};
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::clock::{NodeClock, NodeTime};
@@ -13,13 +13,8 @@ use crate::context::Context;
 use crate::definition::Definition;
 use crate::input::{Check, Probed};
 use crate::status::State;
+use crate::timing::{FIRST_CHECK_AFTER, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
 use crate::verdicts::Verdicts;
-
-/// A scheduled check may be skipped if an extra check of the target started less than this long before. This
-/// limit bounds how far the time between two checks of a target can exceed the interval.
-const REPLACES_FOR: Duration = Duration::from_secs(5);
-/// A new target whose interval is longer than this gets its first check ahead of the schedule.
-const FIRST_CHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// A check that the node must make now.
 #[derive(Debug)]
@@ -37,7 +32,7 @@ fn is_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
         return false;
     }
     let since = now.since(active.last_start);
-    since < active.interval / 2 && (since < REPLACES_FOR || active.last_start <= jumped)
+    since < active.interval / 2 && (since < RECHECK || active.last_start <= jumped)
 }
 
 fn timing(slot: Slot, definition: &Definition) -> Timing {
@@ -246,7 +241,7 @@ impl Scheduler {
         if now.since(due) > TOO_LATE {
             // The owed check is too late to start now, so queue it. Drop it instead if the previous check was
             // recent, or started late: the node is then overloaded, and an extra check would add load.
-            if !active.was_late && due.since(active.last_start) >= REPLACES_FOR {
+            if !active.was_late && due.since(active.last_start) >= RECHECK {
                 self.totals.skipped -= 1;
                 self.check_soon(cx.active, slot);
             }

@@ -10,22 +10,7 @@ use crate::clock::{NodeTime, micros};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::row::Row;
-
-/// The longest downtime after which a node can restart without having been declared dead.
-pub(super) const AWAY: Duration = Duration::from_secs(10);
-/// How soon after a node's boot its peers learn of the restart and stop regarding it as an owner.
-const BOOT_KNOWN_AFTER: Duration = Duration::from_secs(1);
-/// The longest time for which a failed owner is assumed to have missed checks.
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
-/// The longest assumed transit time of a peer's last packet.
-const TRANSIT: Duration = Duration::from_millis(250);
-/// A new owner does not repeat a missed check if the target's next check is due within this time.
-const SOON: Duration = Duration::from_secs(1);
-/// The longest time by which a lost check result may delay a verdict. Alerts are guaranteed to be at most one
-/// minute late, and the rest of that minute is reserved for grouping alerts.
-pub(super) const DELAY_MAX: Duration = Duration::from_secs(40);
-/// How long an owner may take to report a failure, apart from the timeouts of the check and the votes.
-const REPORT_TAKES: Duration = Duration::from_secs(3);
+use crate::timing::{DELAY_MAX, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT};
 
 /// A period in which no node may have been checking a target. Checks due in `(from, until]` count as missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,12 +38,12 @@ impl Lapse {
         let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
         let (from, until) = match former.filter(|name| **name != cluster.name) {
             // No other node owned the targets, so they have not been checked since this node went down.
-            None => (before(began, AWAY), now),
+            None => (before(began, PEER_TIMEOUT), now),
             // A live former owner keeps checking during the handover. Checks can have been missed only around
             // this node's own restart, while peers still regarded this node as the owner.
             Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => (
-                before(began, AWAY),
-                NodeTime(began.0 + micros(BOOT_KNOWN_AFTER)),
+                before(began, PEER_TIMEOUT),
+                NodeTime(began.0 + micros(TICK)),
             ),
             // A dead or suspected owner may have stopped right after it sent its last packet.
             Some(former) => {
@@ -87,7 +72,7 @@ impl Lapse {
         let (now, (interval, timeout)) = (cx.clock.node(cx.now), row.pace());
         let next = next_due(now, interval, phase(row.name(), interval));
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
-        let is_far = next.0 - now.0 > micros(SOON);
+        let is_far = next.0 - now.0 > micros(TICK);
         // This node may have run the last due check itself, as a standby or before a handover. Adding
         // `TRANSIT` (250 ms) tolerates small adjustments of the wall clock since that check.
         let is_made =

@@ -3,10 +3,10 @@
 //! A scheduled check is skipped if the target's previous check is still queued, or has only just left the
 //! queue. A probe for a peer's vote request also counts as skipped if it starts too late for the vote.
 
-use base::{Duration, Time};
+use base::Time;
 
-/// The period over which skipped checks are counted.
-const WINDOW: Duration = Duration::from_secs(10);
+use crate::timing::OVERLOAD_WINDOW;
+
 /// Overload is reported or cleared only after this many consecutive windows give the same result, because
 /// even a short burst can span two windows.
 const WINDOWS: u8 = 4;
@@ -40,7 +40,7 @@ impl Overload {
     ) -> Option<Option<String>> {
         let (began, started_before) = *self.began.get_or_insert((now, started));
         self.limit = self.limit.or(limit);
-        if now.since(began) < WINDOW {
+        if now.since(began) < OVERLOAD_WINDOW {
             return None;
         }
         self.began = Some((now, started));
@@ -84,7 +84,11 @@ mod tests {
         assert_eq!(overload.review(Time::ZERO, 0, None), None);
         let each = (1..).zip(windows).map(|(n, skipped)| {
             (0..*skipped).for_each(|_| overload.skipped());
-            overload.review(Time::ZERO + WINDOW * n, 200 * u64::from(n), Some(64))
+            overload.review(
+                Time::ZERO + OVERLOAD_WINDOW * n,
+                200 * u64::from(n),
+                Some(64),
+            )
         });
         each.collect()
     }

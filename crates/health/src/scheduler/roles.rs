@@ -6,16 +6,16 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Slot, Time};
 use ownership::Change;
 
-use super::lapse::{AWAY, SILENT_MAX};
 use super::{Effect, Lapse, Scheduler};
 use crate::active_checks::{ActiveCheck, Role};
 use crate::clock::NodeTime;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::input::Output;
+use crate::timing::{PEER_TIMEOUT, SILENT_MAX, TICK};
 use crate::verdicts::Verdicts;
 
 /// A pass over all targets that updates this node's roles, a slice at a time.
@@ -60,7 +60,7 @@ impl Scheduler {
         };
         if former.is_some_and(has_given_up)
             && !has_yielded(&cx.cluster.name)
-            && (row.pace().0 > AWAY || yields.nodes(row.name()).count() > 2)
+            && (row.pace().0 > PEER_TIMEOUT || yields.nodes(row.name()).count() > 2)
         {
             // The previous owner yielded the target, so its last check had no result. Widen `lapse` to force
             // a check now. The next due time is too late if the interval is long, or if many nodes must try
@@ -97,7 +97,7 @@ impl Scheduler {
             Role::Owner => {
                 // Keep checking for a while, because the new owner may not know of the change yet. A
                 // duplicate check is better than a missed one.
-                let until = cx.now + interval + Duration::from_secs(1);
+                let until = cx.now + interval + TICK;
                 self.handovers.insert(slot, until);
                 let active = &mut cx.active[slot.index()];
                 active.owes_streak = active.in_flight || active.dirty;
@@ -118,7 +118,7 @@ impl Scheduler {
             // This node already checks the target, but may have begun only after the last due time. If no
             // node ran the check at that time and the interval is long, queue the check now.
             let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
-            if missed.is_some() && cx.active[slot.index()].interval > AWAY {
+            if missed.is_some() && cx.active[slot.index()].interval > PEER_TIMEOUT {
                 self.catch_up(cx.active, slot);
             }
             return;

@@ -12,15 +12,12 @@ use base::{Duration, Slot};
 use super::Timing;
 use crate::clock::{NodeTime, micros};
 pub(crate) use crate::definition::phase;
+use crate::timing::{SKIP_COSTS_MAX, TOO_LATE};
 
-/// A check that is overdue by more than this may be skipped, because the process must have stalled.
-pub(super) const TOO_LATE: Duration = Duration::from_millis(100);
 /// Each scheduled target adds this many microseconds to the delay that is tolerated before a check is
 /// skipped, up to a tenth of the interval. The reason is that a node with many targets can be busy for longer
 /// than `TOO_LATE` during a reload or a mass outage.
 const LATE_PER_TARGET: u64 = 20;
-/// The most time that skipping a late check may cost. The check is skipped only if the next is due this soon.
-pub(super) const SKIP_COSTS_MAX: Duration = Duration::from_secs(30);
 
 /// The maximum size of a block of entries in a [`Ring`]. It bounds the entries moved by an insert or removal.
 const BLOCK_MAX: usize = 512;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
 
-use super::lapse::{DELAY_MAX, is_latest};
+use super::lapse::is_latest;
 use super::{Effect, Scheduler};
 use crate::active_checks::{ActiveCheck, ActiveChecks, Role};
 use crate::cluster::Streak;
@@ -20,19 +20,12 @@ use crate::input::{Key, Write};
 use crate::record;
 use crate::row::Row;
 use crate::status::{State, Status};
+use crate::timing::{CURRENT_FOR, DELAY_MAX, NEWS_MAX, RECHECK, SAVE_AFTER, TICK};
 use crate::verdict::Counters;
 use crate::verdicts::Verdicts;
 
 /// The maximum number of streaks kept for targets that other nodes own.
 const HELD_MAX: usize = 100_000;
-/// How long a changed streak may wait before it is sent or saved.
-const FLUSH_AFTER: Duration = Duration::from_secs(1);
-/// An owner writes a streak of failures to disk once its first and last check are this far apart.
-const SAVE_AFTER: Duration = Duration::from_secs(5);
-/// If a new owner repeats a check to reach a verdict, the repeat starts this long after its last check.
-const REPEAT_AFTER: Duration = Duration::from_secs(5);
-/// How long another owner's report of a failure is considered current.
-const CURRENT_FOR: Duration = Duration::from_secs(5);
 
 /// A streak that this node holds for a target that it does not own, in case it takes the target over.
 #[derive(Clone, Debug)]
@@ -129,7 +122,7 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
 
 /// Whether a streak of this age may still be used. An older one probably lacks the results of later checks.
 fn is_valid(interval: Duration, age: Duration) -> bool {
-    age < Duration::from_secs(60).max(interval * 2)
+    age < NEWS_MAX.max(interval * 2)
 }
 
 /// Whether losing a streak of `failures` failed checks would delay the verdict by more than [`DELAY_MAX`].
@@ -259,7 +252,7 @@ impl Scheduler {
         // status. If the interval is long, check again soon to reach the verdict.
         let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
         if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
-            let at = active.last_start + REPEAT_AFTER;
+            let at = active.last_start + RECHECK;
             if active.last_start != Time::ZERO && at > cx.now {
                 self.effects.push_back(Effect::Retry(slot, at));
             } else {
@@ -349,12 +342,12 @@ impl Scheduler {
             || current.any(|streak| streak.failures > 0 && is_up(&streak.target))
     }
 
-    /// Schedules a target's streak to be sent or saved within [`FLUSH_AFTER`].
+    /// Schedules a target's streak to be sent or saved within [`TICK`].
     pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.update_failing(cx.active, slot);
         if !std::mem::replace(&mut cx.active[slot.index()].dirty, true) {
             if self.streaks.dirty.is_empty() {
-                self.streaks.flush_at = cx.now + FLUSH_AFTER;
+                self.streaks.flush_at = cx.now + TICK;
             }
             self.streaks.dirty.push(slot);
         }

@@ -8,17 +8,8 @@ use model::{Connection, Proxy};
 use super::witness::Witness;
 use super::{Contact, Finding, Host, NOWHERE, Output, PUBLIC, PathId, Route, is_outward};
 use crate::status::State;
+use crate::timing::{RECHECK, SETTLE, TICK, UNSTEADY_FOR, URGENT_TEST_EVERY};
 
-/// The least time between two rounds of tests, normally and if they are urgent.
-const ROUND_EVERY: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(100)];
-/// How often a silent server or peer, and a lost path, are tested again.
-pub(crate) const RETEST_EVERY: Duration = Duration::from_secs(5);
-/// A path counts as lossy for this long after a test has lost packets.
-const LOSSY_FOR: Duration = Duration::from_mins(1);
-/// The time that a reconnected node needs to find its peers and to check its targets again, unless the path
-/// was silent for less than [`BLIP`].
-pub(crate) const SETTLE: Duration = Duration::from_secs(20);
-const BLIP: Duration = Duration::from_secs(5);
 /// How many responding targets are kept as witnesses, and how many silent ones.
 const TARGETS_MAX: usize = 16;
 /// How many targets are probed at once, unless more hosts than that are silent.
@@ -209,7 +200,7 @@ impl Path {
         self.is_doubted |= is_judge && witness.has_failed() && witness.failed > self.proven;
         match witness.finding {
             Some(Finding::Refuses) if witness.is_target() => _ = self.witnesses.remove(index),
-            Some(Finding::Lossy) if is_judge => self.lossy_until = now + LOSSY_FOR,
+            Some(Finding::Lossy) if is_judge => self.lossy_until = now + UNSTEADY_FOR,
             Some(Finding::Responds) if is_judge => {
                 self.proven = self.proven.max(witness.tested);
                 self.restore(now);
@@ -262,15 +253,15 @@ impl Path {
     /// as long, so that an uplink that keeps failing still lets them through.
     fn settle(&mut self, now: Time) {
         let (until, wait) = self.hold;
-        if self.is_cut() && now >= until && now.since(self.cut_at) >= BLIP {
-            let is_interrupted = !wait.is_zero() && self.cut_at <= until + RETEST_EVERY * 2;
-            let wait = RETEST_EVERY.max(if is_interrupted { wait / 2 } else { SETTLE });
+        if self.is_cut() && now >= until && now.since(self.cut_at) >= RECHECK {
+            let is_interrupted = !wait.is_zero() && self.cut_at <= until + RECHECK * 2;
+            let wait = RECHECK.max(if is_interrupted { wait / 2 } else { SETTLE });
             self.hold = (now + wait, wait);
         }
     }
 
     pub(super) fn request(&mut self, is_urgent: bool) {
-        let pause = ROUND_EVERY[usize::from(is_urgent)];
+        let pause = if is_urgent { URGENT_TEST_EVERY } else { TICK };
         let at = self.last_round.map_or(Time::ZERO, |at| at + pause);
         self.round_at = Some(self.round_at.map_or(at, |it| it.min(at)));
     }
@@ -287,7 +278,7 @@ impl Path {
                 self.request(false);
             }
         }
-        let is_old = |at: Option<Time>| at.is_none_or(|at| now >= at + RETEST_EVERY);
+        let is_old = |at: Option<Time>| at.is_none_or(|at| now >= at + RECHECK);
         let is_retest = self.is_cut() && is_old(self.last_round);
         let is_round = self.round_at.take_if(|at| *at <= now).is_some() || is_retest;
         self.last_round = if is_round { Some(now) } else { self.last_round };

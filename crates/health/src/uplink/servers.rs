@@ -2,16 +2,13 @@
 
 use std::net::IpAddr;
 
-use base::{Duration, Time};
+use base::Time;
 use model::{Connection, Server, host_id};
 
 use super::witness::{LOSSES_MAX, Witness};
 use super::{Avoided, Contact, Finding, NOWHERE, PUBLIC, PathId, Uplink};
+use crate::timing::{IDLE_TEST_EVERY, LOSSY_MAX};
 
-/// While nothing fails, the servers of `node.uplink` take turns to get one connection this often.
-const IDLE_EVERY: Duration = Duration::from_secs(40);
-/// Sinks behind a lossy link are avoided for at most this long, because there may be no better link.
-const LOSSY_MAX: Duration = Duration::from_mins(5);
 /// How many peers are tested on each path.
 const PEERS_MAX: usize = 3;
 
@@ -69,7 +66,7 @@ impl Uplink {
         if now < self.idle_at {
             return;
         }
-        self.idle_at = now + IDLE_EVERY;
+        self.idle_at = now + IDLE_TEST_EVERY;
         self.paths.retain(|_, it| {
             it.used_until.take_if(|at| *at <= now);
             it.used_until.is_some() || !it.witnesses.iter().all(Witness::is_target)

@@ -6,14 +6,14 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Time};
+use base::{NodeId, Slot, Time};
 use model::{Connection, Server};
 
 use super::{Host, Output};
+use crate::timing::RETRANSMISSION;
 
 /// The prompt responses that a test needs. Twice as many are needed on a path that is lost or lossy.
 const RESPONSES: u8 = 6;
-const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// A miss adds 1 to `Witness::losses`, and a prompt response subtracts 2. The score therefore stays above
 /// half of this limit only on a link that loses most packets.
 pub(super) const LOSSES_MAX: u8 = 8;
@@ -124,7 +124,7 @@ impl Witness {
     /// When the running ping has timed out. Connections and probes always return a result.
     pub(super) fn deadline(&self) -> Option<Time> {
         let is_pinged = self.is_running() && matches!(self.contact, Contact::Peer(_));
-        Some(self.contacted.filter(|_| is_pinged)? + PING_TIMEOUT)
+        Some(self.contacted.filter(|_| is_pinged)? + RETRANSMISSION)
     }
 
     /// Records where an attempt has found the host.

@@ -13,17 +13,7 @@ use crate::gaps::{Cause, NO_PEER};
 use crate::outcome::{InconclusiveReason, Reason};
 use crate::row::Row;
 use crate::status::State;
-
-/// After this long without a packet from any peer, this node treats the peers' targets as having gaps.
-const CUT_OFF: Duration = Duration::from_secs(10);
-/// How long an owner's watermarks must be overdue before its targets can have gaps. An owner that has just
-/// returned from a partition looks late until its next watermark arrives.
-const LATE_MIN: Duration = Duration::from_secs(20);
-/// While an owner's watermarks are overdue, its targets become stale one by one, so all targets are reviewed
-/// for gaps at this interval, plus `REVIEW_PER_TARGET` per target. When the set of late owners changes, the
-/// next review waits only for the per-target time.
-const REVIEW_LATE_EVERY: Duration = Duration::from_secs(10);
-const REVIEW_PER_TARGET: Duration = Duration::from_micros(200);
+use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET};
 
 impl Verdicts {
     /// Records the owners whose watermarks are overdue, and triggers a review of all gaps if one is due.
@@ -35,7 +25,7 @@ impl Verdicts {
         let lasting = self
             .late_since
             .iter()
-            .filter(|it| cx.now.since(*it.1) >= LATE_MIN);
+            .filter(|it| cx.now.since(*it.1) >= RESTART);
         let owners = Vec::from_iter(lasting.map(|it| Arc::clone(it.0)));
         let (late, reviewed) = &mut self.late;
         let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
@@ -50,7 +40,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether the target is stale and its owner's watermarks have been overdue for at least `LATE_MIN`.
+    /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
     fn lacks_results(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let mut late = self.late.0.iter();
         let is_stale = || {
@@ -62,12 +52,12 @@ impl Verdicts {
     }
 
     /// Updates `is_cut_off`. Call it once a second. This node is cut off if no peer has sent a packet for
-    /// `CUT_OFF`. It is also cut off if its uplink is down and a peer is suspected, because a lossy link
+    /// `PEER_TIMEOUT`. It is also cut off if its uplink is down and a peer is suspected, because a lossy link
     /// delivers some packets but no results. Waiting for the failure detector would take too long: on an
     /// isolated node, the detector needs about ten seconds to declare each member dead.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
         let is_silent =
-            cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > CUT_OFF;
+            cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > PEER_TIMEOUT;
         let mut members = cx.cluster.membership.members();
         let is_cut_off = is_silent
             || self.uplink.is_disconnected()
@@ -108,7 +98,7 @@ impl Verdicts {
     fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
         // Ignore an old report. The target may have passed since then, and that update may have been lost.
-        let is_current = cx.now.since(at) < cx.row(slot).pace().0 + CUT_OFF * 2;
+        let is_current = cx.now.since(at) < cx.row(slot).pace().0 + PEER_TIMEOUT * 2;
         (is_current && !cx.owns(slot)).then(|| lasted + cx.now.since(at))
     }
 

@@ -16,22 +16,15 @@ use crate::input::{Check, Output, Probed};
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::owner_stats::{Consulted, PathReport};
 use crate::status::State;
+use crate::timing::{RECHECK, RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
 use crate::uplink::{self, Attempt, Contact, Path, PathId, Proof, Route, Symptom};
 use crate::verdict;
 
-/// A failed check waits at most this long for a test. It then counts if a witness is only slow to respond.
-const UNPROVEN_MAX: Duration = Duration::from_secs(10);
-/// For a target that goes down at its first failure, the uplink is tested once a check has run this long.
-const SLOW_CHECK: Duration = Duration::from_secs(1);
-/// A node gets an input every second, so a longer pause than this suggests that the machine was asleep.
-const SLEEP_MIN: Duration = Duration::from_secs(5);
-/// A check that a returning path has outdated is repeated at once if the next one is further away than this.
-const REPEAT_ABOVE: Duration = Duration::from_secs(10);
 const NO_ROUTE: &str = "only other nodes have a route to this network";
 const STALE: &str = "the last known address responds, but the name does not resolve";
 
 fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
-    now.since(attempt.started) >= probed.timeout + UNPROVEN_MAX
+    now.since(attempt.started) >= probed.timeout + TEST_TIMEOUT
 }
 
 /// How a node's own network could have caused a failure; `None` if the result is the target's response.
@@ -81,23 +74,19 @@ impl Verdicts {
         if active.rule.fall == 1
             && active.counters.state != State::Down
             && !active.was_slow
-            && cx.row(check.slot).pace().1 >= SLOW_CHECK * 2
+            && cx.row(check.slot).pace().1 >= RETRANSMISSION * 2
         {
-            let due = cx.now + SLOW_CHECK;
+            let due = cx.now + RETRANSMISSION;
             self.decisive.push_back((due, check.slot, check.ticket));
         }
     }
 
-    /// Tests the uplink after a long time without inputs (`idle`). The machine may have been asleep, and its
-    /// network may not be back yet.
-    pub(crate) fn note_stall(&mut self, now: Time, idle: Duration) {
-        if idle > SLEEP_MIN {
-            for slot in std::mem::take(&mut self.unproven).into_keys() {
-                self.yields.retry_at(now, slot);
-            }
-            self.uplink
-                .handle(now, uplink::Input::Suspicion(None, false));
+    /// Tests the uplink after a sleep, because the network may not be back yet.
+    pub(crate) fn woke(&mut self, now: Time) {
+        for slot in std::mem::take(&mut self.unproven).into_keys() {
+            self.yields.retry_at(now, slot);
         }
+        (self.uplink).handle(now, uplink::Input::Suspicion(None, false));
     }
 
     fn test_for_slow_checks(&mut self, cx: &mut Context<'_>) {
@@ -158,7 +147,7 @@ impl Verdicts {
         match proof {
             Proof::Given => self.apply_result(cx, slot, result, detail),
             Proof::Missing => self.apply_result(cx, slot, silence, None),
-            _ if cx.active[slot.index()].interval > REPEAT_ABOVE => {
+            _ if cx.active[slot.index()].interval > RETRY_AFTER => {
                 self.effects.push_back(Effect::CheckSoon(slot));
             }
             Proof::Outdated | Proof::Pending => {}
@@ -204,10 +193,10 @@ impl Verdicts {
     ) -> Proof {
         let active = &mut cx.active[probed.slot.index()];
         if !matches!(result, CheckResult::Inconclusive(_)) {
-            active.was_slow |= probed.latency > Some(SLOW_CHECK);
+            active.was_slow |= probed.latency > Some(RETRANSMISSION);
             let is_silent = self.uplink.seems_silent(active.path);
             // Frequent checks count once per period, so that the silent hosts are retested in between.
-            let period = |at: Time| at.0 / crate::clock::micros(uplink::RETEST_EVERY / 2);
+            let period = |at: Time| at.0 / crate::clock::micros(RECHECK / 2);
             let counts = period(active.last_start) != period(active.last_start - active.interval);
             active.responses = active.responses.saturating_add(counts.into()) * u8::from(is_silent);
             if let Some(path) = path {
@@ -228,11 +217,11 @@ impl Verdicts {
         let active = &mut cx.active[probed.slot.index()];
         let (mut counters, rule, role) = (active.counters, active.rule, active.role);
         // The usual pause between two tests would outlast a loss that spans `fall` such checks.
-        let is_frequent = active.interval < SLOW_CHECK;
+        let is_frequent = active.interval < RETRANSMISSION;
         // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
         let is_timeout = matches!(probed.result, CheckResult::Failed(it) if it.is_timeout());
         let is_repeated = !is_timeout && counters.failures > 0;
-        let since = match is_timeout && rule.fall == 1 && probed.timeout >= SLOW_CHECK * 2 {
+        let since = match is_timeout && rule.fall == 1 && probed.timeout >= RETRANSMISSION * 2 {
             // The uplink may have failed after the test that ran during this check, so require a new test.
             true => cx.now,
             false => active.last_start - active.interval * u32::from(is_repeated),

@@ -7,9 +7,6 @@ use crate::cluster::LogEvent;
 use crate::cluster_view::{Basis, is_stale};
 use crate::context::Context;
 
-/// Lateness is evaluated every second, so a longer pause means that the process was stalled or asleep.
-const SLEEP: Duration = Duration::from_secs(10);
-
 impl Verdicts {
     pub(crate) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
         self.late_watermarks.iter().map(|(owner, _)| *owner)
@@ -33,7 +30,8 @@ impl Verdicts {
         let mut late = std::mem::take(&mut self.late_watermarks);
         let watermarks = &cx.cluster.watermarks;
         let excused = std::mem::take(&mut self.excused_watermarks);
-        let has_slept = now.since(std::mem::replace(&mut self.watermarks_reviewed, now)) > SLEEP;
+        let has_slept =
+            std::mem::replace(&mut self.watermarks_reviewed, now) < cx.continuity.woke();
         for (&(owner, interval, basis), held) in watermarks.held() {
             // An owner may have a `Settled` and a `Progress` watermark per interval. Use only the newer one.
             let other = match basis {

@@ -18,13 +18,7 @@ use crate::input::Output;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::overall::{Data, ZoneState, by_fresh, decide, describe, lasts};
 use crate::status::{State, Status};
-
-/// If a zone has no live node, the overall status waits this long for the zone, which allows for a restart.
-const RESTART: Duration = Duration::from_secs(20);
-/// The time allowed for a status to reach the other zones.
-const SPREAD: Duration = Duration::from_secs(2);
-/// The longest time that an overall `down` is held back to see whether the remaining zones fail too.
-const GATHER_MAX: Duration = Duration::from_secs(5);
+use crate::timing::{GATHER, RESTART, SPREAD};
 
 /// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
@@ -149,7 +143,7 @@ impl Verdicts {
             return None;
         }
         // Exclude the time before this node started or woke up, since a report may not have arrived yet.
-        Some(lasted.min(cx.cluster.awake_for()))
+        Some(lasted.min(cx.continuity.running_for(cx.now)))
     }
 
     /// The time since a target last went down in a zone or changed its overall state, whichever is later.
@@ -319,7 +313,7 @@ impl Verdicts {
         let is_early = !Defect::FirstZoneDecides.is_in(cx.defect)
             && is_falling
             && is_split
-            && waited < GATHER_MAX.min(cx.row(slot).pace().1 + SPREAD);
+            && waited < GATHER.min(cx.row(slot).pace().1 + SPREAD);
         if is_early || wanted.is_none() && zones.iter().any(|zone| zone.data == Data::Awaited) {
             self.overalls.waiting.insert(slot);
         }
@@ -501,7 +495,7 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
     ) -> bool {
         let mut checks = self.overalls.zone_checks(slot).iter();
-        cx.cluster.awake_for() < rules.verdict_time(cx.row(slot).pace())
+        cx.continuity.running_for(cx.now) < rules.verdict_time(cx.row(slot).pace())
             && decide(rules.down_if, zones).is_none()
             && zones
                 .iter()

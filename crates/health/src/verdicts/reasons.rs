@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Slot, Time};
 
 use super::Verdicts;
 use crate::active_checks::Role;
@@ -11,9 +11,7 @@ use crate::cluster_view::Vote;
 use crate::context::Context;
 use crate::outcome::Reason;
 use crate::status::State;
-
-/// Nearly every peer sends a packet within this time, whatever the size of the cluster.
-const RECENT_CONTACT: Duration = Duration::from_mins(1);
+use crate::timing::NEWS_MAX;
 
 impl Verdicts {
     /// Counts a failure of a target that is already down, and returns whether to record a new reason. A new
@@ -47,11 +45,7 @@ impl Verdicts {
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
     /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let since = Time(
-            cx.now
-                .0
-                .saturating_sub(crate::clock::micros(RECENT_CONTACT)),
-        );
+        let since = Time(cx.now.0.saturating_sub(crate::clock::micros(NEWS_MAX)));
         cx.quorum_of(slot).is_met(since, 0)
     }
 

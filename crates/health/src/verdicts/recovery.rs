@@ -5,14 +5,12 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot};
+use base::Slot;
 
 use super::Verdicts;
 use crate::context::Context;
 use crate::status::State;
-
-/// A node that has been absent for less than this time may just be rebooting.
-const RESTART_MAX: Duration = Duration::from_mins(2);
+use crate::timing::REBOOT;
 
 impl Verdicts {
     /// If only other nodes have seen the target's outage, returns a message that explains why a pass here
@@ -57,7 +55,7 @@ impl Verdicts {
                 }
                 None => {
                     let absence = cx.now.since(cx.cluster.last_packet_or_start(name));
-                    (has_passed || absence < RESTART_MAX) && cx.cluster.is_known(name)
+                    (has_passed || absence < REBOOT) && cx.cluster.is_known(name)
                 }
             }
         });

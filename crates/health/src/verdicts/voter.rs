@@ -25,6 +25,7 @@ use crate::definition;
 use crate::input::{Check, Output, Probed};
 use crate::outcome::{CheckResult, InconclusiveReason};
 use crate::status::State;
+use crate::timing::VOTE_QUEUED;
 use crate::verdict;
 
 /// The maximum number of queued vote requests. Further requests are dropped.
@@ -33,8 +34,6 @@ const REQUESTS_MAX: usize = 10_000;
 const CONFIRMATION_PROBES: u64 = 50;
 /// The queue of vote requests is served at least this many times per second.
 const TURNS: u64 = 50;
-/// A vote request that has waited this long is dropped if its target is already down.
-const OLD: Duration = Duration::from_millis(500);
 /// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
 const CONFIRMATION: u32 = 1 << 31;
 
@@ -152,10 +151,10 @@ impl Verdicts {
             let Some((from, request, since)) = self.confirmation_probes.take() else {
                 return;
             };
-            if now.since(since) > OLD && self.is_decided(cx, &request.target) {
+            if now.since(since) > VOTE_QUEUED && self.is_decided(cx, &request.target) {
                 continue;
             }
-            if now.since(since) > OLD * 2 {
+            if now.since(since) > VOTE_QUEUED * 2 {
                 self.effects.push_back(Effect::ProbeDelayed);
             }
             self.confirmation_probes.tokens -= 1;

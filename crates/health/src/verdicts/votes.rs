@@ -17,15 +17,11 @@ use crate::defect::Defect;
 use crate::definition;
 use crate::outcome::{CheckResult, Reason};
 use crate::status::State;
+use crate::timing::{HEARTBEAT_VOTE, RETRY_AFTER};
 use crate::verdict::Counters;
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
-/// If a target's check interval exceeds this, missing votes are requested again when its vote round expires.
-const REPEAT_ABOVE: Duration = Duration::from_secs(10);
-/// How long to wait for votes when a push target has missed its heartbeat. A silent voter may be the node
-/// that received the heartbeat, so the wait allows that voter to respond or be detected as missing.
-const HEARTBEAT_WAIT: Duration = Duration::from_secs(9);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
 
@@ -98,7 +94,7 @@ impl Verdicts {
             .saturating_sub(crate::clock::micros(definition.interval * intervals) + 1);
         let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
         let wait = match reason == Reason::Missed && !voters.is_empty() {
-            true => HEARTBEAT_WAIT,
+            true => HEARTBEAT_VOTE,
             false => vote_timeout(definition.timeout),
         };
         let vote_round = VoteRound {
@@ -164,7 +160,7 @@ impl Verdicts {
         for (vote_round, decision) in decided {
             // A vote may have been lost, and the next check may be minutes away, so ask again now.
             let interval = cx.active[vote_round.slot.index()].interval;
-            if decision == Decision::Unconfirmed && interval > REPEAT_ABOVE {
+            if decision == Decision::Unconfirmed && interval > RETRY_AFTER {
                 self.repeat_request(cx, &vote_round);
             }
             self.end_vote_round(cx, &vote_round, decision);
@@ -191,8 +187,12 @@ impl Verdicts {
     /// Writes `down` without a vote for each open round if this node's only peer is gone.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
         let cluster = &mut *cx.cluster;
-        let rounds = cluster.vote_rounds.all();
-        let alone = rounds.filter(|round| cluster.lost_partner(round.zones.as_ref()).is_some());
+        let (rounds, stalled) = (cluster.vote_rounds.all(), cx.continuity.stalled());
+        let alone = rounds.filter(|round| {
+            cluster
+                .lost_partner(round.zones.as_ref(), stalled)
+                .is_some()
+        });
         for slot in alone.map(|round| round.slot).collect::<Vec<_>>() {
             let Some(vote_round) = cx.cluster.vote_rounds.drop(slot) else {
                 continue;
@@ -340,7 +340,9 @@ impl Verdicts {
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
         if decision == Decision::Alone && votes.len() == 1 {
             // No voter was alive. List the only peer as not responding, so that readers see who is missing.
-            let partner = cx.cluster.lost_partner(vote_round.zones.as_ref());
+            let partner = cx
+                .cluster
+                .lost_partner(vote_round.zones.as_ref(), cx.continuity.stalled());
             votes.extend(partner.map(|node| Vote::of(node, None)));
         }
         let contested = decision == Decision::Outvoted;

@@ -18,29 +18,11 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::gaps::Cause;
 use crate::outcome::InconclusiveReason;
+use crate::timing::{
+    PASS_ON_MAX, PASSED_OVER_FOR, REGISTRY_RETRY, REGISTRY_SPREAD, RELAY_MAX, RETRY_AFTER, STALL,
+    UNSTEADY_FOR,
+};
 use crate::verdict::Counters;
-
-/// How long a target stays yielded while another node checks it.
-const YIELD: Duration = Duration::from_mins(10);
-/// How long a target stays yielded after the uplink has returned. A lossy link fails and returns repeatedly.
-/// If the target moved each time, no node would keep it long enough to report a verdict or a gap.
-const AFTER_RETURN: Duration = Duration::from_mins(1);
-/// An inconclusive check is repeated once after this time. A problem that lasts longer causes a yield.
-const RETRY_AFTER: Duration = Duration::from_secs(10);
-/// A check that a domain's registry left inconclusive is repeated this often, if its interval is longer. The
-/// probe limits its own requests, so most of these checks only read its cache.
-const REGISTRY_RETRY_SECONDS: u64 = 60;
-/// A target whose registry fails is yielded after this time, plus up to [`REGISTRY_SPREAD_SECONDS`]. A registry
-/// fails for all its domains at once, and hundreds of simultaneous yields would stall the watermarks.
-const REGISTRY_YIELD_AFTER: Duration = Duration::from_mins(1);
-const REGISTRY_SPREAD_SECONDS: u64 = 600;
-/// After this long without a packet from any peer, a node does not yield, as no peer would learn of it.
-const CONTACT: Duration = Duration::from_millis(2_500);
-/// A new owner that gets no result either yields the target within this time plus the check's timeout.
-const PASS_ON_MAX: Duration = Duration::from_secs(20);
-/// If one owner after another yields a target, the target has a gap after this time plus the time that a
-/// verdict normally takes.
-const RELAY_MAX: Duration = Duration::from_secs(35);
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,14 +137,14 @@ impl Yields {
 
 /// Whether a peer would learn of a write to the store.
 pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
-    cx.now.since(cx.cluster.last_packet) < CONTACT
+    cx.now.since(cx.cluster.last_packet) < STALL
 }
 
 /// The target's own second in the next period. Fixed times spread the targets, and merge the retries that
 /// several checks of one target request.
 fn registry_retry(now: Time, slot: Slot) -> Time {
-    let period = now.since(Time(0)).as_secs() / REGISTRY_RETRY_SECONDS + 1;
-    let second = period * REGISTRY_RETRY_SECONDS + u64::from(slot.0) % REGISTRY_RETRY_SECONDS;
+    let period = now.since(Time(0)).as_secs() / REGISTRY_RETRY.as_secs() + 1;
+    let second = period * REGISTRY_RETRY.as_secs() + u64::from(slot.0) % REGISTRY_RETRY.as_secs();
     Time(0) + Duration::from_secs(second)
 }
 
@@ -211,7 +193,7 @@ impl Verdicts {
             let yielded = &mut self.yields.yielded;
             if is_unable {
                 let entry = yielded.entry(Arc::clone(target));
-                entry.or_insert((now + YIELD, Unable::Inherited));
+                entry.or_insert((now + PASSED_OVER_FOR, Unable::Inherited));
             } else {
                 yielded.remove(target);
             }
@@ -316,7 +298,8 @@ impl Verdicts {
             cause.detail = self.describe_loss(path).map(Arc::from);
         }
         let active = &cx.active[slot.index()];
-        if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY_SECONDS {
+        if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY.as_secs()
+        {
             self.yields.retry_at(registry_retry(now, slot), slot);
         }
         let known = self.yields.inconclusive.get(&slot);
@@ -353,10 +336,10 @@ impl Verdicts {
             // The next node would only send the same requests.
             InconclusiveReason::RegistryQueued => false,
             InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
-                let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD_SECONDS);
+                let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD.as_secs());
                 // Later owners do not wait, or the first yield would expire before the last is written.
                 let is_relayed = self.yields.nodes(cx.row(slot).name()).next().is_some();
-                is_relayed || lasted >= REGISTRY_YIELD_AFTER + spread
+                is_relayed || lasted >= REGISTRY_RETRY + spread
             }
             _ => lasted >= RETRY_AFTER,
         }
@@ -438,7 +421,9 @@ impl Verdicts {
             return;
         }
         let key = unable_key(&cx.cluster.name, &name);
-        self.yields.yielded.insert(name, (now + YIELD, why));
+        self.yields
+            .yielded
+            .insert(name, (now + PASSED_OVER_FOR, why));
         let had_results = cx.active[slot.index()].passed.get().is_some();
         let value = self
             .yields
@@ -464,11 +449,11 @@ impl Verdicts {
     }
 
     /// Rechecks the targets without a result after the uplink has returned. Also shortens this node's yields
-    /// to at most `AFTER_RETURN`, except for the yields caused by lost votes.
+    /// to at most `UNSTEADY_FOR`, except for the yields caused by lost votes.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.yielded.values_mut();
         for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {
-            *until = (cx.now + AFTER_RETURN).min(*until);
+            *until = (cx.now + UNSTEADY_FOR).min(*until);
         }
         self.check_inconclusive(cx);
     }

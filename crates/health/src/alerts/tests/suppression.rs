@@ -5,20 +5,6 @@ use std::cell::Cell;
 use super::*;
 
 impl Harness {
-    /// A node that knows the same targets and records, while another node sends to `oncall` and `pager`.
-    fn into_peer(self) -> Self {
-        let mut peer = Self::new();
-        (peer.now, peer.plan, peer.entries) = (self.now, self.plan, self.entries);
-        peer.boot();
-        let sender = Able::new(0, ["oncall", "pager"].into_iter());
-        peer.handle(Input::Members(vec![(Member::new("b"), sender)]));
-        for (id, subject) in self.subjects {
-            peer.handle(Input::Subject(id, Some(subject)));
-        }
-        peer.seconds(1);
-        peer
-    }
-
     fn down_behind(&mut self, name: &str, parent: &str) {
         self.set_state_with(name, State::Down, |s| s.depends_on = [parent.into()].into());
     }

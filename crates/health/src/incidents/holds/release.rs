@@ -12,13 +12,8 @@ use crate::alerts::after;
 use crate::context::Context;
 use crate::row::OpenRow;
 use crate::status::State;
+use crate::timing::{RECHECK, RESTART, RETRY_AFTER};
 
-/// The time allowed for a takeover, and for a status to reach the other nodes.
-const MARGIN: Duration = Duration::from_secs(20);
-/// A target that cannot be checked is held for this long, plus its timeout.
-const GAP_WAIT: Duration = Duration::from_secs(10);
-/// A target that has passed is checked this often until it is up. Shorter intervals need no early checks.
-const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// How much earlier than this node the owner may have learned that a cover was deleted, in milliseconds.
 const OWNER_AHEAD: i64 = 60_000;
 
@@ -48,7 +43,7 @@ enum Wait {
 /// The time after which an owner has marked a working target as up, even without early checks.
 fn rise_time(row: &OpenRow) -> Duration {
     let definition = &row.definition;
-    definition.interval * u32::from(definition.rule.rise) + definition.timeout + MARGIN
+    definition.interval * u32::from(definition.rule.rise) + definition.timeout + RESTART
 }
 
 impl Hold {
@@ -159,7 +154,7 @@ impl Holds {
 
     fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
         let (verdicts, active) = (sources.verdicts, &cx.active[slot.index()]);
-        if cx.now.since(since) >= GAP_WAIT + cx.row(slot).pace().1
+        if cx.now.since(since) >= RETRY_AFTER + cx.row(slot).pace().1
             && (!cx.row(slot).is_outage() || verdicts.gap_cause(cx, slot).is_some())
         {
             return self.end_hold(slot);
@@ -184,10 +179,9 @@ impl Holds {
         {
             return self.end_hold(slot);
         }
-        let is_rising =
-            active.counters.successes > 0 && cx.now.since(active.last_start) >= CHECK_EVERY;
+        let is_rising = active.counters.successes > 0 && cx.now.since(active.last_start) >= RECHECK;
         if active.role != Role::None
-            && active.interval > CHECK_EVERY
+            && active.interval > RECHECK
             && !active.in_flight
             && (active.last_start < since || is_rising)
         {

@@ -1,0 +1,246 @@
+//! Decides whether a target has an incident, as a pure function of what this node knows.
+//!
+//! An incident is *pending* while the node lacks the evidence to begin or end it. `targets.rs` collects the
+//! [`Facts`], and examines a target again every second while it has a [`Watch`].
+
+use base::{Duration, Time, Wall};
+
+use crate::outcome::Reason;
+use crate::timing::{CONFIRM_MAX, LOSSY_DELAY, RETRY_AFTER};
+
+/// What this node knows about a target.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Facts {
+    pub(super) interval: Duration,
+    pub(super) timeout: Duration,
+    /// The passed checks that end an outage.
+    pub(super) rise: u16,
+    pub(super) outage: Option<Outage>,
+    pub(super) gap: Gap,
+    /// The target is paused, or a recent check supports its status. For an outage, that check must have run
+    /// since this node learned of it.
+    pub(super) is_confirmed: bool,
+    /// The start of the outage or gap that sinks may have been notified of.
+    pub(super) notified: Option<Wall>,
+    /// A result or a pause has changed the status since `notified`.
+    pub(super) has_changed: bool,
+    /// The target is up, but a zone that saw the notified outage has not recovered.
+    pub(super) lasting_failure: Option<Reason>,
+    /// A link that still loses packets has caused the notified gap.
+    pub(super) is_lossy: bool,
+}
+
+/// An outage in the target's stored status.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Outage {
+    /// It began so long ago that it may be over, or a wrong clock has dated it.
+    pub(super) is_old: bool,
+    /// This node did not know of it, or owns the target and has just reconnected.
+    pub(super) is_news: bool,
+    /// The uplink has returned since the last check.
+    pub(super) is_reconnected: bool,
+    /// Whether the last check passed; `None` if this node does not check the target.
+    pub(super) has_passed: Option<bool>,
+}
+
+/// Whether any node can check the target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Gap {
+    #[default]
+    None,
+    /// No node can, but not yet for as long as a verdict takes.
+    Young,
+    /// No node has been able to since this time. The second value is when the uplink or the zone returned.
+    Lasting(Wall, Option<Time>),
+    /// The cause is gone, but there is no result yet. Over a lossy link, the cause comes and goes.
+    Ending,
+}
+
+/// What is remembered about a target while a result may change its incident.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Watch {
+    /// When the wait ends without a result.
+    pub(super) until: Option<Time>,
+    /// A check has passed on this node during the outage.
+    is_recovering: bool,
+    /// From when the results on a lossy link count as steady.
+    steady_at: Option<Time>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Condition {
+    Clear,
+    Outage,
+    PendingOutage,
+    Gap(Wall),
+    PendingGap(Wall),
+    /// The outage that began at this time continues, although the target is up.
+    StillDown(Wall, Reason),
+    /// Sinks know of an incident, and only a result may end it.
+    AwaitingResult,
+}
+
+/// Returns a target's condition and its next watch. `watch` is the previous one.
+pub(super) fn condition(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
+    let wait_until = |until| Watch {
+        until: Some(until),
+        ..Watch::default()
+    };
+    if let Some(outage) = facts.outage {
+        let rise = facts.interval * u32::from(facts.rise);
+        let longest = CONFIRM_MAX + rise * u32::from(outage.is_reconnected);
+        let until = watch.until.unwrap_or(now + longest);
+        let is_recovering = outage.has_passed.unwrap_or(watch.is_recovering) && now < until + rise;
+        let is_doubted =
+            outage.is_old && (outage.is_news || watch.until.is_some()) && !facts.is_confirmed;
+        let watch = Watch {
+            is_recovering,
+            ..wait_until(until)
+        };
+        return match is_doubted && (now < until || is_recovering) {
+            true => (Condition::PendingOutage, Some(watch)),
+            false => (Condition::Outage, None),
+        };
+    }
+    if let Gap::Lasting(since, returned) = facts.gap {
+        // The next check may end the gap.
+        return match returned.map(|at| at + RETRY_AFTER + facts.timeout) {
+            Some(until) if now < until => (Condition::PendingGap(since), Some(wait_until(until))),
+            _ => (Condition::Gap(since), None),
+        };
+    }
+    let ending = (facts.gap == Gap::Ending).then(Watch::default);
+    let steady_at = (watch.steady_at).unwrap_or(now + LOSSY_DELAY + facts.interval * 2);
+    let is_steady = facts.is_confirmed && (!facts.is_lossy || steady_at <= now);
+    match (facts.notified, facts.lasting_failure) {
+        (Some(began), Some(reason)) if facts.has_changed => {
+            (Condition::StillDown(began, reason), ending)
+        }
+        // A gap does not change the status, so no change of state will end its incident.
+        (Some(_), _) if !facts.has_changed && !is_steady => {
+            let watch = Watch {
+                steady_at: facts.is_confirmed.then_some(steady_at),
+                ..Watch::default()
+            };
+            let watch = (facts.gap != Gap::Young).then_some(watch);
+            (Condition::AwaitingResult, watch)
+        }
+        _ => (Condition::Clear, ending),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Condition::{AwaitingResult, Clear, PendingGap, PendingOutage, StillDown};
+    use super::*;
+
+    const BEGAN: Wall = Wall(1_000);
+    const DOWN: Condition = Condition::Outage;
+    const GAP: Condition = Condition::Gap(BEGAN);
+
+    /// The facts of a target with the default settings, from words that name what differs from a healthy one.
+    fn facts(words: &str) -> Facts {
+        let has = |word: &str| words.split(' ').any(|it| it == word);
+        let outage = Outage {
+            is_old: has("old"),
+            is_news: has("news"),
+            is_reconnected: has("reconnected"),
+            has_passed: (!has("elsewhere")).then(|| has("passes")),
+        };
+        let gaps = [
+            ("young", Gap::Young),
+            ("ending", Gap::Ending),
+            (
+                "gap",
+                Gap::Lasting(BEGAN, has("returned").then_some(Time::ZERO)),
+            ),
+        ];
+        Facts {
+            interval: Duration::from_secs(10),
+            timeout: Duration::from_secs(2),
+            rise: 2,
+            outage: has("down").then_some(outage),
+            gap: gaps.into_iter().find(|it| has(it.0)).unwrap_or_default().1,
+            is_confirmed: has("confirmed"),
+            notified: has("notified").then_some(BEGAN),
+            has_changed: has("changed"),
+            lasting_failure: has("zone").then_some(Reason::Refused),
+            is_lossy: has("lossy"),
+        }
+    }
+
+    /// Each row has steps of (second, facts, condition, whether the target is watched afterwards).
+    #[test]
+    fn the_table_of_conditions() {
+        let pending = (0, "down old news", PendingOutage, true);
+        let reconnected = (0, "down old news reconnected", PendingOutage, true);
+        let recovering = (15, "down old passes", PendingOutage, true);
+        let lossy = (0, "notified lossy confirmed", AwaitingResult, true);
+        let unlucky = (30, "notified lossy", AwaitingResult, true);
+        let rows: [&[(u64, &str, Condition, bool)]; 23] = [
+            &[(0, "confirmed", Clear, false)],
+            &[(0, "down news", DOWN, false)],
+            &[(0, "down old", DOWN, false)],
+            &[(0, "down gap", DOWN, false)],
+            &[pending, (1, "down old confirmed", DOWN, false)],
+            &[
+                pending,
+                (19, "down old", PendingOutage, true),
+                (20, "down old", DOWN, false),
+            ],
+            &[
+                reconnected,
+                (39, "down old", PendingOutage, true),
+                (40, "down old", DOWN, false),
+            ],
+            &[
+                pending,
+                recovering,
+                (39, "down old elsewhere", PendingOutage, true),
+            ],
+            &[pending, recovering, (40, "down old passes", DOWN, false)],
+            &[pending, recovering, (25, "down old", DOWN, false)],
+            &[(0, "young", Clear, false)],
+            &[(0, "ending", Clear, true)],
+            &[(0, "gap", GAP, false)],
+            &[
+                (11, "gap returned", PendingGap(BEGAN), true),
+                (12, "gap returned", GAP, false),
+            ],
+            &[
+                (0, "notified", AwaitingResult, true),
+                (9_999, "notified", AwaitingResult, true),
+            ],
+            &[(0, "notified young", AwaitingResult, false)],
+            &[(0, "notified confirmed", Clear, false)],
+            &[(0, "notified changed", Clear, false)],
+            &[(
+                0,
+                "notified changed zone",
+                StillDown(BEGAN, Reason::Refused),
+                false,
+            )],
+            &[(0, "changed zone", Clear, false)],
+            &[
+                lossy,
+                (64, lossy.1, AwaitingResult, true),
+                (65, lossy.1, Clear, false),
+            ],
+            &[lossy, unlucky, (65, lossy.1, AwaitingResult, true)],
+            &[lossy, (1, "notified confirmed", Clear, false)],
+        ];
+        for row in rows {
+            let mut watch = None;
+            for &(second, words, expected, is_watched) in row {
+                let now = Time::ZERO + Duration::from_secs(second);
+                let found = condition(&facts(words), watch.unwrap_or_default(), now);
+                watch = found.1;
+                assert_eq!(
+                    (found.0, watch.is_some()),
+                    (expected, is_watched),
+                    "{second} s of {row:?}"
+                );
+            }
+        }
+    }
+}
