@@ -12,15 +12,13 @@
 //! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
 
 mod able;
-pub(crate) mod absences;
-pub(crate) mod avoided;
 mod batching;
 mod delivery;
 mod dispatch;
 mod doubt;
 mod due;
 mod faults;
-mod key;
+pub(crate) mod incidents;
 mod long_pauses;
 mod outcome;
 mod record;
@@ -38,11 +36,11 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 use ownership::Member;
 
+pub(crate) use crate::cluster::keys::alerts::Key;
 pub(crate) use able::Able;
-pub(crate) use absences::Absences;
 use delivery::{Alert, Delivery};
 pub(crate) use faults::Faults;
-pub(crate) use key::Key;
+pub(crate) use incidents::absences::Absences;
 pub(crate) use long_pauses::{LongPauses, add_long_pause};
 pub(crate) use model::alerting::*;
 pub(crate) use record::DeliveryRecord;
@@ -53,7 +51,7 @@ use silences::Silences;
 use crate::defect::Defect;
 use crate::status::State;
 use crate::timing::{CATCH_UP, LOSSY_DELAY, SPREAD, STARTUP};
-use avoided::Avoided;
+use crate::uplink::avoided::Avoided;
 
 /// The minimum time between two searches for due alerts. If many targets and nodes are tracked, the minimum
 /// rises to `EVALUATE_PER_SUBJECT` times their number.

@@ -5,26 +5,24 @@
 //! cluster, feed it inputs, call [`Cluster::poll`] until `None`, and wait until [`Cluster::deadline`]. The
 //! rules are in docs/internals/ownership.md and docs/internals/freshness.md.
 
-mod assignments;
-mod choice;
+pub(crate) mod commits;
 mod config;
+pub(crate) mod continuity;
+pub(crate) mod disk;
 mod effect;
-mod file_checksums;
-mod files;
+pub(crate) mod files;
 mod first_sync;
-mod freshness;
+pub(crate) mod freshness;
 mod greeting;
-mod keys;
+pub(crate) mod keys;
 mod members;
-mod packet;
+pub(crate) mod origins;
+pub(crate) mod packet;
 mod peers;
+pub(crate) mod pending;
 mod responder;
-mod revision;
 mod roster;
-mod rounds;
-mod statuses;
-mod votes;
-mod watermarks;
+pub(crate) mod view;
 mod wire;
 mod zones;
 
@@ -37,12 +35,22 @@ use membership::{Membership, Standing, State};
 use ownership::Ownership;
 use store::Store;
 
-pub(crate) use assignments::Assignments;
+pub use crate::verdicts::votes::rounds::format_votes;
+pub(crate) use crate::verdicts::votes::rounds::{
+    Decision, Quorum, Stage, VoteRound, VoteRounds, vote_timeout,
+};
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use effect::Effect;
 pub use effect::{Dropped, LogEvent};
-pub(crate) use file_checksums::{PartChecksums, Reading};
+pub(crate) use files::checksums::{PartChecksums, Reading};
+#[cfg(test)]
+pub(crate) use files::revision::sum_of;
+pub(crate) use files::revision::{Manifest, RevisionTracker, Root};
 pub(crate) use freshness::OwnWatermark;
+pub(crate) use freshness::assignments::Assignments;
+pub(crate) use freshness::rounds::{Rounds, Stamp};
+use freshness::watermarks::Scan;
+pub(crate) use freshness::watermarks::Watermarks;
 pub(crate) use keys::{
     Kind, NodeOrigins, chunk_key, definition_key, gone_key, item_key, kind_of, manifest_key,
     origins_key, reading_key, status_key, unable_key, update_key,
@@ -56,21 +64,12 @@ pub(crate) use packet::{
 };
 pub(crate) use peers::Known;
 pub use responder::{Responder, is_urgent};
-#[cfg(test)]
-pub(crate) use revision::sum_of;
-pub(crate) use revision::{Manifest, RevisionTracker, Root};
-pub(crate) use rounds::{Rounds, Stamp};
-pub use votes::format_votes;
-pub(crate) use votes::{Decision, Quorum, Stage, VoteRound, VoteRounds, vote_timeout};
-use watermarks::Scan;
-pub(crate) use watermarks::Watermarks;
 pub use wire::{WIRE, WIRE_OLDEST};
 
-use crate::cluster_view::{Accusation, MemberView};
 use crate::defect::Defect;
 use crate::definition::Zones;
-use crate::slice::Slice;
 use crate::timing::TICK;
+use crate::timing::slice::Slice;
 use first_sync::{FirstSync, Sources};
 use members::SEEK_EVERY;
 #[cfg(not(test))]
@@ -78,6 +77,7 @@ use packet::pack;
 use packet::{PAYLOAD_MAX, PacketError, unpack};
 use peers::{Peers, StoredMember};
 use roster::Roster;
+use view::{Accusation, MemberView};
 use wire::PeerVersions;
 
 /// If the periodic work starts this late, the process was stalled or overloaded.

@@ -4,18 +4,18 @@ use std::borrow::Cow;
 
 use base::{Slot, Time, Wall};
 
-use crate::active_checks::{ActiveChecks, Role};
-use crate::catalogue::Entry;
-use crate::clock::NodeClock;
+use crate::cluster::continuity::Continuity;
+use crate::cluster::view::Owned;
 use crate::cluster::{Cluster, Quorum};
-use crate::cluster_view::Owned;
-use crate::continuity::Continuity;
 use crate::defect::Defect;
 use crate::definition::Zones;
-use crate::row::Row;
-use crate::staging::Staging;
 use crate::targets::Targets;
+use crate::targets::active::{ActiveChecks, Role};
+use crate::targets::catalogue::Entry;
+use crate::targets::row::Row;
+use crate::timing::clock::NodeClock;
 use crate::view::View;
+use crate::view::staging::Staging;
 
 /// Owns the state that a [`Context`] borrows. Only `Node` accesses it directly.
 #[derive(Debug)]

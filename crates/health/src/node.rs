@@ -6,8 +6,17 @@
 //! knows nothing of sockets, disks, YAML or HTTP.
 
 mod boot;
+#[cfg(test)]
+pub(crate) mod cluster_tests;
 mod config;
 mod effects;
+pub(crate) mod input;
+pub(crate) mod lifecycle;
+pub(crate) mod log_limiter;
+pub(crate) mod orphans;
+pub(crate) mod recorder;
+pub(crate) mod saved;
+pub(crate) mod snapshot;
 mod targets;
 mod turn;
 
@@ -16,33 +25,33 @@ use std::sync::Arc;
 
 use base::{Slot, Time};
 
-use crate::active_checks::Role;
+use crate::alerts::incidents::Incidents;
 use crate::alerts::{self, Key};
+use crate::cluster::commits::{Commits, Reply};
+use crate::cluster::origins::{self, Origins};
 use crate::cluster::{Cluster, Dropped, Known, Responder, Section, status_key};
-use crate::commits::{Commits, Reply};
-use crate::config_sync::ConfigSync;
+use crate::config::ConfigSync;
+use crate::config::items::Items;
 use crate::context::Shared;
-use crate::event_log::EventLog;
-use crate::incidents::Incidents;
-use crate::input::{Answer, Input, Output, Probed, Request};
-use crate::items::Items;
-use crate::journal::JournalWriter;
-use crate::lifecycle::Lifecycle;
-use crate::log_limiter::LogLimiter;
-use crate::notice::Ledger;
-use crate::origins::{self, Origins};
-use crate::orphans::Orphans;
-use crate::owner_stats::Explanation;
-use crate::pause_store::PauseStore;
-use crate::push_targets::PushTargets;
-use crate::row::Row;
-use crate::scheduler::{self, Scheduler};
-use crate::snapshot::Snapshot;
-use crate::stats_requests::{self, StatsRequests};
+use crate::explain::Explanation;
+use crate::explain::requests::{self, StatsRequests};
+use crate::heartbeats::Heartbeats;
+use crate::history::event_log::EventLog;
+use crate::history::journal::JournalWriter;
+use crate::schedule::{self, Scheduler};
+use crate::targets::active::Role;
+use crate::targets::pause::replication::PauseStore;
+use crate::targets::row::Row;
 use crate::uplink::{self, Contact};
 use crate::verdicts::Verdicts;
 use crate::view::View;
+use crate::view::notice::Ledger;
 pub use config::{Config, ConfigError, Totals};
+use input::{Answer, Input, Output, Probed, Request};
+use lifecycle::Lifecycle;
+use log_limiter::LogLimiter;
+use orphans::Orphans;
+use snapshot::Snapshot;
 
 /// The state machine of one node, which owns all components.
 #[derive(Debug)]
@@ -54,7 +63,7 @@ pub struct Node {
     scheduler: Scheduler,
     verdicts: Verdicts,
     incidents: Box<Incidents>,
-    push_targets: PushTargets,
+    heartbeats: Heartbeats,
     pauses: PauseStore,
     notices: Ledger,
     items: Items,
@@ -97,7 +106,7 @@ impl Node {
             scheduler: Scheduler::new(config.in_flight_max, config.slice),
             verdicts: Verdicts::default(),
             incidents: Box::new(incidents),
-            push_targets: PushTargets::new(config.calendar),
+            heartbeats: Heartbeats::new(config.calendar),
             pauses: PauseStore::default(),
             notices: Ledger::default(),
             items: Items::default(),
@@ -145,7 +154,7 @@ impl Node {
             Input::WallClock(wall) => {
                 if self.shared.clock.record(now, wall) {
                     self.scheduler.clock_jumped(now, &self.shared.clock);
-                    self.push_targets.clock_jumped(&self.shared.context());
+                    self.heartbeats.clock_jumped(&self.shared.context());
                 }
             }
             Input::Load(file) => self.load(file),
@@ -207,9 +216,9 @@ impl Node {
             Input::RecentResults(query, results) => {
                 let stats = (*results, self.explain(query.slot));
                 let cx = &mut self.shared.context();
-                self.outputs.extend(stats_requests::complete(
+                self.outputs.extend(requests::complete(
                     cx,
-                    (&self.verdicts, &self.push_targets),
+                    (&self.verdicts, &self.heartbeats),
                     query,
                     stats,
                 ));
@@ -254,10 +263,10 @@ impl Node {
                 self.reply(request, Reply::WhenDurable(write, Answer::Accepted));
             }
             Input::Heartbeat(request, target, heartbeat) => {
-                let reply = self.push_targets(|it, cx| it.receive(cx, target, *heartbeat));
+                let reply = self.heartbeats(|it, cx| it.receive(cx, target, *heartbeat));
                 self.reply(request, reply);
             }
-            Input::RequestsRefused => self.push_targets(PushTargets::requests_refused),
+            Input::RequestsRefused => self.heartbeats(Heartbeats::requests_refused),
             Input::Fault(fault, text) => {
                 self.incidents(|it, cx| it.report_fault(cx, fault, text.as_deref()))
             }
@@ -454,7 +463,7 @@ impl Node {
         let Shared {
             now, clock, active, ..
         } = &self.shared;
-        Some(scheduler::explain(
+        Some(schedule::explain(
             *now,
             clock,
             self.latest_row(slot)?,
@@ -524,5 +533,3 @@ impl Node {
 
 #[cfg(test)]
 mod tests;
-#[cfg(test)]
-mod together;

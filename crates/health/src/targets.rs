@@ -4,18 +4,29 @@
 //! definition's bytes with the store. `zones.rs` tracks the zones that targets need. Other components only
 //! read the targets, and `node/targets.rs` passes each change to them.
 
+pub(crate) mod active;
+pub(crate) mod catalogue;
+pub(crate) mod encoding;
+pub(crate) mod pause;
+pub(crate) mod row;
+pub(crate) mod rows;
+pub(crate) mod status_entry;
+pub(crate) mod statuses;
+pub(crate) mod streak;
+#[cfg(test)]
+pub(crate) mod testing;
 mod zones;
 
 use std::sync::Arc;
 
 use base::Slot;
 
-use crate::catalogue::{Catalogue, Entry, Winner};
 use crate::cluster::{Cluster, definition_key};
 use crate::definition::{self, Definition, Source};
-use crate::row::Row;
-use crate::rows::Rows;
-use crate::staging::Staging;
+use crate::view::staging::Staging;
+use catalogue::{Catalogue, Entry, Winner};
+use row::Row;
+use rows::Rows;
 use zones::ZoneIndex;
 pub(crate) use zones::zone_check;
 

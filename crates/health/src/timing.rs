@@ -3,6 +3,9 @@
 //! The bounds T and B in docs/guides/alerts.md rest on these. Before adding one, use one that has the same
 //! reason, or derive it from those that it must outlast. Durations that only pace work stay with that work.
 
+pub(crate) mod clock;
+pub(crate) mod slice;
+
 use base::Duration;
 
 const fn sum(a: Duration, b: Duration) -> Duration {

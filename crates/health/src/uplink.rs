@@ -5,6 +5,7 @@
 //! that rule to one path. This file finds the path that decides, and `uplink/servers.rs` places the sinks,
 //! peers and servers of `node.uplink` on their paths. `docs/internals/evidence.md` has the reasons.
 
+pub(crate) mod avoided;
 mod path;
 mod servers;
 #[cfg(test)]
@@ -23,9 +24,9 @@ pub(crate) use path::{Attempt, Path, Proof, Symptom};
 pub(crate) use witness::Contact;
 pub use witness::Finding;
 
-use crate::alerts::avoided::Avoided;
 use crate::status::State;
 use crate::timing::PATH_USED_FOR;
+use avoided::Avoided;
 
 /// A target that responds this often in a row while its path seems silent does not depend on that path.
 const INDEPENDENT: u8 = 4;

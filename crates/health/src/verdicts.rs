@@ -16,8 +16,7 @@ mod reasons;
 mod recovery;
 mod results;
 mod status;
-mod voter;
-mod votes;
+pub(crate) mod votes;
 mod yields;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,16 +25,16 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Ticket, Time};
 
 use crate::alerts::Warning;
-use crate::alerts::avoided::Avoided;
 use crate::cluster::LogEvent;
 use crate::context::Context;
-use crate::input::{Check, Output, Probed};
+use crate::node::input::{Check, Output, Probed};
 use crate::outcome::Reason;
 use crate::status::Status;
+use crate::uplink::avoided::Avoided;
 use crate::uplink::{self, Attempt, Uplink};
 use amend::Amendments;
 use overall::Overalls;
-use voter::ConfirmationProbes;
+use votes::voter::ConfirmationProbes;
 use yields::Yields;
 
 /// The reason and the detail of a failure.
@@ -73,7 +72,7 @@ pub(crate) enum Effect {
     /// Store these warnings for a target that is checked separately from each zone (`each`).
     Warnings(Slot, Vec<Warning>),
     /// This node has written a status that begins, amends or ends an outage.
-    Outage(Slot, Box<crate::status_entry::StatusEntry>),
+    Outage(Slot, Box<crate::targets::status_entry::StatusEntry>),
     /// At this time, the named path was lost (`true`), or was restored or went out of use.
     PathChanged(Time, Arc<str>, bool),
     /// The set of sink servers that must not receive notifications has changed.

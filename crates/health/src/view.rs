@@ -6,21 +6,24 @@
 
 mod census;
 mod index;
+pub mod notice;
 mod overview;
+pub(crate) mod reach;
 mod recency;
+pub(crate) mod staging;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version, Wall};
 
-use crate::cluster_view::{self, ClusterView, Freshness, Owned};
+use crate::cluster::view::{self, ClusterView, Freshness, Owned};
 use crate::definition::{is_zone_check, split_zone};
-use crate::notice::Notice;
-use crate::pause::Pauses;
-use crate::row::{OpenRow, Row};
-use crate::rows::{self, Rows, place};
 use crate::status::State;
+use crate::targets::pause::Pauses;
+use crate::targets::row::{OpenRow, Row};
+use crate::targets::rows::{self, Rows, place};
+use notice::Notice;
 
 pub use census::Census;
 pub use overview::{Flags, Group, Overview};
@@ -263,7 +266,7 @@ impl View {
     pub fn is_stale(&self, row: &Row, age: Option<Duration>) -> bool {
         let cluster_view = self.cluster_view();
         let spacing = cluster_view.map_or(Duration::ZERO, |cluster_view| cluster_view.spacing);
-        row.state() != State::Paused && cluster_view::is_stale(age, row.pace(), spacing)
+        row.state() != State::Paused && view::is_stale(age, row.pace(), spacing)
     }
 
     /// Whether a target that another node checks is stale.
@@ -498,7 +501,7 @@ mod tests {
     use super::*;
     use crate::definition::Source;
     use crate::status::Status;
-    use crate::testing::definition;
+    use crate::targets::testing::definition;
 
     fn row(slot: u32, name: &str, state: State) -> (Slot, Option<Row>) {
         let status = Status {

@@ -9,15 +9,12 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::Act;
-use super::Sink;
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Evaluation};
 use super::retry::Retries;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::silences::Coverage;
-use super::{Alerts, SLICE_EVERY};
-use super::{Kind, after};
+use super::{Act, Alerts, Kind, SLICE_EVERY, Sink, after};
 use crate::defect::Defect;
 use crate::timing::{
     BACKLOG, BATCH_WAIT_MAX, GATHER, LOSSY_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK,

@@ -6,13 +6,11 @@ use std::sync::Arc;
 use base::wire::{Reader, Writer};
 use base::{Time, Wall};
 
-use super::Kind;
-use super::Sink;
 use super::due::Due;
 use super::record::DeliveryRecord;
 use super::retry::Retries;
 use super::sender::{Failure, Failures};
-use super::{Act, Message};
+use super::{Act, Kind, Message, Sink};
 
 /// The delivery state of one sink on this node.
 #[derive(Debug, Default)]

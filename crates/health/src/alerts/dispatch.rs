@@ -8,11 +8,8 @@ use std::sync::Arc;
 
 use base::{Time, Wall, hash64};
 
-use super::Sink;
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
-use super::{Act, Answer, End, Item, Message};
-use super::{Alerts, Output};
-use super::{Kind, Subject};
+use super::{Act, Alerts, Answer, End, Item, Kind, Message, Output, Sink, Subject};
 use crate::defect::Defect;
 use crate::status::State;
 use crate::timing::{RESULT_GRACE, SAFE_AFTER, SLOW_SINK, SPREAD};

@@ -10,14 +10,12 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::Act;
-use super::Graph;
-use super::Sink;
 use super::delivery::{Alert, Delivery};
 use super::record::DeliveryRecord;
 use super::silences::{Coverage, Silences};
-use super::{CERTAIN, Incident, Kind, PENDING, Subject, after, is_node};
-use super::{FLAPS, STEPS};
+use super::{
+    Act, CERTAIN, FLAPS, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject, after, is_node,
+};
 use crate::defect::Defect;
 use crate::timing::{CLOCK_AHEAD, FLAPPING_OUTAGE_MIN, RESTORED_AFTER};
 

@@ -4,13 +4,11 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
-use super::Sink;
 use super::delivery::{Alert, Batch, Delivery};
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
-use super::{Act, Answer};
-use super::{Alerts, Key, Output};
+use super::{Act, Alerts, Answer, Key, Output, Sink};
 use crate::defect::Defect;
 
 impl Alerts {

@@ -7,10 +7,9 @@ use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
-use super::after;
-use super::{Alerts, Key, Silence};
+use super::{Alerts, Key, Silence, after};
 use crate::defect::Defect;
-use crate::heartbeat::between;
+use crate::heartbeats::between;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);
@@ -41,7 +40,7 @@ impl Alerts {
 
     /// When a silence ends on the monotonic clock, unless the wall clock has ended it before.
     pub(crate) fn elapses_at(&self, silence: &Silence) -> Option<Time> {
-        let span = crate::clock::micros(between(silence.updated, silence.until));
+        let span = crate::timing::clock::micros(between(silence.updated, silence.until));
         let received = self.silences_received.get(&silence.id)?;
         Some(Time(received.0.saturating_add(span)))
     }

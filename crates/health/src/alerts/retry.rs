@@ -11,9 +11,8 @@ use std::collections::BTreeMap;
 
 use base::{Duration, Time};
 
-use super::Sink;
 use super::delivery::{Alert, AlertKey, Batch, Priority};
-use super::{Act, Answer};
+use super::{Act, Answer, Sink};
 
 /// The first and the longest retry delay after temporary errors. `PERMANENT` is the same for rejections.
 const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));

@@ -9,9 +9,7 @@ use std::sync::Arc;
 
 use base::Wall;
 
-use super::{Kind, Subject, after};
-use super::{Labels, Patterns};
-use super::{Quiet, Quieting, Silence};
+use super::{Kind, Labels, Patterns, Quiet, Quieting, Silence, Subject, after};
 
 /// The most index lookups and matcher evaluations in one turn.
 pub(super) const BUDGET: usize = 50_000;

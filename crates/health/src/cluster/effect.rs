@@ -6,8 +6,8 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Version};
 use ownership::Change;
 
+use super::view::Vote;
 use super::{StatsRequest, StatsResponse, Streak, VoteRequest};
-use crate::cluster_view::Vote;
 use crate::outcome::CheckResult;
 
 /// Something that the node must act on.

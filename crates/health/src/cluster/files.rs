@@ -1,16 +1,20 @@
 //! Collects the members' config file checksums as input for `choice.rs`.
 
+pub(crate) mod checksums;
+pub(crate) mod choice;
+pub(crate) mod revision;
+
 use std::sync::Arc;
 
 use base::{Duration, NodeId};
 use membership::{Member, State};
 
 use super::Cluster;
-use super::choice::{ABSENCE_GRACE, Absent, ChoiceInput, FileState, choose};
-use super::file_checksums::PartChecksums;
-use super::revision::Manifest;
-use crate::clock::micros;
 use crate::file::TARGETS;
+use crate::timing::clock::micros;
+use checksums::PartChecksums;
+use choice::{ABSENCE_GRACE, Absent, ChoiceInput, FileState, choose};
+use revision::Manifest;
 
 /// In a two-node cluster, a node may choose a config file alone once the other has been away this long.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);

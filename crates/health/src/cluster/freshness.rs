@@ -2,12 +2,16 @@
 //!
 //! See `docs/internals/freshness.md`. `rounds.rs` computes the watermarks.
 
+pub(crate) mod assignments;
+pub(crate) mod rounds;
+pub(crate) mod watermarks;
+
 use base::{Duration, NodeId, Origin, Rng, Time, Version};
 
-use super::watermarks::Scan;
+use super::view::{Basis, Dated};
 use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
-use crate::cluster_view::{Basis, Dated};
 use crate::defect::Defect;
+use watermarks::Scan;
 
 /// In a large cluster, each node relays a watermark `COPIES` times, each time to `FAN_OUT` random peers.
 const FAN_OUT: usize = 2;

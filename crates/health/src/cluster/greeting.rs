@@ -10,8 +10,7 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId};
 
-use super::{Cluster, Greeting, LogEvent, Section};
-use crate::cluster::Effect;
+use super::{Cluster, Effect, Greeting, LogEvent, Section};
 
 /// If a node once had peers but is alone this long after boot, it is willing to join any cluster.
 const LONG_ALONE: Duration = Duration::from_secs(10);

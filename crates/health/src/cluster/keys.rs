@@ -21,18 +21,19 @@
 //!
 //! A target's status and definition have separate keys, so writing a status cannot restore a deleted target.
 
+pub(crate) mod alerts;
+
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{NodeId, Origin, Version};
 
-use crate::alerts;
+use crate::config::items::ItemId;
 use crate::definition::Source;
 use crate::file::TARGETS;
-use crate::items::ItemId;
-use crate::journal::RecordId;
-use crate::notice::Update;
-use crate::pause::Selector;
+use crate::history::journal::RecordId;
+use crate::targets::pause::Selector;
+use crate::view::notice::Update;
 
 /// A parsed store key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Way};
 use membership::{Member, Standing, State};
 
+use super::view::Accusation;
 use super::{Cluster, DIRECT_MAX, Effect, LogEvent, Section, state_name};
-use crate::cluster_view::Accusation;
 use crate::defect::Defect;
 
 /// A joining node proceeds alone if no peer responds within this time.

@@ -20,8 +20,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
-use crate::clock::micros;
-use crate::cluster_view::Basis;
+use super::view::Basis;
+use crate::timing::clock::micros;
 
 pub use model::WIRE;
 

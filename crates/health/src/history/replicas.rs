@@ -9,7 +9,7 @@ use base::Wall;
 use ownership::{Member, Standing, TOP, order};
 
 use super::{Layout, Slice, TargetHistory, mark_partial, name_of, reconcile};
-use crate::cluster_view::recent_for;
+use crate::cluster::view::recent_for;
 use crate::{Locations, Row, View};
 
 /// The replicas of the targets in one view.

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::Node;
+use super::input::{Key, Record, Write};
+use super::saved::Saved;
 use crate::alerts;
 use crate::cluster::{Kind, definition_key, kind_of, status_key};
 use crate::definition::{self, Definition, Source};
 use crate::file::File;
-use crate::input::{Key, Record, Write};
-use crate::saved::Saved;
-use crate::scheduler::phase;
+use crate::schedule::phase;
 use crate::status::Status;
-use crate::status_entry::StatusEntry;
-use crate::verdict::Counters;
+use crate::targets::status_entry::StatusEntry;
+use crate::targets::streak::Counters;
 
 impl Node {
     /// Begins the boot from the stored records. The records hold the targets that were created through the
@@ -134,7 +134,7 @@ impl Node {
         }
         if is_from_backup {
             self.alert(alerts::Input::Restored);
-            self.push_targets.started_from_backup();
+            self.heartbeats.started_from_backup();
         }
     }
 

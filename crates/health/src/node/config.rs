@@ -7,7 +7,7 @@ use crate::alerts::Patterns;
 use crate::cluster::{ClusterConfig, ClusterError};
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
-use crate::heartbeat::Calendar;
+use crate::heartbeats::Calendar;
 
 /// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use base::{Duration, Slot, Version};
 
 use super::Node;
+use super::input::{Check, Output, Request};
+use crate::alerts::incidents::{self, Incidents};
 use crate::alerts::{self, Key};
 use crate::cluster::LogEvent;
-use crate::commits::Reply;
-use crate::config_sync::{self, ConfigSync};
+use crate::cluster::commits::Reply;
+use crate::config::{self, ConfigSync};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::event_log::{self, EventLog};
-use crate::incidents::{self, Incidents};
-use crate::input::{Check, Output, Request};
+use crate::heartbeats::{self, Heartbeats};
+use crate::history::event_log::{self, EventLog};
 use crate::outcome::Reason;
-use crate::push_targets::{self, PushTargets};
-use crate::scheduler::{self, Scheduler};
+use crate::schedule::{self, Scheduler};
 use crate::status::State;
 use crate::uplink;
 use crate::verdicts::{self, Verdicts};
@@ -40,7 +40,7 @@ impl Node {
     component!(scheduler: Scheduler, apply_scheduler_effects);
     component!(verdicts: Verdicts, apply_effects);
     component!(incidents: Incidents, apply_effects);
-    component!(push_targets: PushTargets, apply_push_effects);
+    component!(heartbeats: Heartbeats, apply_push_effects);
     component!(events: EventLog, apply_event_effects);
 
     /// Applies the pending effects of `verdicts` and `incidents` together, since each can trigger the other.
@@ -105,7 +105,7 @@ impl Node {
                 self.outputs.push_back(output);
             }
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
-            Effect::Notified(subject) => self.push_targets.notified(&subject),
+            Effect::Notified(subject) => self.heartbeats.notified(&subject),
             Effect::Warnings(target) => {
                 if let Some(entry) = self.shared.targets.get(&target) {
                     self.verdicts(|it, cx| it.touch_overall_of(cx, entry.slot));
@@ -118,7 +118,7 @@ impl Node {
     /// Updates the alerts that are on hold, and does what the holds request.
     pub(super) fn update_holds(&mut self, is_review: bool) {
         use incidents::holds::Effect;
-        let sources = (&self.verdicts, &self.push_targets);
+        let sources = (&self.verdicts, &self.heartbeats);
         (self.incidents).update_holds(&self.shared.context(), sources, is_review);
         while let Some(effect) = self.incidents.holds.poll() {
             match effect {
@@ -128,7 +128,7 @@ impl Node {
                 Effect::Resume(slot, _) if !self.owns(slot) => {}
                 Effect::Resume(slot, at) => self.verdicts(|it, cx| it.set_resumed(cx, slot, at)),
                 Effect::Excuse(slot, end) => {
-                    self.push_targets(|it, cx| it.excuse_failure(cx, slot));
+                    self.heartbeats(|it, cx| it.excuse_failure(cx, slot));
                     self.verdicts(|it, cx| it.excuse_job(cx, slot, end));
                 }
             }
@@ -136,7 +136,7 @@ impl Node {
     }
 
     fn apply_config_effects(&mut self) {
-        use config_sync::Effect;
+        use config::Effect;
         self.apply_effects();
         // Take all effects at once, because defining a target calls `config_sync` again.
         for effect in self.config_sync.take_effects() {
@@ -169,7 +169,7 @@ impl Node {
     }
 
     pub(super) fn apply_scheduler_effects(&mut self) {
-        use scheduler::Effect;
+        use schedule::Effect;
         while let Some(effect) = self.scheduler.poll() {
             match effect {
                 Effect::Output(output) => self.outputs.push_back(output),
@@ -208,8 +208,8 @@ impl Node {
     }
 
     fn apply_push_effects(&mut self) {
-        use push_targets::Effect;
-        while let Some(effect) = self.push_targets.poll() {
+        use heartbeats::Effect;
+        while let Some(effect) = self.heartbeats.poll() {
             match effect {
                 Effect::CheckNow(slot) if self.owns(slot) => {
                     self.scheduler.catch_up(&mut self.shared.active, slot);
@@ -243,7 +243,7 @@ impl Node {
     pub(super) fn probe(&mut self, check: Check) {
         let (cx, has_sinks) = (&mut self.shared.context(), self.incidents.is_watching());
         let Some(outcome) = self
-            .push_targets
+            .heartbeats
             .check(cx, &self.verdicts, has_sinks, check.slot)
         else {
             return self.outputs.push_back(Output::Probe(check));
@@ -274,7 +274,7 @@ impl Node {
     /// Writes or deletes an entry through the component that owns it.
     pub(super) fn write_entry(&mut self, key: Key, value: Option<Vec<u8>>) -> Version {
         match key {
-            Key::Heartbeat(target) => self.push_targets(|it, cx| it.write(cx, &target, value)),
+            Key::Heartbeat(target) => self.heartbeats(|it, cx| it.write(cx, &target, value)),
             key => self.incidents(|it, cx| it.write_entry(cx, key, value)),
         }
     }

@@ -4,19 +4,19 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Version};
 
-use super::Node;
-use crate::active_checks::Role;
-use crate::catalogue::Winner;
+use super::input::Output;
+use super::{Node, orphans};
 use crate::cluster::{definition_key, status_key};
 use crate::defect::Defect;
 use crate::definition::{Definition, Locations, Source, Zones};
-use crate::input::Output;
 use crate::outcome::Reason;
-use crate::row::Row;
 use crate::status::{State, Status};
-use crate::status_entry::StatusEntry;
-use crate::verdict::Counters;
-use crate::{orphans, scheduler, targets};
+use crate::targets::active::Role;
+use crate::targets::catalogue::Winner;
+use crate::targets::row::Row;
+use crate::targets::status_entry::StatusEntry;
+use crate::targets::streak::Counters;
+use crate::{schedule, targets};
 
 impl Node {
     /// Sets or removes the definition that the config file or the API has for a target name.
@@ -33,9 +33,9 @@ impl Node {
         }
         // The owner deletes a removed target's store entries. For a push target, the first standby deletes
         // them too, in case the owner has just died. A new job of the same name would inherit leftovers.
-        let cleans_up = self.push_targets.is_push(slot) && self.is_first_standby(slot);
+        let cleans_up = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = cleans_up || self.owns(slot);
-        self.push_targets.define(slot, winner);
+        self.heartbeats.define(slot, winner);
         self.incidents.define(slot, winner);
         let was_from = before.as_ref().and_then(|old| old.definition.from.clone());
         let from = winner.and_then(|new| new.from.clone());
@@ -232,13 +232,13 @@ impl Node {
 
     pub(super) fn track_orphans(&mut self, name: &Arc<str>) {
         let cx = &self.shared.context();
-        let keys = orphans::unneeded(cx, &self.push_targets, &self.incidents, name);
+        let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
         self.orphans.track_entries(cx.now, name, !keys.is_empty());
     }
 
     pub(super) fn delete_orphans(&mut self, name: &Arc<str>) {
         let cx = &self.shared.context();
-        let keys = orphans::unneeded(cx, &self.push_targets, &self.incidents, name);
+        let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
         if !keys.is_empty()
             && (cx.known(name).is_some() || !orphans::has_stored_definition(cx, name))
         {
@@ -330,7 +330,7 @@ impl Node {
 
     fn recount(&mut self, slot: Slot) {
         let owned = self.shared.staging.owned(slot);
-        scheduler::recount(&mut self.shared.context(), slot, owned);
+        schedule::recount(&mut self.shared.context(), slot, owned);
     }
 
     /// Updates the rows after pauses have changed.

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 
 use base::{Duration, Origin, Version, Wall};
 
+use super::input::{Batch, Check, Diff, Key, Probed, Record, Write};
 use super::*;
 use crate::cluster::ClusterConfig;
 use crate::definition::{Definition, Rule, Source};
-use crate::input::{Batch, Check, Diff, Key, Probed, Record, Write};
 use crate::outcome::{CheckResult, Phase, Reason};
 use crate::status::State;
-use crate::testing::definition;
+use crate::targets::testing::definition;
 
 const SECOND: Duration = Duration::from_secs(1);
 const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);
@@ -233,7 +233,7 @@ pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> 
         late: Duration::ZERO,
         timeout: SECOND,
         local: false,
-        address: Some(crate::testing::host(slot, [198, 18])),
+        address: Some(crate::targets::testing::host(slot, [198, 18])),
         transit: crate::Transit::default(),
         latency: None,
         expiry: None,

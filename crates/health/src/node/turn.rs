@@ -9,18 +9,17 @@ use base::{Duration, Slot, Version};
 use ownership::Change;
 
 use super::Node;
+use super::input::Output;
+use crate::alerts::incidents::{Attendance, Incidents};
 use crate::alerts::{self, Fault, Key};
-use crate::cluster::{Effect, Kind, kind_of};
-use crate::commits::Reply;
-use crate::config_sync::ConfigSync;
+use crate::cluster::commits::Reply;
+use crate::cluster::continuity::Interruption;
+use crate::cluster::{Effect, Kind, kind_of, origins};
+use crate::config::ConfigSync;
 use crate::context::Context;
-use crate::continuity::Interruption;
 use crate::defect::Defect;
-use crate::incidents::{Attendance, Incidents};
-use crate::input::Output;
-use crate::origins;
-use crate::push_targets::PushTargets;
-use crate::scheduler::{self, Lapse, Scheduler, Start};
+use crate::heartbeats::Heartbeats;
+use crate::schedule::{self, Lapse, Scheduler, Start};
 use crate::verdicts::Verdicts;
 
 impl Node {
@@ -30,7 +29,7 @@ impl Node {
         let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
         let has_slept = interruption == Some(Interruption::Sleep);
         if has_slept && !self.shared.is_booting {
-            self.push_targets(PushTargets::requests_refused);
+            self.heartbeats(Heartbeats::requests_refused);
         }
         if self.shared.cluster.deadline() <= now {
             self.shared.cluster.tick(now);
@@ -46,7 +45,7 @@ impl Node {
         if has_slept {
             self.verdicts.woke(now);
         }
-        self.push_targets(PushTargets::allow_for_restart);
+        self.heartbeats(Heartbeats::allow_for_restart);
         self.verdicts(Verdicts::turn_uplink);
         self.verdicts(Verdicts::decide_votes);
         if !self.scheduler.is_stopping() {
@@ -120,7 +119,7 @@ impl Node {
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
         }
-        self.push_targets(PushTargets::add_timestamps);
+        self.heartbeats(Heartbeats::add_timestamps);
         self.pauses.expire(&mut self.shared.context());
         if let Some(warning) = self.scheduler.review_overload(now) {
             self.incidents(|it, cx| it.report_fault(cx, Fault::Overload, warning.as_deref()));
@@ -304,7 +303,7 @@ impl Node {
             }
             Kind::Gone(node) => self.origins.retirement_stored(cx, node, key),
             Kind::Alerts(Key::Heartbeat(target)) => {
-                self.push_targets(|it, cx| it.record_stored(cx, &target))
+                self.heartbeats(|it, cx| it.record_stored(cx, &target))
             }
             Kind::Alerts(key) => self.incidents(|it, cx| it.entry_stored(cx, key)),
         }
@@ -355,7 +354,7 @@ impl Node {
         self.mask(slot);
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
-        scheduler::pass_on_streak(cx, slot);
+        schedule::pass_on_streak(cx, slot);
         if let Some(lapse) = self.scheduler.lapse_after(cx, &self.verdicts, change) {
             self.update_role(slot, Some(lapse));
         }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use base::{Slot, Wall};
 
 use super::Targets;
+use super::row::Row;
 use crate::cluster::Cluster;
 use crate::definition::{Definition, Locations, Zones, zone_check_name};
 use crate::outcome::Reason;
-use crate::row::Row;
-use crate::slice::Slice;
 use crate::status::{State, Status};
+use crate::timing::slice::Slice;
 
 /// The maximum number of members that are named in the alert about a zone without live nodes.
 const NAMED_MAX: usize = 5;

@@ -10,15 +10,15 @@ use base::{Duration, NodeId, Slot, Time, Wall};
 
 use super::status::age_of;
 use super::{Effect, Verdicts};
-use crate::active_checks::Role;
+use crate::cluster::view::{Vote, Votes};
 use crate::cluster::{VoteReply, VoteRound, status_key};
-use crate::cluster_view::{Vote, Votes};
 use crate::context::Context;
+use crate::heartbeats::AFTER_MAINTENANCE;
 use crate::outcome::{CheckResult, Reason};
-use crate::push_targets::AFTER_MAINTENANCE;
 use crate::status::{State, Status};
-use crate::status_entry::StatusEntry;
-use crate::verdict::Counters;
+use crate::targets::active::Role;
+use crate::targets::status_entry::StatusEntry;
+use crate::targets::streak::Counters;
 
 /// How many vote rounds may keep accepting votes after their decision. Beyond this limit, the oldest round is
 /// dropped. The value equals the number of requests that a voter can queue.

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 
 use super::{Effect, Verdicts};
-use crate::active_checks::Role;
+use crate::alerts::incidents::gaps::{Cause, NO_PEER};
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::gaps::{Cause, NO_PEER};
 use crate::outcome::{InconclusiveReason, Reason};
-use crate::row::Row;
 use crate::status::State;
+use crate::targets::active::Role;
+use crate::targets::row::Row;
 use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET};
 
 impl Verdicts {

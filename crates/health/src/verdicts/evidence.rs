@@ -7,18 +7,18 @@ use base::{Duration, Slot, Time};
 use model::{Connection, Dial, PROMPT};
 
 use super::{Effect, Verdicts};
-use crate::active_checks::Role;
+use crate::alerts::incidents::gaps::Cause;
 use crate::cluster::Section;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::gaps::Cause;
-use crate::input::{Check, Output, Probed};
+use crate::explain::{Consulted, PathReport};
+use crate::node::input::{Check, Output, Probed};
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
-use crate::owner_stats::{Consulted, PathReport};
 use crate::status::State;
+use crate::targets::active::Role;
+use crate::targets::streak;
 use crate::timing::{RECHECK, RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
 use crate::uplink::{self, Attempt, Contact, Path, PathId, Proof, Route, Symptom};
-use crate::verdict;
 
 const NO_ROUTE: &str = "only other nodes have a route to this network";
 const STALE: &str = "the last known address responds, but the name does not resolve";
@@ -104,7 +104,7 @@ impl Verdicts {
 
     /// Counts the result of a regular check, or holds it until its path has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
-        let (slot, mut result) = (probed.slot, verdict::evaluate(&probed));
+        let (slot, mut result) = (probed.slot, streak::evaluate(&probed));
         let active = &mut cx.active[slot.index()];
         let path = self.uplink.route(cx.now, &probed, active.interval);
         active.path = path.map(|it| it.0);
@@ -196,7 +196,7 @@ impl Verdicts {
             active.was_slow |= probed.latency > Some(RETRANSMISSION);
             let is_silent = self.uplink.seems_silent(active.path);
             // Frequent checks count once per period, so that the silent hosts are retested in between.
-            let period = |at: Time| at.0 / crate::clock::micros(RECHECK / 2);
+            let period = |at: Time| at.0 / crate::timing::clock::micros(RECHECK / 2);
             let counts = period(active.last_start) != period(active.last_start - active.interval);
             active.responses = active.responses.saturating_add(counts.into()) * u8::from(is_silent);
             if let Some(path) = path {

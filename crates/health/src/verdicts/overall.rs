@@ -4,6 +4,8 @@
 //! Instead of probing, the owner evaluates the per-zone checks, on schedule and whenever one of them changes.
 //! The rules are in `docs/internals/zones.md`.
 
+pub(crate) mod rules;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -14,11 +16,11 @@ use crate::alerts::{Condition, Kind, Warning, Warnings};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::{Definition, DownIf, Locations, split_zone};
-use crate::input::Output;
+use crate::node::input::Output;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
-use crate::overall::{Data, ZoneState, by_fresh, decide, describe, lasts};
 use crate::status::{State, Status};
 use crate::timing::{GATHER, RESTART, SPREAD};
+use rules::{Data, ZoneState, by_fresh, decide, describe, lasts};
 
 /// The state of all targets that are checked separately from each zone (`each`).
 #[derive(Debug, Default)]
@@ -247,7 +249,7 @@ impl Verdicts {
         // watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
         let active = &mut cx.active[slot.index()];
         (active.last_start, active.was_checked) = (cx.now, true);
-        active.counters = crate::verdict::Counters::new(active.counters.state);
+        active.counters = crate::targets::streak::Counters::new(active.counters.state);
         self.advance_watermark(cx, slot);
         let has_warned = |it: &Effect| matches!(it, Effect::Warnings(..));
         cx.cluster.store.version() != written || self.effects.iter().any(has_warned)
@@ -269,7 +271,7 @@ impl Verdicts {
         let detail = status
             .as_ref()
             .and_then(|it| Some(it.detail.as_ref()?.for_node()));
-        let trace_id = detail.and_then(crate::overall::trace_id);
+        let trace_id = detail.and_then(rules::trace_id);
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();

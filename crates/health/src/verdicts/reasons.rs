@@ -6,11 +6,11 @@ use std::sync::Arc;
 use base::{Slot, Time};
 
 use super::Verdicts;
-use crate::active_checks::Role;
-use crate::cluster_view::Vote;
+use crate::cluster::view::Vote;
 use crate::context::Context;
 use crate::outcome::Reason;
 use crate::status::State;
+use crate::targets::active::Role;
 use crate::timing::NEWS_MAX;
 
 impl Verdicts {
@@ -45,7 +45,11 @@ impl Verdicts {
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
     /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let since = Time(cx.now.0.saturating_sub(crate::clock::micros(NEWS_MAX)));
+        let since = Time(
+            cx.now
+                .0
+                .saturating_sub(crate::timing::clock::micros(NEWS_MAX)),
+        );
         cx.quorum_of(slot).is_met(since, 0)
     }
 

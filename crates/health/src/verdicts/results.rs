@@ -4,17 +4,16 @@ use std::sync::Arc;
 
 use base::Slot;
 
-use super::Why;
 use super::yields::is_in_contact;
-use super::{Effect, Verdicts};
-use crate::active_checks::Role;
-use crate::cluster_view::Dated;
+use super::{Effect, Verdicts, Why};
+use crate::alerts::incidents::gaps::Cause;
+use crate::cluster::view::Dated;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::gaps::Cause;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::State;
-use crate::verdict::Counters;
+use crate::targets::active::Role;
+use crate::targets::streak::Counters;
 
 impl Verdicts {
     /// Counts the final result of a check.

@@ -4,19 +4,18 @@ use std::sync::Arc;
 
 use base::{Slot, Wall};
 
-use super::Why;
-use super::{Effect, Verdicts};
-use crate::active_checks::Role;
+use super::{Effect, Verdicts, Why};
+use crate::cluster::view::Votes;
 use crate::cluster::{Cluster, LogEvent, status_key};
-use crate::cluster_view::Votes;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::journal::is_outage;
+use crate::history::journal::is_outage;
 use crate::outcome::Reason;
-use crate::row::Row;
 use crate::status::{State, Status, Transition};
-use crate::status_entry::StatusEntry;
-use crate::verdict::Counters;
+use crate::targets::active::Role;
+use crate::targets::row::Row;
+use crate::targets::status_entry::StatusEntry;
+use crate::targets::streak::Counters;
 
 /// A sort key for the statuses of one target. The newer status has the greater key.
 pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {

@@ -3,22 +3,24 @@
 //! The voting rules are in `cluster/votes.rs`. If a majority sees the target pass, its status stays and is
 //! shown as contested, since the problem is probably on the owner's side.
 
+pub(crate) mod rounds;
+pub(crate) mod voter;
+
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
 
-use super::Why;
 use super::yields::Unable;
-use super::{Effect, Verdicts};
+use super::{Effect, Verdicts, Why};
+use crate::cluster::view::{Vote, Votes};
 use crate::cluster::{Decision, LogEvent, Section, Stage, VoteRequest, VoteRound, vote_timeout};
-use crate::cluster_view::{Vote, Votes};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition;
 use crate::outcome::{CheckResult, Reason};
 use crate::status::State;
+use crate::targets::streak::Counters;
 use crate::timing::{HEARTBEAT_VOTE, RETRY_AFTER};
-use crate::verdict::Counters;
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
@@ -91,7 +93,7 @@ impl Verdicts {
         let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
             .0
-            .saturating_sub(crate::clock::micros(definition.interval * intervals) + 1);
+            .saturating_sub(crate::timing::clock::micros(definition.interval * intervals) + 1);
         let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
         let wait = match reason == Reason::Missed && !voters.is_empty() {
             true => HEARTBEAT_VOTE,

@@ -13,16 +13,16 @@ use base::{Duration, Slot, Time};
 use ownership::Standing;
 
 use super::{Effect, Verdicts};
+use crate::alerts::incidents::gaps::Cause;
 use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::gaps::Cause;
 use crate::outcome::InconclusiveReason;
+use crate::targets::streak::Counters;
 use crate::timing::{
     PASS_ON_MAX, PASSED_OVER_FOR, REGISTRY_RETRY, REGISTRY_SPREAD, RELAY_MAX, RETRY_AFTER, STALL,
     UNSTEADY_FOR,
 };
-use crate::verdict::Counters;
 
 /// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use base::hash64;
 
 use super::View;
-use crate::row::Row;
+use crate::targets::row::Row;
 
 /// The hash of a label or group, and the position in `View::by_name` of a target that has it.
 type Posting = (u32, u32);
@@ -77,7 +77,7 @@ mod tests {
     use base::{Slot, Version, Wall};
 
     use super::*;
-    use crate::testing::definition;
+    use crate::targets::testing::definition;
     use crate::{Definition, OpenRow, Source, Status};
 
     fn row(n: u32, group: u32, since: i64) -> (Slot, Option<Row>) {

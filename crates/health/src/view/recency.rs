@@ -6,7 +6,7 @@
 use base::{Duration, Slot, Time, Wall};
 
 use super::View;
-use crate::cluster_view::{Basis, Dated};
+use crate::cluster::view::{Basis, Dated};
 use crate::history::LastRun;
 use crate::{Locations, Reason, Row, State, Status};
 

@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::definition::encode;
-use crate::record::{encode_status, with_version};
 use crate::status::Status;
-use crate::verdict::Counters;
+use crate::targets::encoding::{encode_status, with_version};
+use crate::targets::streak::Counters;
 
 /// A status that went up and then down, with these event sequence numbers.
 fn down(events: [u64; 2]) -> Status {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
 
-use crate::cluster_view::{self, AcceptedWatermark, Basis, Owned};
+use crate::cluster::view::{self, AcceptedWatermark, Basis, Owned};
 use crate::view::overview::Flags;
 use crate::{Observer, Reason, Recency, Row, State, View};
 
@@ -124,7 +124,7 @@ impl Evidence {
                 // Overestimate the status's age, so that a stale row never counts as recent. Add two `DRIFT`s
                 // because the wall clock may move in either direction, and one for rounding.
                 let age = context.age(row.since()) + DRIFT * 3;
-                let left = cluster_view::recent_for(pace).saturating_sub(age);
+                let left = view::recent_for(pace).saturating_sub(age);
                 (second_of(context.now + left), self.class_of(pace))
             }
         };
@@ -141,7 +141,7 @@ impl Evidence {
             self.by_pace.insert(pace, class);
             self.classes.push(Class {
                 pace,
-                recent_for: cluster_view::recent_for(pace),
+                recent_for: view::recent_for(pace),
                 is_last_run_recent: false,
                 watermarks: Vec::new(),
             });
@@ -161,7 +161,7 @@ impl Evidence {
             .map_or(Duration::ZERO, |it| it.spacing);
         for class in &mut self.classes {
             let pace = class.pace;
-            let is_recent = |age| !cluster_view::is_stale(age, pace, spacing);
+            let is_recent = |age| !view::is_stale(age, pace, spacing);
             class.is_last_run_recent = is_recent(last_run);
             class.watermarks.clear();
             if let Some(cluster_view) = context.view.cluster() {

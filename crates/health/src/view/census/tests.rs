@@ -5,9 +5,9 @@ use std::cell::Cell;
 use base::{NodeId, Rng, Version, Wall, hash64};
 
 use super::*;
-use crate::cluster_view::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
+use crate::cluster::view::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
 use crate::history::LastRun;
-use crate::testing::definition;
+use crate::targets::testing::definition;
 use crate::view::Group;
 use crate::{Counts, Definition, DownIf, Locations, OpenRow, Reason, Source, Status};
 

@@ -1,0 +1,475 @@
+//! The component that derives incidents from targets, members and stored warnings, and triggers alerts.
+//!
+//! It feeds the alerts state machine (`alerts.rs`) with *subjects*: the targets, nodes and zones that can
+//! have incidents. It also keeps the state machine's records in the store. Without a sink, it only follows the gaps
+//! and absences, for the journal. Start reading at [`Incidents::turn`], and drain [`Incidents::poll`] after every call. The
+//! agent sends the messages.
+
+pub(crate) mod absences;
+mod condition;
+mod faults;
+mod findings;
+pub(crate) mod gaps;
+pub(crate) mod holds;
+mod nodes;
+mod targets;
+mod warnings;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Slot, Time, Version, Wall};
+
+use super::{
+    Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
+    Warnings,
+};
+use crate::alerts;
+use crate::cluster::continuity::Interruption;
+use crate::cluster::pending::PendingWrites;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::ProbeKinds;
+use crate::heartbeats::Heartbeats;
+use crate::node::input::Output;
+use crate::status::State;
+use crate::targets::pause::Pauses;
+use crate::verdicts::Verdicts;
+use findings::Findings;
+use gaps::{Gaps, zone_loss};
+use holds::{Holds, Sources};
+pub(crate) use nodes::Attendance;
+use warnings::Thresholds;
+
+/// An action that the `incidents` component requests from the rest of the node.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this output to the agent.
+    Output(Output),
+    /// A delivery record for this subject (a target or node) has been stored.
+    Notified(Arc<str>),
+    /// The warnings of the target with this name have changed. The target may no longer exist.
+    Warnings(Arc<str>),
+    /// Check this target ahead of its schedule, because an alert is waiting for the result.
+    CheckSoon(Slot),
+}
+
+/// Tracks the incidents of targets, nodes and zones, and drives the alerts state machine.
+#[derive(Debug)]
+pub(crate) struct Incidents {
+    core: Alerts,
+    /// Whether any sink is configured.
+    is_watching: bool,
+    /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
+    touched: Vec<Slot>,
+    gone: Vec<Arc<str>>,
+    /// How many changed targets one turn may examine. The remaining targets are examined at `backlog_at`.
+    slice: usize,
+    backlog_at: Option<Time>,
+    gaps: Gaps,
+    findings: Findings,
+    pub(crate) holds: Holds,
+    /// Targets whose zones (`from`) an operator has changed since their outage began.
+    relocated: BTreeSet<Slot>,
+    /// The targets whose incidents a check result may change.
+    watches: BTreeMap<Slot, condition::Watch>,
+    /// Down targets that need an early check after a partition, each with the time at which a peer returned.
+    rechecks: BTreeMap<Slot, Time>,
+    /// Targets that are down in one of their zones, each with the deadline for the owner's report of that.
+    reports_due: BTreeMap<Slot, Time>,
+    warnings: Warnings,
+    thresholds: Thresholds,
+    pending_writes: PendingWrites<Vec<u8>>,
+    /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
+    unconfirmed: BTreeMap<Version, u64>,
+    absences: Absences,
+    /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
+    zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
+    /// When this node's zone lost its last live node before this process started, as reported by a peer.
+    zone_lost_at: Option<Wall>,
+    /// Dead members that `membership` has forgotten, but whose incidents are still open.
+    dropped: BTreeSet<Arc<str>>,
+    /// Members that are passed over as senders of alerts, because they were recently suspected or dead. Empty
+    /// unless this node's uplink loses packets.
+    passed_over: Vec<Arc<str>>,
+    /// Members that report that they cannot reach any target.
+    isolated: BTreeSet<Arc<str>>,
+    /// The sinks that each node has announced it can send to.
+    able: BTreeMap<Arc<str>, Able>,
+    are_members_old: bool,
+    faults: Faults,
+    long_pauses: LongPauses,
+    probes: ProbeKinds,
+    effects: VecDeque<Effect>,
+}
+
+impl Incidents {
+    pub(crate) fn new(
+        me: Arc<str>,
+        patterns: Patterns,
+        probes: ProbeKinds,
+        slice: usize,
+        defect: Option<Defect>,
+    ) -> Self {
+        // A config revision changes `slice` targets per turn. Examine four times as many to avoid a backlog.
+        let slice = slice.max(1).saturating_mul(4);
+        Self {
+            core: Alerts::new(me, patterns, slice, defect),
+            slice,
+            backlog_at: None,
+            is_watching: false,
+            touched: Vec::new(),
+            gone: Vec::new(),
+            gaps: Gaps::default(),
+            findings: Findings::default(),
+            holds: Holds::default(),
+            relocated: BTreeSet::new(),
+            watches: BTreeMap::new(),
+            rechecks: BTreeMap::new(),
+            reports_due: BTreeMap::new(),
+            warnings: BTreeMap::new(),
+            pending_writes: PendingWrites::default(),
+            unconfirmed: BTreeMap::new(),
+            absences: Absences::default(),
+            zone_losses: BTreeMap::new(),
+            zone_lost_at: None,
+            dropped: BTreeSet::new(),
+            passed_over: Vec::new(),
+            isolated: BTreeSet::new(),
+            able: BTreeMap::new(),
+            are_members_old: true,
+            faults: Faults::default(),
+            long_pauses: LongPauses::default(),
+            thresholds: Thresholds::default(),
+            probes,
+            effects: VecDeque::new(),
+        }
+    }
+
+    /// Marks a target for examination in the next turn, because its row has changed.
+    pub(crate) fn touch(&mut self, slot: Slot) {
+        self.touched.push(slot);
+    }
+
+    /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
+    pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
+        if self.core.is_out(name) {
+            self.relocated.insert(slot);
+        }
+    }
+
+    /// Forgets a target that has been removed.
+    pub(crate) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
+        self.holds.remove(slot, name, wall);
+        self.gaps.close(slot);
+        self.findings.remove(slot);
+        self.watches.remove(&slot);
+        self.rechecks.remove(&slot);
+        self.relocated.remove(&slot);
+        if self.is_watching {
+            self.gone.push(name.into());
+        }
+    }
+
+    pub(crate) const fn members_are_old(&mut self) {
+        self.are_members_old = true;
+    }
+
+    pub(crate) const fn is_watching(&self) -> bool {
+        self.is_watching
+    }
+
+    /// Whether a notification has been sent and the sink has not responded yet.
+    pub(crate) fn is_sending(&self) -> bool {
+        self.core.is_sending()
+    }
+
+    /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
+    /// take over as sender without sending a duplicate or a false notification.
+    pub(crate) fn is_settled(&self) -> bool {
+        !self.is_sending() && self.unconfirmed.is_empty()
+    }
+
+    pub(crate) const fn warnings(&self) -> &Warnings {
+        &self.warnings
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        crate::context::pop(&mut self.effects)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.backlog_at.or(self.core.deadline())
+    }
+
+    pub(crate) fn is_due(&self, now: Time) -> bool {
+        if let Some(at) = self.backlog_at {
+            return at <= now;
+        }
+        let has_changes = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
+        has_changes || self.holds.is_busy() || self.core.deadline().is_some_and(|due| due <= now)
+    }
+}
+
+/// Adds `node` to `nodes` if its store entry has values (`live`), and removes `node` if it has none.
+fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
+    if live.is_empty() {
+        nodes.remove(node);
+    } else {
+        nodes.insert(Arc::clone(node));
+    }
+}
+
+impl Incidents {
+    /// Applies the alerting config, at boot and whenever it changes.
+    pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
+        self.handle(cx, alerts::Input::Plan(plan));
+        let was_watching = self.is_watching;
+        self.is_watching = self.core.has_sinks();
+        if self.is_watching && !was_watching {
+            // The first sink was added. Changes were not tracked until now, so examine every target that may
+            // need an alert. That includes an up target that changed recently, as it may be flapping.
+            let wall = cx.wall();
+            let affected = cx.targets.rows().iter().filter(|(slot, row)| {
+                row.state() != State::Up
+                    || cx.owned(*slot).is_fallback
+                    || verdicts.yields().cause(*slot).is_some()
+                    || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall
+            });
+            self.touched.extend(affected.map(|(slot, _)| slot));
+            let warned = self.warnings.keys();
+            let ids: Vec<Arc<str>> = warned.chain(self.core.ids()).cloned().collect();
+            for id in ids {
+                match cx.known(&id) {
+                    Some(entry) => self.touched.push(entry.slot),
+                    None if alerts::node_of_fault(&id).is_some() || alerts::is_node(&id) => {}
+                    None => self.gone.push(id),
+                }
+            }
+        }
+        if cx.cluster.is_ready() {
+            self.handle(cx, alerts::Input::Complete);
+        }
+    }
+
+    pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
+        let wall = cx.wall();
+        let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
+        self.core.handle(cx.now, wall, input);
+        if has_new_senders {
+            cx.cluster.senders = self.core.senders().cloned().collect();
+        }
+    }
+
+    /// Pauses notifications while the delivery records may be outdated.
+    pub(crate) fn interrupted(&mut self, cx: &mut Context<'_>, interruption: Interruption) {
+        if self.is_watching {
+            self.handle(cx, alerts::Input::StoodStill);
+        }
+        if interruption == Interruption::Sleep {
+            self.make_outages_pending(cx);
+        }
+    }
+
+    /// Passes the changed targets to the alerts state machine, and executes its outputs. `fails` returns
+    /// whether any target is failing but has no verdict yet.
+    pub(crate) fn turn(
+        &mut self,
+        cx: &mut Context<'_>,
+        (verdicts, pauses): (&Verdicts, &Pauses),
+        fails: &dyn Fn(&Context<'_>) -> bool,
+    ) {
+        self.update_subjects(cx, verdicts, pauses);
+        // Run the alerts state machine only once it has received every changed target. It would mistake a
+        // missing target for a recovery.
+        let is_behind = !self.touched.is_empty() || self.holds.is_busy();
+        self.backlog_at = is_behind.then(|| cx.now + alerts::SLICE_EVERY);
+        if self.backlog_at.is_some() {
+            return;
+        }
+        let wall = cx.wall();
+        self.core.await_targets(cx.cluster.revisions.is_pending());
+        self.core.needs_zones = cx.targets.has_zones();
+        self.core.turn(cx.now, wall, &|| fails(cx));
+        while let Some(output) = self.core.poll() {
+            match output {
+                alerts::Output::Write(write, key, value) => {
+                    self.write_record(cx, write, &key, value)
+                }
+                alerts::Output::Send(mut message) => {
+                    self.findings.date_gaps(cx, &mut message);
+                    self.effects
+                        .push_back(Effect::Output(Output::Alert(message)));
+                }
+                alerts::Output::AlertStatus(status) => self
+                    .effects
+                    .push_back(Effect::Output(Output::AlertStatus(status))),
+            }
+        }
+    }
+
+    /// Finds the alerts that must wait for a new result. `is_review` is set once a second.
+    pub(crate) fn update_holds(
+        &mut self,
+        cx: &Context<'_>,
+        (verdicts, jobs): (&Verdicts, &Heartbeats),
+        is_review: bool,
+    ) {
+        let sources = Sources {
+            verdicts,
+            jobs,
+            alerts: &self.core,
+        };
+        self.holds.advance(cx, self.probes, &sources, self.slice);
+        if is_review {
+            self.holds.review(cx, &sources);
+        }
+    }
+
+    /// Whether the members have changed since the last call.
+    pub(crate) fn take_member_change(&mut self) -> bool {
+        std::mem::take(&mut self.are_members_old)
+    }
+
+    /// Passes the live members to the alerts state machine, which chooses the node that notifies each sink.
+    pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
+        let cluster = &*cx.cluster;
+        let is_here =
+            |state| matches!(state, membership::State::Alive | membership::State::Suspect);
+        let all = cluster.membership.members();
+        let incarnations: BTreeMap<&str, u64> = all
+            .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
+            .map(|member| (&*member.name, member.incarnation.0))
+            .collect();
+        let members = cluster.ownership.members().filter_map(|member| {
+            let able = self.able.get(&member.name)?;
+            // Ignore a sink list that the member published before its restart. Those sinks may be gone.
+            let is_now = able.is_of(*incarnations.get(&*member.name)?);
+            is_now.then(|| (member.clone(), able.clone()))
+        });
+        let members = members.collect();
+        self.handle(cx, alerts::Input::Members(members));
+    }
+
+    fn write_record(
+        &mut self,
+        cx: &mut Context<'_>,
+        write: u64,
+        key: &Key,
+        value: Option<Vec<u8>>,
+    ) {
+        let (is_delivery, key) = (matches!(key, Key::Delivery(..)), key.to_bytes());
+        // The store may hold delivery records from peers that the alerts state machine has not seen, because
+        // they are not on disk yet. Merge those records into this write. If they were overwritten, the
+        // recovery messages for their alerts would never be sent.
+        let store = &cx.cluster.store;
+        let is_unseen = |held: &&store::Held<'_>| {
+            Some(held.version.origin) != store.origin()
+                && (self.pending_writes.contains(&key) || !store.claims(held.version))
+        };
+        let held = store.entries(&key);
+        let unseen = held.iter().filter(is_unseen).filter_map(|held| held.value);
+        let value = match is_delivery && unseen.clone().next().is_some() {
+            true => Some(DeliveryRecord::merge(unseen.chain(value.as_deref()))),
+            false => value,
+        };
+        let version = cx.cluster.write(cx.now, key.clone(), value);
+        self.pending_writes.insert(key, version);
+        self.unconfirmed.insert(version, write);
+    }
+
+    /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
+    pub(crate) fn write_confirmed(&mut self, cx: &mut Context<'_>, version: Version) {
+        if let Some(write) = self.unconfirmed.remove(&version) {
+            self.handle(cx, alerts::Input::Safe(write));
+        }
+    }
+
+    /// Handles a change of a store entry that concerns alerts.
+    pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
+        let bytes = key.to_bytes();
+        let held = cx.cluster.store.entries(&bytes);
+        if !self.pending_writes.settle(&bytes, &held) {
+            return;
+        }
+        let live = held.iter().filter_map(|held| held.value);
+        let live = live.map(<[u8]>::to_vec).collect();
+        self.apply_entry(cx, key, live);
+    }
+
+    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, live: Vec<Vec<u8>>) {
+        if let Key::Delivery(_, subject) = &key
+            && !live.is_empty()
+        {
+            self.effects
+                .push_back(Effect::Notified(Arc::clone(subject)));
+        }
+        match &key {
+            Key::Warnings(target) => {
+                let read = Warning::merge(&live);
+                let now = read.clone().unwrap_or_default();
+                self.effects
+                    .push_back(Effect::Output(Output::Warned(Arc::clone(target), now)));
+                match read {
+                    Some(warnings) => self.warnings.insert(Arc::clone(target), warnings),
+                    None => self.warnings.remove(target),
+                };
+                self.touch_named(cx, target);
+                self.effects.push_back(Effect::Warnings(Arc::clone(target)));
+            }
+            Key::Isolation(node) => mirror(&mut self.isolated, node, &live),
+            Key::Dropped(node) => mirror(&mut self.dropped, node, &live),
+            Key::Able(node) => {
+                let read = live.last().and_then(|bytes| Able::decode(bytes).ok());
+                match read {
+                    Some(able) => self.able.insert(Arc::clone(node), able),
+                    None => self.able.remove(node),
+                };
+                self.members_are_old();
+            }
+            Key::Faults(node) => self.apply_faults(cx, node, &live),
+            Key::Gaps(node) if cx.is_booting && *node == cx.cluster.name => {
+                self.gaps
+                    .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
+            }
+            Key::Gaps(node) if !cx.is_booting && *node != cx.cluster.name => {
+                let mut gaps = Gaps::default();
+                gaps.restore(cx.now, live.last().map_or(&[], Vec::as_slice));
+                let key = zone_loss(&cx.cluster.membership.me().meta.zone);
+                self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
+            }
+            // A node has notified a sink about this target. The next notification may be this node's job, so
+            // pass the target's current state to the alerts state machine.
+            Key::Delivery(_, subject) if !self.core.is_out(subject) => {
+                self.touch_named(cx, subject);
+            }
+            Key::Delivery(..)
+            | Key::Heartbeat(_)
+            | Key::Failure(..)
+            | Key::OpenGroup(..)
+            | Key::Silence(_)
+            | Key::Gaps(_) => {}
+        }
+        self.handle(cx, alerts::Input::Stored(key, live));
+    }
+
+    fn touch_named(&mut self, cx: &mut Context<'_>, name: &str) {
+        if let Some(entry) = cx.known(name) {
+            self.touch(entry.slot);
+        }
+    }
+
+    /// Writes an alerting entry that does not come from the state machine, and applies it locally at once.
+    pub(crate) fn write_entry(
+        &mut self,
+        cx: &mut Context<'_>,
+        key: Key,
+        value: Option<Vec<u8>>,
+    ) -> Version {
+        let bytes = key.to_bytes();
+        let version = cx.cluster.write(cx.now, bytes.clone(), value.clone());
+        self.pending_writes.insert(bytes, version);
+        self.apply_entry(cx, key, value.into_iter().collect());
+        version
+    }
+}

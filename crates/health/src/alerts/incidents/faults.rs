@@ -1,0 +1,80 @@
+//! Stores and applies the warnings about the checker itself: faults of nodes (`alerts/faults.rs`), and
+//! targets that have been paused for too long (`alerts/long_pauses.rs`).
+
+use std::sync::Arc;
+
+use super::Incidents;
+use crate::alerts::{self, Fault, Key};
+use crate::context::Context;
+use crate::targets::pause::Pauses;
+use crate::uplink::Uplink;
+
+impl Incidents {
+    pub(crate) fn report_fault(&mut self, cx: &mut Context<'_>, fault: Fault, text: Option<&str>) {
+        self.faults.report(cx.now, fault, text);
+    }
+
+    /// Publishes this node's faults and finds pauses that have become too old. Called once a second.
+    pub(crate) fn update_own_warnings(
+        &mut self,
+        cx: &mut Context<'_>,
+        uplink: &Uplink,
+        pauses: &Pauses,
+    ) {
+        let (now, wall) = (cx.now, cx.wall());
+        if uplink.is_lost() {
+            self.faults.disconnected(now);
+        }
+        if self.is_watching && self.long_pauses.refresh(pauses, wall) {
+            let paused = cx
+                .targets
+                .rows()
+                .iter()
+                .filter(|(_, row)| row.is_suspended());
+            self.touched.extend(paused.map(|(slot, _)| slot));
+        }
+        // Write no faults until the store has synced with peers. A peer may hold a fault entry that this node
+        // wrote before a restart, but that never reached this node's disk.
+        if !cx.cluster.is_ready() {
+            return;
+        }
+        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
+        let is_member = |name: &str| *name == *me || cluster.knows(name);
+        let mut orphans = self.faults.orphans(now, is_member);
+        orphans.retain(|_| cluster.is_first());
+        if let Some(entry) = self.faults.update(&me, now, wall) {
+            self.write_entry(cx, Key::Faults(me), Some(entry));
+        }
+        for name in orphans {
+            self.delete_faults_of(cx, &name);
+            self.delete_gaps_of(cx, &name);
+        }
+    }
+
+    /// Ends the warnings of a node that is no longer a member.
+    pub(crate) fn delete_faults_of(&mut self, cx: &mut Context<'_>, name: &str) {
+        if self.faults.has_entry(name) {
+            self.write_entry(cx, Key::Faults(name.into()), None);
+        }
+    }
+
+    /// Deletes the stored gap start times of a node that is no longer a member.
+    pub(crate) fn delete_gaps_of(&mut self, cx: &mut Context<'_>, name: &str) {
+        let gaps = Key::Gaps(name.into());
+        if cx.cluster.store.get(&gaps.to_bytes()).is_some() {
+            self.write_entry(cx, gaps, None);
+        }
+    }
+
+    pub(super) fn apply_faults(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        values: &[Vec<u8>],
+    ) {
+        let wall = cx.wall();
+        for (id, subject) in self.faults.stored(node, values, wall) {
+            self.handle(cx, alerts::Input::Subject(id, subject));
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Reports to the journal which gaps and absences this node observes, and which it knows to be over.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time, Wall};
+
+use super::Incidents;
+use super::gaps::NO_PEER;
+use super::nodes::is_remembered;
+use crate::alerts::{self, Kind, Message, PENDING, Subject};
+use crate::context::Context;
+use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
+use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
+use crate::verdicts::Verdicts;
+
+/// The gaps that have become incidents.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// For at most [`GAPS_MAX`] targets, the gap and whether this node's own connection causes it.
+    gaps: BTreeMap<Slot, (Observed, bool)>,
+    /// For each open gap, when the target first had no result. The gap opens later if it follows failed
+    /// checks that turned out to be inconclusive, or yields of other nodes.
+    starts: BTreeMap<Slot, Wall>,
+    /// When this node last had no contact with a majority of the nodes.
+    cut_off_at: Option<Time>,
+}
+
+impl Findings {
+    pub(super) fn remove(&mut self, slot: Slot) {
+        self.gaps.remove(&slot);
+        self.starts.remove(&slot);
+    }
+
+    /// Notes that a target has had no result for `delay`, although not since before `floor`.
+    pub(super) fn unchecked(&mut self, slot: Slot, (wall, floor): (Wall, Wall), delay: Duration) {
+        let delay = i64::try_from(delay.as_millis()).unwrap_or(0);
+        let start = Wall(wall.0.saturating_sub(delay)).max(floor);
+        self.starts.entry(slot).or_insert(start);
+    }
+
+    fn start(&self, slot: Slot, opened: Wall) -> Wall {
+        self.starts.get(&slot).map_or(opened, |it| opened.min(*it))
+    }
+
+    /// Shows each gap in a message from the time at which its target first had no result.
+    pub(super) fn date_gaps(&self, cx: &Context<'_>, message: &mut Message) {
+        for item in message.items.iter_mut().filter(|item| item.is_gap) {
+            if let Some(target) = cx.known(&item.subject.name) {
+                item.since = self.start(target.slot, item.since);
+            }
+        }
+    }
+}
+
+impl Incidents {
+    /// Whether a target has to be examined although there is no sink: it may have a gap.
+    pub(super) fn may_have_gap(
+        &mut self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+    ) -> bool {
+        if cx.masked(slot).unwrap_or_else(|| cx.row(slot)).is_outage() {
+            self.gaps.close(slot);
+        } else if self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some() {
+            return true;
+        }
+        self.watches.remove(&slot);
+        self.findings.remove(slot);
+        false
+    }
+
+    /// Notes whether a target's current subject is a gap that can be alerted on.
+    pub(super) fn note_gap(&mut self, slot: Slot, subject: Option<&Subject>) {
+        self.findings.gaps.remove(&slot);
+        if !self.gaps.is_open(slot) {
+            self.findings.remove(slot);
+        }
+        let is_alertable = |it: &Subject| {
+            it.incident(Kind::Outage)
+                .is_some_and(|it| it.level != PENDING)
+        };
+        if let Some(subject) = subject.filter(|it| it.is_unchecked && is_alertable(it))
+            && self.findings.gaps.len() < GAPS_MAX
+        {
+            // The subject may keep the start of an earlier gap, whose recovery is not delivered yet.
+            let opened = self.gaps.incident(slot).unwrap_or(subject.since);
+            let gap = Observed {
+                topic: Topic::new(IncidentKind::Gap, &subject.name),
+                began: self.findings.start(slot, opened.max(subject.since)),
+                cause: Cause::of(subject),
+            };
+            let is_own = subject.lacks_uplink() || subject.detail.as_deref() == Some(NO_PEER);
+            self.findings.gaps.insert(slot, (gap, is_own));
+        }
+    }
+
+    /// The incidents that this node observes. Call this once a second.
+    ///
+    /// A node that is cut off from the majority has a gap for every target, although its peers probably check
+    /// them. It leaves those gaps to its peers, and the journal records them only if they are notified.
+    pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
+        let cluster = &*cx.cluster;
+        let is_minority = cluster.living_in(None) * 2 <= cluster.others() + 1;
+        if cluster.others() > 0 && (is_minority || cx.now.since(cluster.last_packet) > PEER_TIMEOUT)
+        {
+            self.findings.cut_off_at = Some(cx.now);
+        }
+        let cut_off_at = self.findings.cut_off_at;
+        let gaps = self.findings.gaps.values().filter_map(|(gap, is_own)| {
+            let began = match cut_off_at.filter(|_| *is_own) {
+                Some(at) if cx.now.since(at) < BACKLOG => return None,
+                Some(at) => gap.began.max(cx.clock.wall(at)),
+                None => gap.began,
+            };
+            Some(Observed {
+                began,
+                ..gap.clone()
+            })
+        });
+        let absent = self.absences.reported().map(|(name, began, cause)| {
+            let topic = match alerts::node_as_zone(name) {
+                Some(zone) => Topic::new(IncidentKind::Zone, &zone.into()),
+                None => Topic::new(IncidentKind::Node, name),
+            };
+            let cause = Cause::new(cause);
+            Observed {
+                topic,
+                began,
+                cause,
+            }
+        });
+        absent.chain(gaps).collect()
+    }
+
+    /// The end of a gap or an absence; `None` if it lasts, or if this node has no evidence yet.
+    pub(crate) fn end_of(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        topic: &Topic,
+    ) -> Option<(Wall, Ending)> {
+        let name = &topic.name;
+        let (id, is_back) = match topic.kind {
+            IncidentKind::Gap => return self.end_of_gap(cx, verdicts, name),
+            IncidentKind::Node => (Arc::clone(name), cx.cluster.living(name).is_some()),
+            IncidentKind::Zone => (
+                alerts::zone_as_node(name),
+                cx.targets.live_zones().contains(name),
+            ),
+            IncidentKind::Outage | IncidentKind::Uplink => return None,
+        };
+        // After a start or a stall, this node's knowledge of the members is outdated.
+        if self.absences.contains(&id) || cx.continuity.running_for(cx.now) < RESTART {
+            return None;
+        }
+        match is_back {
+            true => Some((cx.wall(), Ending::Recovered)),
+            false => (!is_remembered(cx, &id)).then(|| (cx.wall(), Ending::Deleted)),
+        }
+    }
+
+    fn end_of_gap(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        name: &str,
+    ) -> Option<(Wall, Ending)> {
+        let Some(slot) = cx.known(name).map(|it| it.slot) else {
+            let may_be_defined =
+                cx.is_booting || cx.cluster.revisions.is_pending() || cx.cluster.is_store_partial();
+            return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
+        };
+        let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
+        if row.is_paused() {
+            return Some((cx.wall(), Ending::Paused));
+        }
+        if row.is_outage() {
+            let outage = alerts::outage(&row.status());
+            return Some((outage.map_or(row.since(), |it| it.began), Ending::Down));
+        }
+        let is_checked = !self.gaps.is_open(slot)
+            && !self.watches.contains_key(&slot)
+            && verdicts.gap_cause(cx, slot).is_none()
+            && verdicts.has_result(cx, slot, None);
+        is_checked.then(|| (cx.wall(), Ending::Recovered))
+    }
+}

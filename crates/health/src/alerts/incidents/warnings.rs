@@ -1,0 +1,213 @@
+//! Decides when a target is slow or its certificate or domain expires soon.
+//!
+//! Every decision starts from the stored warnings, and only a passing check can end a warning. A restart,
+//! takeover, edit or outage therefore neither ends nor repeats a warning. Other modules notify the sinks.
+
+use std::collections::BTreeMap;
+
+use base::wire::{Reader, Writer};
+use base::{Duration, Slot};
+
+use super::Incidents;
+use crate::alerts::{Key, Warning};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::definition::{Definition, ProbeSpec};
+use crate::outcome::{CheckResult, Probed};
+use crate::targets::active::Role;
+use crate::timing::DOMAIN_DATES_DIFFER_MAX;
+use crate::timing::clock::micros;
+use crate::{Asset, Expiry};
+
+/// This many checks in a row begin or end a latency warning.
+const IN_A_ROW: u8 = 3;
+/// The encoding tag under which the stored warnings record the warning period that produced them.
+const THRESHOLD_TAG: u64 = 3;
+
+/// The latency and expiry thresholds of the targets that configure any.
+#[derive(Debug, Default)]
+pub(super) struct Thresholds(BTreeMap<Slot, Threshold>);
+
+#[derive(Debug)]
+struct Threshold {
+    latency: Option<Duration>,
+    cert_valid_for: Option<Duration>,
+    domain_valid_for: Option<Duration>,
+    /// Whether the latest checks were slow, and how many in a row. Kept only in memory, because losing the
+    /// count in a restart merely delays a warning.
+    streak: (bool, u8),
+}
+
+impl Thresholds {
+    fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        let old = self.0.remove(&slot);
+        let alerting = definition.and_then(|definition| definition.alerting.as_deref());
+        if let Some(new) = alerting
+            && (new.latency.or(new.cert_valid_for).or(new.domain_valid_for)).is_some()
+        {
+            let same = old.filter(|old| old.latency == new.latency);
+            let threshold = Threshold {
+                latency: new.latency,
+                cert_valid_for: new.cert_valid_for,
+                domain_valid_for: new.domain_valid_for,
+                streak: same.map_or((false, 0), |old| old.streak),
+            };
+            self.0.insert(slot, threshold);
+        }
+    }
+
+    /// How long before the expiry of `asset` a target's warning begins.
+    fn warning_period(&self, slot: Slot, asset: Asset) -> Duration {
+        let configured = self.0.get(&slot).and_then(|it| match asset {
+            Asset::Certificate => it.cert_valid_for,
+            Asset::Domain => it.domain_valid_for,
+        });
+        configured.unwrap_or(asset.default_warning_period())
+    }
+}
+
+/// Whether a check leaves the domain's term that `ends` in place. A `domain` check passes without a date
+/// while the registrar has not confirmed a renewal.
+fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
+    let is_same_term = |seen: Expiry| {
+        Duration::from_millis(seen.at.0.abs_diff(ends.at.0)) <= DOMAIN_DATES_DIFFER_MAX
+    };
+    ends.of == Asset::Domain
+        && cx.row(probed.slot).definition().probe.tag() == ProbeSpec::DOMAIN_TAG
+        && (probed.expiry).map_or(probed.result == CheckResult::Passed, is_same_term)
+}
+
+impl Incidents {
+    /// Notes a slot's new definition, or its removal.
+    pub(crate) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        self.thresholds.define(slot, definition);
+    }
+
+    /// Updates a target's warnings from the outcome of its owner's check.
+    pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
+        let slot = probed.slot;
+        let threshold = self.thresholds.0.get(&slot);
+        let may_warn = threshold.is_some() || probed.expiry.is_some();
+        let active = &cx.active[slot.index()];
+        if active.role != Role::Owner || !may_warn && self.warnings.is_empty() {
+            return;
+        }
+        let stored = self.warnings.get(cx.row(slot).name()).cloned();
+        let stored = stored.as_deref().unwrap_or_default();
+        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.had_result;
+        let (mut expiry, mut slow) = (None, None);
+        for warning in stored.iter().filter(|_| !forgets).cloned() {
+            match warning {
+                Warning::Expiry(..) => expiry = Some(warning),
+                Warning::Slow(..) => slow = Some(warning),
+                // This warning is left over from when the target was checked from each zone, so drop it.
+                Warning::Partial(_) => {}
+            }
+        }
+        let expiry = self.expiry_warning(cx, probed, expiry);
+        let valid_for = match expiry {
+            Some(Warning::Expiry(it, _)) => self.thresholds.warning_period(slot, it.of),
+            _ => Duration::ZERO,
+        };
+        let slow = self.latency_warning(cx, probed, slow);
+        let warnings: Vec<Warning> = expiry.into_iter().chain(slow).collect();
+        let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
+        if warnings != stored && !is_stuck {
+            self.store_warnings(cx, slot, &warnings, valid_for);
+        }
+    }
+
+    pub(crate) fn store_warnings(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        warnings: &[Warning],
+        valid_for: Duration,
+    ) {
+        let mut w = Writer::new();
+        w.raw(&Warning::encode_all(warnings));
+        w.field_number(THRESHOLD_TAG, micros(valid_for));
+        let value = (!warnings.is_empty()).then(|| w.finish());
+        self.write_entry(cx, Key::Warnings(cx.row(slot).title()), value);
+    }
+
+    fn expiry_warning(
+        &self,
+        cx: &Context<'_>,
+        probed: &Probed,
+        stored: Option<Warning>,
+    ) -> Option<Warning> {
+        let (mut seen, now) = (probed.expiry, cx.wall());
+        if let Some(Warning::Expiry(ends, _)) = stored
+            && is_unrenewed_domain(cx, probed, ends)
+        {
+            seen = Some(ends);
+        }
+        let valid_for = |it: Expiry| self.thresholds.warning_period(probed.slot, it.of);
+        let found = seen.and_then(|it| Warning::of_expiry(it, now, valid_for(it)));
+        let Some(Warning::Expiry(ends, steps)) = stored else {
+            return found;
+        };
+        let is_replaced = match found {
+            // The check saw a different expiry, or none. Replace the warning if the check passed, or if the
+            // new expiry is sooner. A failed check proves no renewal, because it may not have reached the
+            // old certificate.
+            _ if seen != Some(ends) => {
+                probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen.at < ends.at)
+            }
+            Some(Warning::Expiry(_, now)) => now > steps,
+            // The expiry is unchanged, but no longer causes a warning. End the warning only if the
+            // warning period has changed. With an unchanged setting, the only cause is that this node's
+            // clock is behind the clock of the node that raised the warning.
+            _ => self.stored_threshold(cx, probed.slot) != Some(micros(valid_for(ends))),
+        };
+        if is_replaced { found } else { stored }
+    }
+
+    fn stored_threshold(&self, cx: &Context<'_>, slot: Slot) -> Option<u64> {
+        let key = Key::Warnings(cx.row(slot).title()).to_bytes();
+        let mut r = Reader::new(cx.cluster.store.get(&key)?);
+        let mut fields = std::iter::from_fn(|| r.field().ok()?);
+        fields
+            .find(|(tag, _)| *tag == THRESHOLD_TAG)?
+            .1
+            .number()
+            .ok()
+    }
+
+    fn latency_warning(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        stored: Option<Warning>,
+    ) -> Option<Warning> {
+        let passed = probed.result == CheckResult::Passed;
+        let threshold = self.thresholds.0.get_mut(&probed.slot);
+        let Some((limit, streak)) = threshold.and_then(|t| Some((t.latency?, &mut t.streak)))
+        else {
+            return stored.filter(|_| !passed);
+        };
+        let Some(took) = probed.latency.filter(|_| passed) else {
+            // The check failed or has no latency. Reset a run of fast checks, so that only consecutive fast
+            // checks end a warning. A run of slow checks continues.
+            if !streak.0 {
+                streak.1 = 0;
+            }
+            return stored;
+        };
+        let is_slow = took > limit;
+        if is_slow && took.saturating_sub(probed.late) <= limit {
+            // Ignore this check, which was slow only because of this node's own delay.
+            return stored;
+        }
+        let before = if streak.0 == is_slow { streak.1 } else { 0 };
+        *streak = (is_slow, before.saturating_add(1));
+        if is_slow == stored.is_some() {
+            streak.1 = 0;
+        }
+        if streak.1 < IN_A_ROW {
+            return stored;
+        }
+        is_slow.then(|| Warning::Slow(cx.wall(), took, limit))
+    }
+}

@@ -1,0 +1,190 @@
+//! The one record of whether this node was running and connected, from some time until now.
+//!
+//! What a node did not see proves nothing if it was not listening, and what it knows may be outdated after
+//! an interruption. Every component reads that here, so that all agree on when the interruption ended.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time, hash64};
+use membership::State;
+
+use super::Cluster;
+use crate::timing::{CATCH_UP, FLAPPING_FOR, SLEEP, STALL, UNSTEADY_FOR};
+
+/// Why this node may have missed something since its previous turn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interruption {
+    /// The process stalled, or ignores its peers' writes while its store is reset.
+    Stall,
+    /// The process stalled for so long that clients have given up, as when the machine sleeps.
+    Sleep,
+}
+
+/// How steadily a member has been reachable.
+#[derive(Debug)]
+pub(crate) struct Presence {
+    pub(crate) name: Arc<str>,
+    /// The member has left gracefully, so it is not running behind a partition.
+    pub(crate) has_left: bool,
+    /// The start of its latest absence, unless it has since been present for [`UNSTEADY_FOR`].
+    pub(crate) absent_since: Option<Time>,
+    /// When it appeared or returned; `None` while it is suspected, dead or gone.
+    returned: Option<Time>,
+    /// How often it has been absent since it was last steady.
+    absences: u8,
+}
+
+impl Presence {
+    /// Whether the member is absent, or comes and goes as over a lossy link.
+    pub(crate) fn is_away(&self, now: Time) -> bool {
+        self.returned.is_none() || self.is_flapping(now)
+    }
+
+    fn is_flapping(&self, now: Time) -> bool {
+        self.absences > 1 && self.returned.is_none_or(|at| now.since(at) < FLAPPING_FOR)
+    }
+}
+
+/// When this node was last interrupted, and in which way.
+#[derive(Debug, Default)]
+pub(crate) struct Continuity {
+    started: Time,
+    last_turn: Time,
+    stalled: Option<Time>,
+    slept: Time,
+    /// When messages last may have waited unread: in a stall, a reset of the store or a start, or while peers
+    /// fell silent or returned.
+    disturbed: Option<Time>,
+    /// When this node last missed most writes: in a stall, a reset of the store or a start, or in a minority.
+    behind: Time,
+    reconnected: Option<Time>,
+    living: usize,
+    /// All members including this node, by the hash of their name.
+    members: BTreeMap<u64, Presence>,
+}
+
+impl Continuity {
+    /// Starts a turn of the event loop.
+    pub(crate) fn turn(&mut self, now: Time, cluster: &Cluster) -> Option<Interruption> {
+        let idle = now.since(std::mem::replace(&mut self.last_turn, now));
+        let is_interrupted = idle > STALL || cluster.store.is_resetting();
+        self.started = cluster.began();
+        if is_interrupted || !cluster.is_ready() {
+            self.behind = now;
+            // Peers that have started too may be about to write what they know.
+            self.disturbed = Some(now).filter(|_| is_interrupted || !cluster.is_alone());
+        }
+        if idle > STALL {
+            self.stalled = Some(now);
+        }
+        if idle > SLEEP {
+            self.slept = now;
+            return Some(Interruption::Sleep);
+        }
+        is_interrupted.then_some(Interruption::Stall)
+    }
+
+    /// Records when a network path last began to work again; `None` while the uplink is lost.
+    pub(crate) const fn set_reconnected(&mut self, at: Option<Time>) {
+        self.reconnected = at;
+    }
+
+    /// Records who is reachable. Call it once a second, and when a suspicion begins or ends, because on a
+    /// lossy link most are refuted within that second.
+    pub(crate) fn review(&mut self, now: Time, cluster: &Cluster, suspects: &BTreeSet<Arc<str>>) {
+        let living = cluster.membership.living();
+        if living * 2 <= cluster.others() + 1 {
+            self.behind = now;
+        }
+        let has_grown = (1..living).contains(&std::mem::replace(&mut self.living, living));
+        if has_grown || living > 1 && now.since(cluster.last_packet) > STALL {
+            self.disturbed = Some(now);
+        }
+        let members = cluster.membership.members();
+        let left = members.filter(|it| it.state == State::Left);
+        let missing = cluster.missing().map(|(name, _)| name).chain(suspects);
+        // Of several members with one name, the last one here counts.
+        let all = (left.map(|it| (&it.name, State::Left)))
+            .chain(cluster.living_members().map(|it| (&it.name, State::Alive)))
+            .chain(missing.map(|name| (name, State::Dead)));
+        let mut before = std::mem::take(&mut self.members);
+        for (name, state) in BTreeMap::from_iter(all) {
+            let key = hash64(name.as_bytes());
+            let mut it = before.remove(&key).unwrap_or_else(|| Presence {
+                name: Arc::clone(name),
+                has_left: false,
+                absent_since: None,
+                returned: Some(now),
+                absences: 0,
+            });
+            let had_left = std::mem::replace(&mut it.has_left, state == State::Left);
+            if state == State::Alive {
+                if now.since(*it.returned.get_or_insert(now)) >= UNSTEADY_FOR || had_left {
+                    (it.absent_since, it.absences) = (None, 0);
+                }
+            } else if it.returned.take().is_some() {
+                // Every peer is missing when a node starts, which is no sign of a lossy link.
+                let counts = !it.has_left && now.since(self.started) >= STALL;
+                it.absences = it.absences.saturating_add(counts.into());
+                it.absent_since = Some(now);
+            }
+            self.members.insert(key, it);
+        }
+    }
+
+    /// When the latest turn began.
+    pub(crate) const fn last_turn(&self) -> Time {
+        self.last_turn
+    }
+
+    /// When the latest stall ended.
+    pub(crate) const fn stalled(&self) -> Option<Time> {
+        self.stalled
+    }
+
+    /// The time since the start or the latest stall.
+    pub(crate) fn running_for(&self, now: Time) -> Duration {
+        now.since(self.stalled.unwrap_or(self.started))
+    }
+
+    /// The time of the start, or of the end of the latest sleep.
+    pub(crate) fn woke(&self) -> Time {
+        self.slept.max(self.started)
+    }
+
+    /// When a network path last began to work again; `None` if none has failed, or while the uplink is lost.
+    pub(crate) const fn reconnected(&self) -> Option<Time> {
+        self.reconnected
+    }
+
+    /// Whether this node has been awake, and has reached the member with this hash, since `from`.
+    pub(crate) fn covers(&self, from: Time, member: u64) -> bool {
+        let returned = self.members.get(&member).and_then(|it| it.returned);
+        returned.is_some_and(|at| at.max(self.woke()) <= from)
+    }
+
+    /// Whether this node has had the time to read what was sent to it, or to a peer, before `now`.
+    pub(crate) fn is_settled(&self, now: Time) -> bool {
+        self.disturbed.is_none_or(|at| now >= at + CATCH_UP)
+    }
+
+    /// Whether the writes of most peers arrive promptly, so that one that arrives now was just made.
+    pub(crate) fn is_current(&self, now: Time) -> bool {
+        now.since(self.last_turn) <= STALL && now > self.behind + CATCH_UP
+    }
+
+    pub(crate) fn member(&self, hash: u64) -> Option<&Presence> {
+        self.members.get(&hash)
+    }
+
+    /// The members that are or recently were absent, except those that have left.
+    pub(crate) fn unsteady(&self) -> impl Iterator<Item = &Presence> + Clone {
+        (self.members.values()).filter(|it| it.absent_since.is_some() && !it.has_left)
+    }
+
+    /// Whether a member comes and goes more often than a restart would explain.
+    pub(crate) fn is_flapping(&self, now: Time, name: &str) -> bool {
+        (self.member(hash64(name.as_bytes()))).is_some_and(|it| it.is_flapping(now))
+    }
+}

@@ -1,0 +1,156 @@
+//! The checksums of each node's config file, per part, as that node last read it.
+//!
+//! Every node publishes them in the store. They show whose file is in effect, and let a restarted
+//! node detect that its file has changed. `choice.rs` decides which file wins.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::wire::{DecodeError, Reader, Writer};
+
+use super::revision::Manifest;
+
+/// The maximum number of config file parts (the targets, and each other section) in an encoded [`Reading`].
+const PARTS_MAX: usize = 32;
+/// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
+const UNUSABLE_MAX: usize = 4_096;
+/// The name of a dummy config part that encodes the flag `Reading::shares_sections`. A downgrade must clear
+/// the flag. An older release would ignore a new field, but it rewrites a store entry that lists an unknown
+/// part, and so removes the dummy part.
+const SHARES_SECTIONS: &str = "sections";
+
+/// The checksums of one part of a config file: the targets, or another section.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PartChecksums {
+    /// The hash of the text as written.
+    pub(crate) written: u64,
+    /// The checksum of the parsed content, which older releases compare.
+    pub(crate) sum: u64,
+    /// When the node first stored this content, in wall-clock milliseconds. The value is always later than
+    /// the timestamp of the revision that was in effect at that moment, even if the nodes' clocks disagree.
+    pub(crate) since: u64,
+}
+
+impl PartChecksums {
+    /// Whether `self` and `other` have the same text or the same parsed content.
+    pub(crate) const fn is_same(&self, other: &Self) -> bool {
+        self.written == other.written || self.sum == other.sum
+    }
+
+    /// Whether the revision that `manifest` describes has the same text or parsed content as `self`.
+    pub(crate) const fn is_in(&self, manifest: &Manifest) -> bool {
+        manifest.revision > 0 && (self.written == manifest.written || self.sum == manifest.sum)
+    }
+}
+
+/// The checksums of a node's config file, by the names of its parts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reading {
+    pub(crate) parts: BTreeMap<Arc<str>, PartChecksums>,
+    /// The node's release shares all config sections with the cluster. Older releases share only the targets.
+    pub(crate) shares_sections: bool,
+    /// For each part, the `PartChecksums::sum` of its most recent earlier versions, newest first.
+    pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
+    /// The ids of config items that the node cannot use, such as a sink whose secret it lacks.
+    pub(crate) unusable: BTreeSet<u64>,
+    /// The revision of the targets that the node is currently writing to the store.
+    pub(crate) publishing: Option<Manifest>,
+}
+
+impl Reading {
+    pub(crate) fn previous(&self, part: &str) -> &[u64] {
+        self.previous.get(part).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn sum(&self, part: &str) -> Option<u64> {
+        self.parts.get(part).map(|checksums| checksums.sum)
+    }
+
+    pub(crate) fn set_unusable(&mut self, items: BTreeSet<u64>) {
+        self.unusable = items.into_iter().take(UNUSABLE_MAX).collect();
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        let parts = self
+            .parts
+            .iter()
+            .map(|(name, checksums)| (&**name, *checksums));
+        let marker = self
+            .shares_sections
+            .then(|| (SHARES_SECTIONS, PartChecksums::default()));
+        for (name, checksums) in parts.chain(marker).take(PARTS_MAX) {
+            w.field(1, |w| {
+                w.bytes(name.as_bytes());
+                w.raw(&checksums.written.to_le_bytes());
+                w.raw(&checksums.sum.to_le_bytes());
+                w.number(checksums.since);
+                for previous in self.previous(name) {
+                    w.number(*previous);
+                }
+            });
+        }
+        for item in &self.unusable {
+            w.field_number(2, *item);
+        }
+        if let Some(manifest) = &self.publishing {
+            w.field_bytes(3, &manifest.encode());
+        }
+        w.finish()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut r = Reader::new(bytes);
+        let mut reading = Self::default();
+        while let Some((tag, mut field)) = r.field()? {
+            if tag == 2 {
+                reading.unusable.insert(field.number()?);
+            }
+            if tag == 3 {
+                reading.publishing = Some(Manifest::decode(field.raw(field.left())?)?);
+            }
+            if tag != 1 || reading.parts.len() == PARTS_MAX {
+                continue;
+            }
+            let name: Arc<str> = field.text()?.into();
+            let written = crate::cluster::packet::fixed(&mut field)?;
+            let sum = crate::cluster::packet::fixed(&mut field)?;
+            let since = field.number()?;
+            let checksums = PartChecksums {
+                written,
+                sum,
+                since,
+            };
+            while !field.is_empty() {
+                let previous = reading.previous.entry(Arc::clone(&name)).or_default();
+                previous.push(field.number()?);
+            }
+            reading.parts.insert(name, checksums);
+        }
+        reading.shares_sections = reading.parts.remove(SHARES_SECTIONS).is_some();
+        Ok(reading)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_checksums_round_trip_despite_an_unknown_field() {
+        let checksums = |n: u64| PartChecksums {
+            written: n,
+            sum: n << 40,
+            since: 1_700_000_000_000 + n,
+        };
+        let mut reading = Reading::default();
+        reading.parts.insert("targets".into(), checksums(1));
+        reading.parts.insert("alerts".into(), checksums(2));
+        reading.previous.insert("alerts".into(), vec![7, 6]);
+        (reading.shares_sections, reading.unusable) = (true, [8, u64::MAX].into());
+        reading.publishing = Some(Manifest::default().next(5, 6, (7, 8), "n1".into()));
+        let bytes = [reading.encode(), vec![9, 1, 7]].concat();
+        assert_eq!(Reading::decode(&bytes), Ok(reading));
+        assert!(Reading::decode(&[1, 1, 9]).is_err());
+    }
+}

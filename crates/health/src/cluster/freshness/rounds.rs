@@ -1,0 +1,304 @@
+//! Computes an owner's watermarks, one per interval.
+//!
+//! The targets that share a check interval are tracked in *rounds*. A target completes a round when a check
+//! that started within the round ends and leaves no verdict pending. When all targets have completed the
+//! round, its start time becomes the watermark. Each result costs O(1). A few targets with hanging checks can
+//! be excluded from the watermark as *exceptions*; with too many, the watermark stops advancing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{Duration, Slot, Time};
+
+use crate::cluster::packet::EXCEPTIONS_MAX;
+
+/// The number of the last round that a target has completed. The caller keeps one `Stamp` per target.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Stamp(pub(crate) u32);
+
+/// The current round of the targets of one interval.
+#[derive(Debug)]
+struct Class {
+    /// The number of the current round. It is never 0, because 0 is the `Stamp` of a new target.
+    round: u32,
+    began: Time,
+    /// When the latest target was added.
+    joined: Time,
+    total: usize,
+    /// The number of targets that this round still waits for. Those in `behind` are not counted.
+    remaining: usize,
+    /// The start of the last completed round.
+    watermark: Option<Time>,
+    /// The targets that the watermark does not cover, called its *exceptions*. Since the watermark's time,
+    /// these targets have had no check, or only checks that left a verdict pending.
+    behind: BTreeSet<Slot>,
+}
+
+/// The watermark rounds of all intervals.
+#[derive(Debug, Default)]
+pub(crate) struct Rounds {
+    classes: BTreeMap<Duration, Class>,
+}
+
+impl Rounds {
+    /// Adds a target that this node now checks and has no result for yet.
+    pub(crate) fn join(&mut self, now: Time, slot: Slot, interval: Duration) {
+        let class = self.classes.entry(interval).or_insert(Class {
+            round: 1,
+            began: now,
+            joined: now,
+            total: 0,
+            remaining: 0,
+            watermark: None,
+            behind: BTreeSet::new(),
+        });
+        class.joined = now;
+        // The current watermark says nothing about a new target, so list the target as an exception.
+        if class.behind.insert(slot) {
+            class.total += 1;
+        }
+    }
+
+    /// Removes a target that this node no longer checks.
+    pub(crate) fn leave(&mut self, now: Time, slot: Slot, interval: Duration, stamp: Stamp) {
+        let Some(class) = self.classes.get_mut(&interval) else {
+            return;
+        };
+        class.total -= 1;
+        if !class.behind.remove(&slot) && stamp.0 != class.round {
+            class.remaining -= 1;
+        }
+        if class.total == 0 {
+            self.classes.remove(&interval);
+        } else {
+            class.complete(now);
+        }
+    }
+
+    /// Records that a target's check has ended with no verdict pending. `began` is the start of the check.
+    /// Returns the new [`Stamp`] to store with the target.
+    pub(crate) fn rested(
+        &mut self,
+        now: Time,
+        slot: Slot,
+        interval: Duration,
+        began: Time,
+        stamp: Stamp,
+    ) -> Stamp {
+        let Some(class) = self.classes.get_mut(&interval) else {
+            return stamp;
+        };
+        let in_round = began >= class.began;
+        let is_behind = class.behind.contains(&slot);
+        let done = Stamp(class.round);
+        if is_behind {
+            // If this check started before the watermark's time, the watermark cannot cover the target yet.
+            if class.watermark.is_some_and(|watermark| began < watermark) {
+                return stamp;
+            }
+            class.behind.remove(&slot);
+            if !in_round {
+                // The check started after the watermark's time but before this round, so this round must wait
+                // for another check of the target.
+                class.remaining += 1;
+                return Stamp(0);
+            }
+        } else if !in_round || stamp == done {
+            return stamp;
+        } else {
+            class.remaining -= 1;
+        }
+        class.complete(now);
+        done
+    }
+
+    /// Returns each check interval whose round of checks is overdue, with the round's number. The caller
+    /// should exclude the targets that such a round is waiting for from the watermark.
+    pub(crate) fn overdue(&self, now: Time) -> Vec<(Duration, Stamp)> {
+        let is_late = |(interval, class): &(&Duration, &Class)| {
+            class.remaining > 0 && now.since(class.began) > **interval * 2 + Duration::from_secs(1)
+        };
+        let late = self.classes.iter().filter(is_late);
+        late.map(|(interval, class)| (*interval, Stamp(class.round)))
+            .collect()
+    }
+
+    /// Returns each check interval whose watermark is about to expire, with the number of its current round.
+    /// An interval is included only if that round has lasted longer than the interval and is unfinished.
+    pub(crate) fn expiring(&self, now: Time) -> Vec<(Duration, Stamp)> {
+        let is_expiring = |(interval, class): &(&Duration, &Class)| {
+            let is_old = |at| now.since(at) > **interval * 2 + Duration::from_secs(2);
+            class.remaining > 0
+                && now.since(class.began) > **interval
+                && class.watermark.is_some_and(is_old)
+        };
+        let expiring = self.classes.iter().filter(is_expiring);
+        expiring
+            .map(|(interval, class)| (*interval, Stamp(class.round)))
+            .collect()
+    }
+
+    /// Advances the watermark of each idle interval, which is one whose targets are all excluded (`behind`).
+    /// Such an interval never completes a round, so without this call peers would consider this node late.
+    pub(crate) fn advance_idle(&mut self, now: Time) {
+        for (interval, class) in &mut self.classes {
+            let is_idle = class.behind.len() == class.total && class.total <= EXCEPTIONS_MAX;
+            if is_idle && now.since(class.began) > *interval {
+                (class.watermark, class.began) = (Some(class.began), now);
+            }
+        }
+    }
+
+    /// The targets that the watermark of this interval does not cover.
+    pub(crate) fn behind(&self, interval: Duration) -> &BTreeSet<Slot> {
+        static NONE: BTreeSet<Slot> = BTreeSet::new();
+        self.classes.get(&interval).map_or(&NONE, |it| &it.behind)
+    }
+
+    /// Excludes these targets from the watermark, so that the round can end without them. Does nothing if the
+    /// watermark would have too many exceptions.
+    pub(crate) fn leave_behind(&mut self, now: Time, interval: Duration, slots: &[Slot]) {
+        let Some(class) = self.classes.get_mut(&interval) else {
+            return;
+        };
+        if class.behind.len() + slots.len() > EXCEPTIONS_MAX {
+            return;
+        }
+        for &slot in slots {
+            if class.behind.insert(slot) {
+                class.remaining -= 1;
+            }
+        }
+        class.complete(now);
+    }
+
+    /// Returns each check interval with its watermark, its number of targets, and the excluded targets.
+    pub(crate) fn watermarks(
+        &self,
+    ) -> impl Iterator<Item = (Duration, Time, usize, &BTreeSet<Slot>)> {
+        let few = |class: &&Class| class.behind.len() <= EXCEPTIONS_MAX;
+        let covered = self.classes.iter().filter(move |(_, class)| few(class));
+        covered.filter_map(|(interval, class)| {
+            Some((*interval, class.watermark?, class.total, &class.behind))
+        })
+    }
+
+    /// The intervals whose watermark is missing, will soon be stale or omits new targets, with their target
+    /// counts.
+    pub(crate) fn lagging(&self, now: Time) -> impl Iterator<Item = (Duration, usize)> {
+        let lags = move |(interval, class): &(&Duration, &Class)| {
+            let at = class.watermark.unwrap_or(class.began);
+            let age_max = Self::age_max(**interval);
+            // A target that this node has just taken over is covered only by the previous owner's watermark.
+            // That watermark is about to expire, so the interval counts as lagging.
+            let omits_new = !class.behind.is_empty() && now.since(class.joined) <= age_max;
+            class.behind.len() > EXCEPTIONS_MAX || now.since(at) > age_max || omits_new
+        };
+        let lagging = self.classes.iter().filter(lags);
+        lagging.map(|(interval, class)| (*interval, class.total))
+    }
+
+    /// The maximum age of a watermark while all checks are quick and on time.
+    pub(crate) fn age_max(interval: Duration) -> Duration {
+        interval * 2 + Duration::from_secs(1)
+    }
+}
+
+impl Class {
+    fn complete(&mut self, now: Time) {
+        let few = self.behind.len() <= EXCEPTIONS_MAX && self.behind.len() < self.total;
+        if self.remaining > 0 || !few {
+            return;
+        }
+        self.watermark = Some(self.began);
+        self.began = now;
+        self.round = self.round.wrapping_add(1).max(1);
+        self.remaining = self.total - self.behind.len();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::Rng;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn at(ms: u64) -> Time {
+        Time(ms * 1_000)
+    }
+
+    fn watermark(rounds: &Rounds) -> Option<(Time, usize)> {
+        let (_, watermark, _, behind) = rounds.watermarks().next()?;
+        Some((watermark, behind.len()))
+    }
+
+    #[test]
+    fn a_watermark_is_the_start_of_the_last_round_in_which_all_targets_were_checked() {
+        let mut rounds = Rounds::default();
+        rounds.join(at(0), Slot(0), SECOND);
+        rounds.join(at(0), Slot(1), SECOND);
+        assert_eq!(watermark(&rounds), None);
+        let a = rounds.rested(at(100), Slot(0), SECOND, at(90), Stamp(0));
+        let b = rounds.rested(at(600), Slot(1), SECOND, at(590), Stamp(0));
+        let (first, behind) = watermark(&rounds).expect("both are done");
+        assert!(first <= at(90) && behind <= 1);
+        let a = rounds.rested(at(1_100), Slot(0), SECOND, at(1_090), a);
+        rounds.rested(at(1_600), Slot(1), SECOND, at(1_590), b);
+        let (second, behind) = watermark(&rounds).expect("both are done again");
+        assert!(second > first && second <= at(1_090) && behind == 0);
+        // A check that started before the round does not count for it.
+        let before = watermark(&rounds);
+        rounds.rested(at(1_700), Slot(0), SECOND, at(1_000), a);
+        assert_eq!(watermark(&rounds), before);
+    }
+
+    #[test]
+    fn a_watermark_is_never_later_than_the_last_check_of_a_covered_target() {
+        for seed in 0..500 {
+            let mut rng = Rng::new(seed);
+            let mut rounds = Rounds::default();
+            // For each slot: its stamp, and the start of its last check that left no verdict pending.
+            let mut slots: BTreeMap<Slot, (Stamp, Option<Time>)> = BTreeMap::new();
+            let mut now = Time(0);
+            for _ in 0..400 {
+                now += Duration::from_millis(1 + rng.below(60));
+                let slot = Slot(u32::try_from(rng.below(6)).unwrap());
+                match (slots.get_mut(&slot), rng.below(20)) {
+                    (None, _) => {
+                        rounds.join(now, slot, SECOND);
+                        slots.insert(slot, (Stamp(0), None));
+                    }
+                    (Some((stamp, _)), 0) => {
+                        rounds.leave(now, slot, SECOND, *stamp);
+                        slots.remove(&slot);
+                    }
+                    (Some((stamp, last)), 1..16) => {
+                        let micros = rng.below(50_000);
+                        let began = Time(now.0.saturating_sub(micros));
+                        *stamp = rounds.rested(now, slot, SECOND, began, *stamp);
+                        *last = (*last).max(Some(began));
+                    }
+                    (Some(_), _) => {
+                        for (interval, round) in rounds.overdue(now) {
+                            let hang: Vec<Slot> = slots
+                                .iter()
+                                .filter(|(_, (stamp, _))| *stamp != round)
+                                .map(|(slot, _)| *slot)
+                                .collect();
+                            let behind = rounds.behind(interval);
+                            let fresh: Vec<Slot> =
+                                hang.into_iter().filter(|s| !behind.contains(s)).collect();
+                            rounds.leave_behind(now, interval, &fresh);
+                        }
+                    }
+                }
+                for (_, watermark, _, behind) in rounds.watermarks() {
+                    for (slot, (_, last)) in &slots {
+                        let held = behind.contains(slot) || *last >= Some(watermark);
+                        assert!(held, "seed {seed}: {slot:?} {last:?} {watermark:?}");
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The component that keeps the targets and sections in line with the config files and the API.
+//!
+//! A loaded file (`file.rs`) becomes the next revision when an operator reloads it, or when the nodes choose
+//! it (`publish.rs`). Each revision has a header, its *manifest* (`manifests.rs`), and holds either the
+//! targets (`revisions.rs`) or one other section (`sections.rs`). A *sole* node, one that has never been in a
+//! cluster, needs no revisions of its targets. A loaded file is compared with the current targets
+//! (`loads.rs`) and applied (`update.rs`) in slices. Start reading at [`ConfigSync::load`], and apply
+//! [`ConfigSync::take_effects`] after every call.
+
+mod api;
+mod file;
+pub(crate) mod items;
+mod loads;
+mod manifests;
+mod publish;
+mod revisions;
+mod sections;
+mod update;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time, Version};
+
+use crate::cluster::commits::Reply;
+use crate::cluster::{LogEvent, Manifest};
+use crate::context::Context;
+use crate::definition::{Definition, ProbeKinds, Source};
+use crate::node::input::{Diff, Output, Request};
+use crate::targets::row::Row;
+use file::OwnFile;
+use loads::Load;
+use publish::Publisher;
+use revisions::Revisions;
+use sections::Sections;
+use update::Update;
+
+/// When several nodes would make the same write, each waits this long per node whose name sorts earlier.
+const RANK: Duration = Duration::from_millis(300);
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this output to the agent.
+    Output(Output),
+    /// Log this event.
+    Event(LogEvent),
+    /// Set or remove a target's definition from this source (the config file or the API).
+    Define(Arc<str>, Source, Option<Arc<Definition>>),
+    /// The stored definition of this name is invalid in this release.
+    Unreadable(Arc<str>),
+    /// Respond to a request.
+    Reply(Request, Reply),
+    /// A member's config file or the revision in effect may have changed, so refresh the view of the members.
+    FilesChanged,
+    /// An operator has reloaded this node's file. Emitted only if the node is or has been in a cluster.
+    Reloaded,
+    /// A node that never had peers has applied its file. `has_targets` is false if the file has no `targets` key.
+    Applied { has_targets: bool },
+    /// Report the result of a load.
+    Loaded(Diff),
+}
+
+/// Keeps the targets and sections in line with the config files and the API.
+#[derive(Debug)]
+pub(crate) struct ConfigSync {
+    probes: ProbeKinds,
+    targets_max: u32,
+    own_file: OwnFile,
+    publisher: Publisher,
+    sections: Sections,
+    revisions: Revisions,
+    loads: VecDeque<Load>,
+    update: Option<Update>,
+    /// For each batch of target writes that may not be on disk yet, the version of its last write.
+    in_flight: Vec<Version>,
+    /// A revision header with a new cluster id or member count, and since when it has waited to be written.
+    identity: Option<(Manifest, Time)>,
+    effects: Vec<Effect>,
+}
+
+impl ConfigSync {
+    pub(crate) fn new(probes: ProbeKinds, targets_max: u32) -> Self {
+        Self {
+            probes,
+            targets_max,
+            own_file: OwnFile::default(),
+            publisher: Publisher::default(),
+            sections: Sections::default(),
+            revisions: Revisions::default(),
+            loads: VecDeque::new(),
+            update: None,
+            in_flight: Vec::new(),
+            identity: None,
+            effects: Vec::new(),
+        }
+    }
+
+    /// The effects since the last call, in the order in which they must be applied.
+    pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// When the config files must next be compared, if this node is waiting to publish its own.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.publisher.deadline()
+    }
+
+    /// The newest revision of every section.
+    pub(crate) fn section_manifests(&self) -> impl Iterator<Item = (&str, &Manifest)> {
+        self.sections.manifests()
+    }
+
+    fn output(&mut self, output: Output) {
+        self.effects.push(Effect::Output(output));
+    }
+}
+
+fn wall_ms(cx: &Context<'_>) -> u64 {
+    cx.wall().0.max(0).unsigned_abs()
+}
+
+/// Whether a write of this node is on its disk.
+fn is_durable(cx: &Context<'_>, write: Version) -> bool {
+    !cx.cluster.store.is_behind() || cx.cluster.store.claims(write)
+}
+
+/// The row in slot `index`, if its target comes from the config file and is not one zone's copy of a target.
+fn file_row<'a>(cx: &Context<'a>, index: usize) -> Option<&'a Row> {
+    let row = cx.targets.rows().get(Slot(u32::try_from(index).ok()?))?;
+    (row.source == Source::File && row.zone().is_none()).then_some(row)
+}

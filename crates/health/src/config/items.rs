@@ -1,0 +1,111 @@
+//! The component that stores the config items that were created through the API, such as sinks and tokens.
+//!
+//! Does not know what an item means. Each item has its own key in the store, so concurrent writes of different
+//! items never conflict. See `docs/internals/items.md`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::Wall;
+use base::wire::{DecodeError, Reader, Writer};
+
+use crate::cluster::commits::Reply;
+use crate::cluster::item_key;
+use crate::context::Context;
+use crate::node::input::{Answer, Output};
+
+/// Identifies an item.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ItemId {
+    /// The kind of item, such as `alerts`. It contains no NUL character.
+    pub section: Arc<str>,
+    /// Unique within the section.
+    pub name: Arc<str>,
+}
+
+/// A config item that was created through the API.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ApiItem {
+    /// The item's settings, including its secrets.
+    pub content: Arc<[u8]>,
+    /// Who wrote the item.
+    pub by: Arc<str>,
+    /// When the item was written.
+    pub at: Wall,
+}
+
+impl ApiItem {
+    /// The most items in one section.
+    pub const COUNT_MAX: usize = 1_000;
+    /// The largest `content`, in bytes. An item must fit one entry of the store.
+    pub const CONTENT_MAX: usize = 60 << 10;
+
+    fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.field_bytes(1, &self.content);
+        w.field_bytes(2, self.by.as_bytes());
+        w.field(3, |w| w.signed(self.at.0));
+        w.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (mut r, mut item) = (Reader::new(bytes), Self::default());
+        while !r.is_empty() {
+            let (tag, field) = (r.number()?, r.bytes()?);
+            match tag {
+                1 => item.content = field.into(),
+                2 => item.by = Reader::new(field).rest_text()?.into(),
+                3 => item.at = Wall(Reader::new(field).signed()?),
+                _ => {}
+            }
+        }
+        Ok(item)
+    }
+}
+
+/// The names of the items in each section, including this node's writes that are not on disk yet.
+#[derive(Debug, Default)]
+pub(crate) struct Items(BTreeMap<Arc<str>, BTreeSet<Arc<str>>>);
+
+impl Items {
+    /// Stores an item, or deletes it if `item` is `None`. The change takes effect once it is on disk.
+    pub(crate) fn write(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: &ItemId,
+        item: Option<&ApiItem>,
+    ) -> Reply {
+        let (key, value) = (item_key(id), item.map(ApiItem::encode));
+        let names = self.0.entry(Arc::clone(&id.section)).or_default();
+        let fits = |value: &Vec<u8>| key.len() <= store::KEY_MAX && value.len() <= store::VALUE_MAX;
+        let answer = match (&value, names.contains(&id.name)) {
+            (None, false) => return Reply::Now(Answer::NotFound),
+            (None, true) => Answer::Deleted,
+            (Some(value), _) if !fits(value) => return Reply::Now(Answer::Full),
+            (Some(_), true) => Answer::Replaced,
+            (Some(_), false) if names.len() < ApiItem::COUNT_MAX => Answer::Created,
+            (Some(_), false) => return Reply::Now(Answer::Full),
+        };
+        self.set_exists(id, value.is_some());
+        let version = cx.cluster.write(cx.now, key, value);
+        Reply::WhenDurable(version, answer(version))
+    }
+
+    /// Reads an item that has changed in the store.
+    pub(crate) fn item_stored(&mut self, cx: &Context<'_>, id: ItemId) -> Output {
+        let held = cx.cluster.store.entries(&item_key(&id));
+        let items = held.iter().filter_map(|it| ApiItem::decode(it.value?).ok());
+        // The store's versions do not order concurrent writes in time, and change when an entry is copied.
+        let item = items.max_by(|a, b| (a.at, &a.content, &a.by).cmp(&(b.at, &b.content, &b.by)));
+        self.set_exists(&id, item.is_some());
+        Output::Item(id, item.map(Arc::new))
+    }
+
+    fn set_exists(&mut self, id: &ItemId, exists: bool) {
+        let names = self.0.entry(Arc::clone(&id.section)).or_default();
+        match exists {
+            true => names.insert(Arc::clone(&id.name)),
+            false => names.remove(&id.name),
+        };
+    }
+}

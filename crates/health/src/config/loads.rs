@@ -1,0 +1,137 @@
+//! Computes the diff of each load in slices, and reports it once the load is in effect.
+//!
+//! A *load* is one reading of the config file. Every load is reported once, in the order of arrival. A
+//! superseded load is reported when the newer load is in effect.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::Version;
+
+use super::{ConfigSync, Effect, file_row, is_durable};
+use crate::context::Context;
+use crate::file::{Order, Targets};
+use crate::node::input::Diff;
+
+/// A load of the config file whose changes have not been reported yet.
+#[derive(Debug)]
+pub(super) struct Load {
+    comparison: Option<Comparison>,
+    /// `None` if the load changes no target.
+    diff: Option<Diff>,
+    /// Whether to hold back the diff until no update or revision of the targets is in progress. This keeps a
+    /// load from being reported before its targets are in effect.
+    awaits_targets: bool,
+    /// The store's latest write when the targets took effect. The diff waits until that write is on disk.
+    last_write: Option<Version>,
+}
+
+impl Load {
+    /// Creates a load. `changes` is the file's new list of targets, or `None` if the load changes no target.
+    pub(super) fn new(changes: Option<Targets>, awaits_targets: bool) -> Self {
+        Self {
+            comparison: changes.map(|targets| Comparison {
+                targets,
+                ..Comparison::default()
+            }),
+            diff: None,
+            awaits_targets,
+            last_write: None,
+        }
+    }
+
+    pub(super) const fn is_comparing(&self) -> bool {
+        self.comparison.is_some()
+    }
+
+    /// Continues the comparison, and returns whether it is complete.
+    pub(super) fn compare(&mut self, cx: &mut Context<'_>) -> bool {
+        while let Some(comparison) = &mut self.comparison {
+            if !cx.cluster.slice.take_read() {
+                return false;
+            }
+            if !comparison.visit_row(cx) && !comparison.visit_target(cx) {
+                self.diff = self.comparison.take().map(Comparison::finish);
+            }
+        }
+        true
+    }
+}
+
+/// Computes a diff in two passes. The first scans the rows for removed targets. The second scans the file for
+/// added, changed and unchanged targets.
+#[derive(Debug, Default)]
+struct Comparison {
+    targets: Targets,
+    next_slot: usize,
+    next_target: usize,
+    removed: BTreeSet<Arc<str>>,
+    /// Targets whose removal from the file uncovers a definition from the API. They count as changed instead
+    /// of removed. Only a node that has never been in a cluster fills this set.
+    uncovered: BTreeSet<Arc<str>>,
+    diff: Diff,
+}
+
+impl Comparison {
+    /// Records the next row if its target was removed. Returns `false` if no row is left.
+    fn visit_row(&mut self, cx: &Context<'_>) -> bool {
+        if self.next_slot >= cx.targets.rows().capacity() {
+            return false;
+        }
+        let row = file_row(cx, self.next_slot);
+        if let Some(row) = row.filter(|row| !self.targets.contains(row.name())) {
+            match cx.cluster.is_sole && row.shadowed() {
+                true => self.uncovered.insert(row.title()),
+                false => self.removed.insert(row.title()),
+            };
+        }
+        self.next_slot += 1;
+        true
+    }
+
+    /// Compares the file's next target with its current definition. Returns `false` if no target is left. In
+    /// a cluster, a target that was so far defined only through the API counts as added.
+    fn visit_target(&mut self, cx: &Context<'_>) -> bool {
+        let is_sole = cx.cluster.is_sole;
+        let order = if is_sole { Order::File } else { Order::Name };
+        let Some((name, content)) = self.targets.get(order, self.next_target) else {
+            return false;
+        };
+        match cx.known(name).filter(|entry| entry.in_file || is_sole) {
+            None => self.diff.added.push(name.into()),
+            Some(entry) if cx.row(entry.slot).packed() == content => self.diff.unchanged += 1,
+            Some(_) => self.diff.changed.push(name.into()),
+        }
+        self.next_target += 1;
+        true
+    }
+
+    fn finish(mut self) -> Diff {
+        self.diff.changed.splice(..0, self.uncovered);
+        self.diff.removed = Vec::from_iter(self.removed);
+        self.diff
+    }
+}
+
+impl ConfigSync {
+    /// Reports the loads that are in effect. Call it after all other effects of a turn.
+    pub(crate) fn report_loads(&mut self, cx: &mut Context<'_>) {
+        let is_changing = self.update.is_some()
+            || self.publisher.awaited.is_some()
+            || cx.cluster.revisions.is_pending();
+        let is_done = |load: &mut Load| {
+            if load.is_comparing() || load.awaits_targets && is_changing {
+                return false;
+            }
+            load.last_write = load.last_write.or(cx.cluster.store.version());
+            !load.awaits_targets || load.last_write.is_none_or(|last| is_durable(cx, last))
+        };
+        while let Some(load) = self.loads.pop_front_if(is_done) {
+            let diff = load.diff.unwrap_or_else(|| Diff {
+                unchanged: cx.targets.catalogue().in_file(),
+                ..Diff::default()
+            });
+            self.effects.push(Effect::Loaded(diff));
+        }
+    }
+}

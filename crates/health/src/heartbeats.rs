@@ -1,0 +1,139 @@
+//! The component that stores the heartbeats of `push` targets and evaluates their checks.
+//!
+//! Any node may receive a heartbeat, and writes it to the job's replicated record (`records.rs`). Owners and
+//! voters all evaluate that record (`check.rs`), so the job's deadline is the same on every node and across
+//! restarts. A deadline is extended if the heartbeat may have been lost (`contact.rs`). Start reading at
+//! [`Heartbeats::check`], and drain [`Heartbeats::poll`] after every call.
+
+mod check;
+mod contact;
+mod job;
+mod record;
+mod replication;
+mod waits;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+pub(crate) use model::{Calendar, between};
+
+use crate::cluster::pending::PendingWrites;
+use crate::context::Context;
+use crate::definition::{Definition, Push};
+use crate::status::Status;
+use job::{Job, Now};
+use record::Record;
+pub(crate) use waits::{AFTER_MAINTENANCE, Runs, is_waiting};
+
+/// Why a job that has never reported is `unknown`. Statuses store this text as their detail.
+pub const FIRST_HEARTBEAT: &str = "waiting for its first heartbeat";
+
+/// The result of one run, as a job reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Heartbeat {
+    /// Whether the run succeeded.
+    pub is_well: bool,
+    /// How long the run took.
+    pub took: Option<Duration>,
+    /// The text of the report: a one-line summary and, for a failure, the last lines of the job's output.
+    pub words: Box<str>,
+}
+
+/// An action that `Heartbeats` requests from the rest of the node.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Check the target at once, if this node owns it.
+    CheckNow(Slot),
+    /// Check the target again at the given time, or up to one second later.
+    Retry(Slot, Time),
+    /// Test the uplink.
+    TestUplink(crate::uplink::Input),
+    /// Set the target to `unknown`, with this detail.
+    Unknown(Slot, Option<Arc<str>>),
+    /// Write this status, which differs from the current one only in its detail text.
+    Amend(Slot, Status),
+    /// The heartbeat record of the target with this name has changed. The target may no longer exist.
+    RecordChanged(Arc<str>),
+}
+
+/// The heartbeat records of all jobs, and the state needed to tell whether a heartbeat may have been lost.
+#[derive(Debug, Default)]
+pub(crate) struct Heartbeats {
+    calendar: Calendar,
+    jobs: BTreeMap<Arc<str>, Job>,
+    /// The slots of `push` targets. This set identifies a `push` target without decoding any definition.
+    slots: BTreeSet<Slot>,
+    /// Jobs whose timestamps have not been compared with this node's clock yet.
+    unstamped: BTreeSet<Arc<str>>,
+    /// The jobs that were loaded at startup. Once the node is ready, it extends the deadlines of those jobs
+    /// whose heartbeats may have been lost while the node was down.
+    restored: Vec<Arc<str>>,
+    /// The node started from a backup, which lacks the heartbeats that arrived after it was made.
+    is_from_backup: bool,
+    /// When a due heartbeat last triggered an uplink test.
+    tested_at: Time,
+    pending: PendingWrites<Arc<str>>,
+    effects: VecDeque<Effect>,
+}
+
+impl Heartbeats {
+    pub(crate) fn new(calendar: Calendar) -> Self {
+        Self {
+            calendar,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        self.effects.pop_front()
+    }
+
+    /// Notes a slot's new definition, or its removal.
+    pub(crate) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
+        let Some(definition) = definition.filter(|d| d.probe.is_push()) else {
+            self.slots.remove(&slot);
+            return;
+        };
+        self.slots.insert(slot);
+        if let Some(job) = self.jobs.get_mut(&definition.name) {
+            job.reschedule();
+        }
+    }
+
+    pub(crate) fn has_record(&self, target: &str) -> bool {
+        self.jobs.contains_key(target)
+    }
+
+    /// The time since a target's last heartbeat, if there was one.
+    pub(crate) fn heartbeat_age(&self, cx: &Context<'_>, target: &str) -> Option<Duration> {
+        let job = self.jobs.get(target).filter(|it| it.record.last.is_some());
+        job.map(|job| job.age(self.clocks(cx)))
+    }
+
+    pub(crate) fn is_push(&self, slot: Slot) -> bool {
+        self.slots.contains(&slot)
+    }
+
+    /// Notes that a notification about a target has been recorded.
+    pub(crate) fn notified(&mut self, target: &str) {
+        if let Some(job) = self.jobs.get_mut(target) {
+            job.is_notified = true;
+        }
+    }
+
+    fn push_of(&self, cx: &Context<'_>, slot: Slot) -> Option<Push> {
+        if !self.is_push(slot) {
+            return None;
+        }
+        cx.targets.rows().get(slot)?.definition().probe.push()
+    }
+
+    fn clocks(&self, cx: &Context<'_>) -> Now {
+        Now {
+            time: cx.now,
+            wall: cx.wall(),
+            calendar: self.calendar,
+        }
+    }
+}

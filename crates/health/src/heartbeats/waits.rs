@@ -1,0 +1,94 @@
+//! A job's wait for its first run after a cover, such as a maintenance window, has ended.
+//!
+//! `incidents/holds.rs` decides which jobs wait, and has the owner store the end in `Status::resumed`.
+
+use base::{Slot, Wall};
+
+use super::{Heartbeats, between};
+use crate::alerts::after;
+use crate::context::Context;
+use crate::outcome::CheckResult;
+use crate::status::{State, Status};
+use crate::timing::EXTENSION_MAX;
+
+/// Why a job is `unknown` after a maintenance window.
+pub(crate) const AFTER_MAINTENANCE: &str = "no run has been due since the maintenance ended";
+
+/// A job's last run and its next.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Runs {
+    /// When the last heartbeat arrived, or when the first became expected.
+    pub(crate) last: Wall,
+    /// The last heartbeat reported a failure.
+    pub(crate) has_failed: bool,
+    /// When the next heartbeat is or was due, without the grace period.
+    pub(crate) due: Wall,
+}
+
+/// Whether the wait from `end` to `deadline` still lasts. An `end` far in the future is from a wrong clock.
+pub(crate) fn is_waiting(wall: Wall, end: Wall, deadline: Wall) -> bool {
+    wall < deadline && between(wall, end) <= between(end, deadline)
+}
+
+impl Heartbeats {
+    /// `None` if the target is no job, or has no record or no runs.
+    pub(crate) fn runs(&self, cx: &Context<'_>, slot: Slot) -> Option<Runs> {
+        let push = self.push_of(cx, slot)?;
+        let job = self.jobs.get(cx.row(slot).name())?;
+        let last = job.arrival(self.clocks(cx));
+        Some(Runs {
+            last,
+            has_failed: job.record.last.as_ref().is_some_and(|it| !it.is_well),
+            due: after(last, self.calendar.due_after(&push, last)?),
+        })
+    }
+
+    /// The end of the grace period of a job's first run after `end`. If this node has started since then, it
+    /// may have missed that run, and extends the deadline to the next one.
+    pub(crate) fn deadline_after(&self, cx: &Context<'_>, slot: Slot, end: Wall) -> Option<Wall> {
+        let push = self.push_of(cx, slot)?;
+        // `Calendar::due_after` would skip a run that is due soon, as if `at` were its early heartbeat.
+        let due = |at: Wall| match &push.schedule {
+            Some(schedule) => Some(self.calendar.0(schedule, Wall(at.0.saturating_sub(1)))?.1),
+            None => Some(after(at, push.every)),
+        };
+        let running = i64::try_from(cx.now.since(cx.cluster.began()).as_millis()).ok()?;
+        let (started, first) = (Wall(cx.wall().0.saturating_sub(running)), due(end)?);
+        let (row, deadline) = (cx.row(slot), after(first, push.grace));
+        if row.is_outage() && row.since() >= deadline {
+            // A node has seen the job miss that run.
+            return Some(deadline);
+        }
+        let extended = due(started.max(end))?.min(after(first, EXTENSION_MAX));
+        Some(after(extended, push.grace))
+    }
+
+    /// Whether `result` is about a run that a maintenance window has excused.
+    pub(super) fn is_excused(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        status: &Status,
+        result: CheckResult,
+    ) -> bool {
+        let is_unknown = status.state == State::Unknown && !status.is_outage();
+        status.resumed.filter(|_| is_unknown).is_some_and(|end| {
+            let is_open =
+                |it: Runs| it.last <= end && (it.due <= end || result != CheckResult::Passed);
+            let deadline = self.deadline_after(cx, slot, end);
+            self.runs(cx, slot).is_some_and(is_open)
+                && deadline.is_some_and(|it| is_waiting(cx.wall(), end, it))
+        })
+    }
+
+    /// Keeps a failure that was reported during maintenance from causing an outage after a later success.
+    pub(crate) fn excuse_failure(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let name = cx.row(slot).title();
+        if let Some(job) = self.jobs.get_mut(&name)
+            && job.record.pending_failure().is_some()
+        {
+            job.record.settle_failure();
+            self.store_job(cx, &name);
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! The component that numbers the state changes of targets, also across restarts.
+//!
+//! Each node numbers the events that it emits and keeps the last [`KEPT`] in a ring buffer on disk. A reader
+//! that resumes after a restart therefore sees each event exactly once. Serving readers is the agent's job.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Origin, Version, Wall};
+
+use crate::context::Context;
+use crate::definition::is_zone_check;
+use crate::node::input::{Event, Key, Output, Write};
+use crate::node::saved::Saved;
+use crate::outcome::Reason;
+use crate::status::{State, Status, Transition};
+use crate::targets::encoding;
+use crate::targets::row::Row;
+use crate::targets::status_entry::StatusEntry;
+use crate::targets::streak::Counters;
+
+/// How many events are kept.
+const KEPT: u64 = 8_192;
+/// A new node emits events only for state changes at most this many milliseconds before its boot. Nodes that
+/// start together then miss no events, but a node that joins later does not report old changes as new.
+const BEFORE_BOOT_MS: i64 = 60_000;
+
+/// The disk key of the event with the number `seq`. Keys are reused after [`KEPT`] events.
+const fn place(seq: u64) -> Key {
+    Key::Event(seq % KEPT)
+}
+
+/// The recent transitions stored in a status, as events.
+fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
+    let event = |transition: &Transition| Event {
+        target: Arc::clone(name),
+        transition: *transition,
+        detail: (transition.number == status.transition)
+            .then(|| status.detail.clone())
+            .flatten(),
+        seen_only_by: None,
+    };
+    status.recent.iter().map(event).collect()
+}
+
+/// What the rest of the node must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this output to the agent.
+    Output(Output),
+    /// Add this write to the next disk batch.
+    Write(Write),
+    /// Publish this event once the next disk batch is committed.
+    Publish(Event),
+}
+
+/// Numbers events and keeps the latest ones on disk.
+#[derive(Debug)]
+pub(crate) struct EventLog {
+    /// The number of the latest event. `written` is the latest event number that was handed to the disk.
+    version: Version,
+    written: Version,
+    /// The time of the last emitted event of each target that has a status but no definition.
+    emitted: BTreeMap<Arc<str>, Wall>,
+    effects: VecDeque<Effect>,
+}
+
+impl EventLog {
+    pub(crate) fn new(origin: Origin) -> Self {
+        Self {
+            version: Version { origin, seq: 0 },
+            written: Version::default(),
+            emitted: BTreeMap::new(),
+            effects: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        crate::context::pop(&mut self.effects)
+    }
+
+    pub(crate) const fn version(&self) -> Version {
+        self.version
+    }
+
+    /// The disk write that saves the event counter, if the counter has changed. It must be committed together
+    /// with the events, so that no number is reused after a crash.
+    pub(crate) fn take_counter(&mut self) -> Option<Write> {
+        let has_changed = std::mem::replace(&mut self.written, self.version) != self.version;
+        has_changed.then(|| Write::Set(Key::Origin, encoding::encode_version(self.version)))
+    }
+
+    /// Numbers an event and appends it to the ring buffer on disk.
+    fn emit_event(&mut self, mut event: Event) {
+        if !is_zone_check(&event.target) {
+            self.version.seq += 1;
+            event.transition.seq = self.version.seq;
+            let write = Write::Set(place(self.version.seq), encoding::encode_event(&event));
+            self.effects.push_back(Effect::Write(write));
+        }
+        self.effects.push_back(Effect::Publish(event));
+    }
+
+    /// Drops a target's entry in `emitted`. Called once both its definition and its status are deleted.
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.emitted.remove(name);
+    }
+
+    /// Restores the event counter from disk, and returns the events to replay, migrated if necessary.
+    pub(crate) fn restore(
+        &mut self,
+        cx: &Context<'_>,
+        saved: &mut Saved,
+        is_first_boot: bool,
+    ) -> Vec<Event> {
+        let (origin, events) = (self.version.origin, std::mem::take(&mut saved.events));
+        if let Some(version) = saved.event_counter {
+            (self.version, self.written) = (version, version);
+        }
+        if saved.is_ring_whole {
+            return events;
+        }
+        if is_first_boot {
+            return self.start_ring(cx, events, &saved.statuses);
+        }
+        // Early releases with clustering stored a counter that does not match their events. Drop the events.
+        let removals = events
+            .iter()
+            .map(|it| Write::Remove(place(it.transition.seq)));
+        self.effects.extend(removals.map(Effect::Write));
+        self.version = Version { origin, seq: KEPT };
+        Vec::new()
+    }
+
+    /// Initialises the ring buffer and returns its events. Older standalone releases kept events only inside
+    /// the targets' statuses, so those events are imported too.
+    fn start_ring(
+        &mut self,
+        cx: &Context<'_>,
+        stored: Vec<Event>,
+        statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
+    ) -> Vec<Event> {
+        if self.version.seq == 0 && !cx.cluster.is_sole {
+            // Start at `KEPT`, so that the lower numbers are free for earlier events that peers report later.
+            self.version.seq = KEPT;
+        }
+        let of = |event: Event| (event.transition.seq, event);
+        let mut past: BTreeMap<u64, Event> = stored.into_iter().map(of).collect();
+        let mut complete_after = self.version.seq.saturating_sub(KEPT);
+        for (name, (status, ..)) in statuses {
+            // A status keeps only its latest transitions. If older ones were dropped, the event log is
+            // complete only from the oldest remaining transition on.
+            let lost = usize::try_from(status.transition).is_ok_and(|n| n > status.recent.len());
+            if let Some(oldest) = status.recent.first().filter(|_| lost) {
+                complete_after = complete_after.max(oldest.seq.saturating_sub(1));
+            }
+            past.extend(recent(name, status).into_iter().map(of));
+        }
+        let kept = past.split_off(&(complete_after + 1));
+        let removals = past.keys().map(|seq| Write::Remove(place(*seq)));
+        let set =
+            |(seq, event): (&u64, &Event)| Write::Set(place(*seq), encoding::encode_event(event));
+        self.effects
+            .extend(removals.chain(kept.iter().map(set)).map(Effect::Write));
+        kept.into_values().collect()
+    }
+
+    /// Emits those of a status's recent transitions that are new to this node.
+    pub(crate) fn emit_transitions(
+        &mut self,
+        name: &Arc<str>,
+        entry: &StatusEntry,
+        is_new: impl Fn(&Transition) -> bool,
+    ) {
+        for &transition in entry.status.recent.iter().filter(|it| is_new(it)) {
+            let is_newest = transition.number == entry.status.transition;
+            self.emit_event(Event {
+                target: Arc::clone(name),
+                transition,
+                detail: entry.status.detail.clone().filter(|_| is_newest),
+                seen_only_by: entry.sole_voter().filter(|_| is_newest).cloned(),
+            });
+        }
+    }
+
+    /// Emits the transitions of a status that arrived before its target's definition took effect.
+    pub(crate) fn emit_early_transitions(&mut self, cx: &Context<'_>, name: &Arc<str>, row: &Row) {
+        let emitted = self.emitted.remove(name);
+        // Emit nothing at boot, because `replay` emits the transitions of the statuses on disk.
+        if cx.is_booting || row.transition() == 0 {
+            return;
+        }
+        let boot = cx.clock.wall(cx.cluster.began());
+        let start = Wall(boot.0.saturating_sub(BEFORE_BOOT_MS));
+        let after = emitted.max(cx.cluster.is_syncing().then_some(start));
+        self.emit_transitions(name, &row.entry(), |it| Some(it.at) > after);
+    }
+
+    /// For a target that has a status but no definition, records that its transitions have been emitted. If
+    /// the target is defined again while the status still exists, they are not emitted twice.
+    pub(crate) fn mark_emitted(&mut self, name: Arc<str>, status: &Status) {
+        if let Some(last) = status.recent.iter().map(|it| it.at).max() {
+            self.emitted.insert(name, last);
+        }
+    }
+
+    /// Emits an event that ends a target's outage, if the target is deleted or replaced during one.
+    pub(crate) fn close_outage(&mut self, cx: &Context<'_>, name: &Arc<str>, status: &Status) {
+        if !status.is_outage() {
+            return;
+        }
+        let at = cx.wall();
+        let closed = status.changed(State::Paused, at, Reason::Deleted, None, 0);
+        let event = recent(name, &closed).pop();
+        self.emit_event(event.expect("a change is among the recent ones"));
+    }
+
+    /// Replays past events at boot. Events from the ring buffer keep their numbers, and other transitions
+    /// found in statuses get lower numbers.
+    pub(crate) fn replay(&mut self, cx: &Context<'_>, mut stored: Vec<Event>) {
+        stored.sort_unstable_by_key(|event| event.transition.seq);
+        let lost = self.lost_events(cx, &stored);
+        let first = stored
+            .first()
+            .map_or(self.version.seq + 1, |event| event.transition.seq);
+        let capacity = (first - 1).min(KEPT - stored.len() as u64);
+        let capacity = usize::try_from(capacity).unwrap_or(usize::MAX);
+        let mut past = older_transitions(cx, stored.iter().chain(&lost), capacity);
+        let begin = first - past.len() as u64;
+        for (seq, event) in (begin..).zip(&mut past) {
+            event.transition.seq = seq;
+        }
+        past.extend(stored);
+        let complete_after = Version {
+            origin: self.version.origin,
+            seq: first - 1,
+        };
+        let restored = Output::RestoredEvents(complete_after, past);
+        self.effects.push_back(Effect::Output(restored));
+        for event in lost {
+            self.emit_event(event);
+        }
+    }
+
+    /// Finds the events lost in a crash after a status was written but before its event was. These are the
+    /// transitions that follow their target's last stored event and do not predate the oldest stored event.
+    fn lost_events(&self, cx: &Context<'_>, stored: &[Event]) -> Vec<Event> {
+        let is_whole = cx.cluster.is_sole && self.version.seq == stored.len() as u64;
+        let Some(since) = (match stored.first() {
+            _ if is_whole => Some(Wall(i64::MIN)),
+            first => first.map(|event| event.transition.at),
+        }) else {
+            return Vec::new();
+        };
+        let mut last: BTreeMap<&str, u32> = BTreeMap::new();
+        for event in stored {
+            last.insert(&event.target, event.transition.number);
+        }
+        let mut lost = Vec::new();
+        for name in targets_with_status(cx) {
+            let last = last.get(&*name).copied().unwrap_or(0);
+            let held = cx.cluster.held_status(&name).0;
+            let held = held.filter(|entry| entry.status.transition > last);
+            let events = held.map_or_else(Vec::new, |entry| recent(&name, &entry.status));
+            let is_new = |event: &Event| {
+                let transition = &event.transition;
+                transition.number > last && transition.at >= since
+            };
+            lost.extend(events.into_iter().filter(is_new));
+        }
+        lost.sort_by_key(|event| event.transition.at);
+        lost
+    }
+}
+
+fn targets_with_status(cx: &Context<'_>) -> impl Iterator<Item = Arc<str>> {
+    let names = cx.cluster.names_with_status();
+    names.filter(|name| !is_zone_check(name))
+}
+
+/// Collects the statuses' transitions that `stored` lacks, and returns the newest `limit`, oldest first.
+fn older_transitions<'a>(
+    cx: &Context<'_>,
+    stored: impl Iterator<Item = &'a Event>,
+    limit: usize,
+) -> Vec<Event> {
+    if limit == 0 {
+        return Vec::new();
+    }
+    type Place = (Wall, Arc<str>, u32);
+    let place = |event: &Event| -> Place {
+        let transition = &event.transition;
+        (transition.at, Arc::clone(&event.target), transition.number)
+    };
+    let known: BTreeSet<Place> = stored.map(place).collect();
+    let mut past = BTreeMap::new();
+    let mut take = |name: &Arc<str>, status: &Status| {
+        for event in recent(name, status) {
+            let place = place(&event);
+            if !known.contains(&place) {
+                past.insert(place, event);
+            }
+        }
+        while past.len() > limit {
+            past.pop_first();
+        }
+    };
+    for name in targets_with_status(cx) {
+        if let Some(entry) = cx.cluster.held_status(&name).0 {
+            take(&name, &entry.status);
+        }
+    }
+    past.into_values().collect()
+}

@@ -1,0 +1,313 @@
+//! The component that writes this node's observations to the journal.
+//!
+//! An entry normally gets its own record, in the same turn as the change that it describes. During a mass
+//! outage, entries are collected into large records instead, which cost a fraction of the memory and traffic.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time, Wall, hash64};
+
+use super::paths::Paths;
+use super::retention::Retention;
+use super::sighting::{SightingEntry, Topic};
+use super::sightings::{Observed, Sightings};
+use super::{Acknowledgement, Ending, Entry, Fact, IncidentKind, Notification, RecordId};
+use crate::alerts::{Act, Answer, Item, Kind, Message, Quieting, Silence};
+use crate::context::Context;
+use crate::node::input::{Output, Probed};
+use crate::outcome::{CheckResult, Reason};
+use crate::status::{State, Status};
+use crate::targets::status_entry::StatusEntry;
+
+/// In each `BURST_WINDOW`, only the first `SINGLE_MAX` entries get a record of their own, and only the first
+/// `WITH_EXCERPT_MAX` keep their excerpt.
+const BURST_WINDOW: Duration = Duration::from_secs(10);
+const SINGLE_MAX: u32 = 20;
+const WITH_EXCERPT_MAX: u32 = 200;
+/// Collected entries are written at this size, or within a second. One more entry always fits the store.
+const COLLECTED_MAX: usize = 32 << 10;
+/// The most excerpts that wait for their target's verdict.
+const EXCERPTS_MAX: usize = 1_000;
+/// Later reminders are not recorded, because they would displace the start of a long outage.
+const REMINDERS_MAX: u16 = 10;
+
+/// Writes entries to the journal, and keeps the journal within its bounds.
+#[derive(Debug, Default)]
+pub(crate) struct JournalWriter {
+    retention: Retention,
+    /// The first failing response of each target whose next status is not decided yet.
+    excerpts: BTreeMap<Slot, Arc<str>>,
+    /// For each notification in flight, the entries to write if it is delivered.
+    sending: BTreeMap<u64, Sending>,
+    sightings: Sightings,
+    /// A record with sightings has been deleted since the last review.
+    has_lost_sightings: bool,
+    paths: Paths,
+    /// The end of the current [`BURST_WINDOW`], and the number of entries in it.
+    window: (Time, u32),
+    collected: Vec<u8>,
+}
+
+#[derive(Debug, Default)]
+struct Sending {
+    outages: Vec<Entry>,
+    others: Vec<(Observed, Notification)>,
+}
+
+impl JournalWriter {
+    /// Notes that this node has lost a network path at the time `at`, or no longer has. `at` may be in the
+    /// past. A path that is no longer in use must be reported as not lost.
+    pub(crate) fn path_changed(&mut self, at: Time, path: Arc<str>, is_lost: bool) {
+        self.paths.changed(at, path, is_lost);
+    }
+
+    /// Begins and ends the incidents that are not outages. Call this once a second. `end_of` returns the end
+    /// of a gap or an absence, if this node knows that it is over.
+    pub(crate) fn review(
+        &mut self,
+        cx: &mut Context<'_>,
+        observed: Vec<Observed>,
+        end_of: impl Fn(&Context<'_>, &Topic) -> Option<(Wall, Ending)>,
+    ) {
+        if std::mem::take(&mut self.has_lost_sightings) {
+            self.sightings.retain(|id| self.retention.contains(id));
+        }
+        self.paths.record(cx, &mut self.sightings, false);
+        if cx.cluster.is_ready() {
+            self.sightings.end(cx, |id, sighting| match id.0.kind {
+                IncidentKind::Uplink if id.0.name == cx.cluster.name && self.paths.holds(id) => {
+                    None
+                }
+                IncidentKind::Uplink => Some((sighting.last?, Ending::Unknown)),
+                _ => end_of(cx, &id.0),
+            });
+            self.sightings.begin(cx, observed);
+        }
+        self.write_sightings(cx);
+    }
+
+    /// Writes everything that a shutdown would lose.
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
+        self.paths.record(cx, &mut self.sightings, true);
+        self.write_sightings(cx);
+        self.flush(cx);
+    }
+
+    /// No status records a gap, so its notifications take its times from the journal.
+    pub(crate) fn date_gaps(&self, cx: &Context<'_>, message: &mut Message) {
+        for item in message.items.iter_mut().filter(|item| item.is_gap) {
+            let topic = Topic::new(IncidentKind::Gap, &item.subject.name);
+            if let Some((start, end)) = self.sightings.span(&topic, item.began, cx.wall()) {
+                item.since = item.since.min(start);
+                item.ended = item.ended.map(|(at, how)| (end.unwrap_or(at), how));
+            }
+        }
+    }
+
+    /// Keeps the excerpt of a check that may begin an outage or change its cause.
+    pub(crate) fn probed(&mut self, cx: &Context<'_>, probed: &Probed) {
+        match (probed.result, &probed.excerpt) {
+            (CheckResult::Passed, _) => self.forget(probed.slot),
+            (CheckResult::Failed(reason), Some(excerpt))
+                if self.excerpts.len() < EXCERPTS_MAX && cx.row(probed.slot).reason() != reason =>
+            {
+                let first = self.excerpts.entry(probed.slot);
+                first.or_insert_with(|| Arc::clone(excerpt));
+            }
+            _ => {}
+        }
+    }
+
+    /// Drops the excerpt of a target that has passed a check, or that this node no longer checks.
+    pub(crate) fn forget(&mut self, slot: Slot) {
+        if !self.excerpts.is_empty() {
+            self.excerpts.remove(&slot);
+        }
+    }
+
+    /// Records a status that this node has written, if it begins, amends or ends an outage.
+    pub(crate) fn status_written(&mut self, cx: &mut Context<'_>, slot: Slot, new: StatusEntry) {
+        let Some(mut entry) = Entry::of_status(&cx.row(slot).title(), &new.status).pop() else {
+            return;
+        };
+        if let Fact::Failing(seen) = &mut entry.fact {
+            seen.excerpt = self.excerpts.remove(&slot).map(Into::into);
+            seen.node = new.by;
+            seen.votes = new.votes.map(|it| it.votes.clone()).unwrap_or_default();
+        }
+        self.append(cx, entry);
+    }
+
+    /// Ends the outage of a target that was deleted at the time `at`, if it has one.
+    pub(crate) fn target_deleted(
+        &mut self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+        last: &Status,
+        at: Time,
+    ) {
+        if last.is_outage() {
+            let ago = i64::try_from(cx.now.since(at).as_millis()).unwrap_or(i64::MAX);
+            let at = Wall(cx.wall().0.saturating_sub(ago));
+            let closed = last.changed(State::Paused, at, Reason::Deleted, None, 0);
+            if let Some(entry) = Entry::of_status(name, &closed).pop() {
+                self.append(cx, entry);
+            }
+        }
+    }
+
+    /// Notes a notification that is being sent. [`Self::answered`] must follow.
+    pub(crate) fn sending(&mut self, message: &Message) {
+        let is_recorded = |item: &&Item| {
+            // A retry for the remaining recipients is not another notification.
+            item.kind == Kind::Outage
+                && message.reached.is_empty()
+                && match message.act {
+                    Act::Begins => item.times <= REMINDERS_MAX,
+                    Act::Ends => true,
+                    Act::Repeats => false,
+                }
+        };
+        let mut sending = Sending::default();
+        for item in message.items.iter().filter(is_recorded) {
+            let notification = Notification {
+                sink: Arc::clone(&message.sink),
+                is_recovery: message.act == Act::Ends,
+            };
+            match Observed::of_item(item) {
+                Some(about) => sending.others.push((about, notification)),
+                None => sending.outages.push(Entry {
+                    name: Arc::clone(&item.subject.name),
+                    outage: item.began,
+                    number: 0,
+                    at: item.began,
+                    fact: Fact::Notified(notification),
+                }),
+            }
+        }
+        self.sending.insert(message.id, sending);
+    }
+
+    /// Records a notification if it has reached any recipient.
+    pub(crate) fn answered(&mut self, cx: &mut Context<'_>, id: u64, answer: &Answer) {
+        let sending = self.sending.remove(&id).unwrap_or_default();
+        let is_partial = matches!(answer, Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty());
+        if *answer == Answer::Delivered || is_partial {
+            for (about, notification) in sending.others {
+                self.sightings.notified(cx, about, notification);
+            }
+            self.write_sightings(cx);
+            let entries = sending.outages;
+            let (at, is_batch) = (cx.wall(), entries.len() > 1);
+            for entry in entries {
+                self.append(cx, Entry { at, ..entry });
+            }
+            // After a crash, nobody would send this message again, so its entries must not wait.
+            if is_batch {
+                self.flush(cx);
+            }
+        }
+    }
+
+    /// Records a silence if it is a new acknowledgement.
+    pub(crate) fn silenced(&mut self, cx: &mut Context<'_>, silence: &Silence) {
+        if let (Quieting::Acknowledgement(outage), [target]) = (&silence.kind, &*silence.of)
+            && silence.until > silence.updated
+        {
+            let entry = Entry {
+                name: Arc::from(&*target.value),
+                outage: *outage,
+                number: 0,
+                at: silence.from,
+                fact: Fact::Acknowledged(Acknowledgement {
+                    by: Arc::clone(&silence.by),
+                    comment: Arc::clone(&silence.why),
+                }),
+            };
+            // The operator gets a confirmation, so the entry must not wait with the collected ones.
+            self.write(cx, RecordId::hash_of(&entry.name), entry.encode());
+        }
+    }
+
+    fn append(&mut self, cx: &mut Context<'_>, mut entry: Entry) {
+        if cx.now >= self.window.0 {
+            self.window = (cx.now + BURST_WINDOW, 0);
+        }
+        self.window.1 = self.window.1.saturating_add(1);
+        if self.window.1 <= SINGLE_MAX {
+            return self.write(cx, RecordId::hash_of(&entry.name), entry.encode());
+        }
+        if let Fact::Failing(seen) = &mut entry.fact
+            && self.window.1 > WITH_EXCERPT_MAX
+        {
+            seen.excerpt = None;
+        }
+        self.collected.extend(entry.encode());
+        if self.collected.len() >= COLLECTED_MAX {
+            self.flush(cx);
+        }
+    }
+
+    /// Writes the collected entries. Call this once a second, and before a shutdown.
+    pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
+        if !self.collected.is_empty() {
+            let record = std::mem::take(&mut self.collected);
+            self.write(cx, RecordId::MIXED, record);
+        }
+    }
+
+    fn write_sightings(&mut self, cx: &mut Context<'_>) {
+        let mut records: BTreeMap<u64, Vec<u8>> = BTreeMap::new();
+        for entry in std::mem::take(&mut self.sightings.unwritten) {
+            let pool = match entry.id.0.kind {
+                IncidentKind::Outage | IncidentKind::Gap => RecordId::GAPS,
+                IncidentKind::Node | IncidentKind::Zone => RecordId::ABSENCES,
+                IncidentKind::Uplink => RecordId::UPLINKS,
+            };
+            let record = records.entry(pool).or_default();
+            if record.len() >= COLLECTED_MAX {
+                self.write(cx, pool, std::mem::take(record));
+            }
+            record.extend(entry.encode());
+        }
+        for (pool, record) in records {
+            self.write(cx, pool, record);
+        }
+    }
+
+    fn write(&mut self, cx: &mut Context<'_>, target: u64, record: Vec<u8>) {
+        let id = RecordId {
+            at: cx.wall(),
+            target,
+            content: hash64(&record),
+        };
+        // Each writer makes room for its own record, so no node has to be elected for the cleanup.
+        for old in self.retention.add(id, record.len()) {
+            self.has_lost_sightings |= old.has_sightings();
+            cx.cluster.write(cx.now, old.to_key(), None);
+        }
+        self.read_sightings(id, &record);
+        cx.cluster.write(cx.now, id.to_key(), Some(record));
+    }
+
+    fn read_sightings(&mut self, id: RecordId, record: &[u8]) {
+        if id.has_sightings() {
+            for entry in SightingEntry::all(record, |_, _| true) {
+                self.sightings.add(&entry, Some(id));
+            }
+        }
+    }
+
+    /// Reads a record that was added to the store or deleted from it.
+    pub(crate) fn record_stored(&mut self, cx: &mut Context<'_>, id: RecordId) -> Output {
+        let record = cx.cluster.store.share(&id.to_key());
+        let length = record.as_ref().map(|(bytes, from)| bytes.len() - from);
+        self.retention.set(id, length);
+        match &record {
+            Some((bytes, from)) => self.read_sightings(id, &bytes[*from..]),
+            None => self.has_lost_sightings |= id.has_sightings(),
+        }
+        Output::Journal(id, record)
+    }
+}

@@ -1,0 +1,262 @@
+//! The inputs and outputs of a node: two closed enums of plain, comparable data.
+//!
+//! A recorded list of `(Time, Input)` is enough to replay a node. Views, events and responses that depend on
+//! a disk write are emitted only after [`Input::Persisted`] has confirmed that write.
+
+pub use crate::cluster::disk::{Key, Record, Write};
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Slot, Version, Wall, Way};
+use model::{Connection, Dial, Subnet};
+
+use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
+use crate::cluster::LogEvent;
+use crate::config::items::{ApiItem, ItemId};
+use crate::definition::{Definition, Source};
+use crate::explain::{Missing, OwnerStats, RecentResults};
+use crate::file::File;
+use crate::heartbeats::Heartbeat;
+use crate::history::journal::RecordId;
+pub(crate) use crate::outcome::Check;
+pub use crate::outcome::Probed;
+use crate::outcome::{CheckResult, Outcome};
+use crate::section::{Changes, Section};
+pub(crate) use crate::status::Event;
+use crate::targets::pause::{Pause, Selector};
+use crate::view::View;
+
+/// An event that a node handles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Input {
+    /// The records on the disk at boot; empty on a new disk. Sent once, before any other input. `WallClock`
+    /// and `Load` must follow at once, even if there is no config file.
+    Restored(Vec<Record>),
+    /// The machine's wall clock. Sent at boot and then every second.
+    WallClock(Wall),
+    /// The config file was read.
+    Load(File),
+    /// The IDs of the config items, such as sinks, that this node cannot use for lack of a secret or file.
+    Unusable(BTreeSet<u64>),
+    /// Define a target through the API.
+    Put(Request, Arc<Definition>),
+    /// Delete a target that was created through the API.
+    Delete(Request, Arc<str>),
+    /// Store a config item that was created through the API, such as a sink; `None` deletes it.
+    Item(Request, ItemId, Option<Arc<ApiItem>>),
+    /// Pause the selected targets.
+    Pause(Request, Vec<Selector>, Box<Pause>),
+    /// End the pauses of the selected targets.
+    Resume(Request, Vec<Selector>),
+    /// A probe has finished.
+    Probed(Probed),
+    /// A decrypted packet from another node. For a stream, the address is the peer's cluster
+    /// address, not the connection's source port.
+    Received(SocketAddr, Way, Vec<u8>),
+    /// The current addresses of the join list (the configured peers), after name resolution.
+    Join(Vec<SocketAddr>),
+    /// The configured peers' addresses after a new name resolution. `None` if a name did not resolve, or if
+    /// none of the addresses is this node's own.
+    Listed(Option<Vec<SocketAddr>>),
+    /// This node's advertised address has changed.
+    Moved(SocketAddr),
+    /// Hand all targets over to other nodes, and keep checking them until those nodes have taken over.
+    Drain(Request),
+    /// Drain, then leave the cluster; [`Output::Left`] follows within this time.
+    Leave(Duration),
+    /// An operator removes a dead member permanently.
+    Forget(Request, Arc<str>),
+    /// Request a target's statistics from its owner. [`Output::StatsResponse`] follows within half a second.
+    StatsRequest(Request, Arc<str>),
+    /// The response to [`Output::RecentResultsWanted`]. The driver must send it at once.
+    RecentResults(StatsQuery, Box<RecentResults>),
+    /// Send a message of the uptime history protocol to the node with this name.
+    Post(Arc<str>, Vec<u8>),
+    /// Post or delete an incident notice.
+    ChangeNotice(Request, crate::view::notice::Change),
+    /// The alerting config; sent after the first load, and when it changes.
+    Alerting(Arc<Plan>),
+    /// The result of delivering the [`Output::Alert`] with this number.
+    Alerted(u64, alerts::Answer),
+    /// The servers that the setting `node.uplink` lists for uplink tests, as `HOST:PORT`.
+    Uplink(Vec<Arc<str>>),
+    /// This machine's addresses and subnets. The first that contains an address decides its path.
+    Subnets(Vec<Subnet>),
+    /// The result of an [`Output::Connect`], with the address that was used.
+    Connected(Box<Dial>, (Option<IpAddr>, Connection)),
+    /// Add a silence, or replace the one with the same ID. An end time in the past ends the silence.
+    Silence(Request, Box<Silence>),
+    /// A `push` target sent a heartbeat.
+    Heartbeat(Request, Arc<str>, Box<Heartbeat>),
+    /// The API has refused connections, so heartbeats of `push` targets may have been lost.
+    RequestsRefused,
+    /// The current state of a fault of this node: a description without secrets, or `None` if the fault is
+    /// known to be absent.
+    Fault(Fault, Option<Arc<str>>),
+    /// This batch of writes and all earlier batches are on disk.
+    Persisted(Batch),
+    /// The time returned by `Node::deadline` has come.
+    Tick,
+    /// The process is about to end: start no more checks, and flush pending writes.
+    Stop,
+}
+
+impl Input {
+    /// Whether this input is a request, which means that an operator or a client waits for a response.
+    pub(crate) const fn is_request(&self) -> bool {
+        matches!(
+            self,
+            Self::Load(..)
+                | Self::Put(..)
+                | Self::Delete(..)
+                | Self::Item(..)
+                | Self::Pause(..)
+                | Self::Resume(..)
+                | Self::Drain(..)
+                | Self::Forget(..)
+                | Self::StatsRequest(..)
+                | Self::ChangeNotice(..)
+                | Self::Silence(..)
+                | Self::Heartbeat(..)
+        )
+    }
+}
+
+/// An action that the node's driver must take.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Start this probe now.
+    Probe(Check),
+    /// The stored events, oldest first, and the version after which the list is complete. Emitted once, in
+    /// response to [`Input::Restored`].
+    RestoredEvents(Version, Vec<Event>),
+    /// How the slot's latest probe outcome was counted: as passed, failed or inconclusive.
+    Judged(Slot, CheckResult),
+    /// Prepare the probe of this slot's target.
+    Define(Slot, Arc<Definition>, Source),
+    /// Drop this slot's probe.
+    Undefine(Slot),
+    /// Commit these writes, and then send [`Input::Persisted`].
+    Persist {
+        /// The batch's number.
+        batch: Batch,
+        /// The writes, in order.
+        writes: Vec<Write>,
+    },
+    /// The response to an API request. Any change that the request made is on disk.
+    Answer(Request, Answer),
+    /// Supply the recent outcomes of this slot's target with [`Input::RecentResults`].
+    RecentResultsWanted(StatsQuery, Slot),
+    /// The owner's statistics of a target, or why they are unavailable.
+    StatsResponse(Request, Result<Box<OwnerStats>, Missing>),
+    /// A message of the uptime history protocol arrived from the node with this name.
+    Posted(Arc<str>, Vec<u8>),
+    /// A config file has taken effect, with these changes. Emitted once per [`Input::Load`], in order.
+    Loaded(Box<Diff>),
+    /// Read the config file again, and load it.
+    ReadFile,
+    /// A cluster-wide config section has changed; `None` if it was removed.
+    Section(Arc<str>, Option<Arc<Section>>),
+    /// The current value of a config item that was created through the API; `None` if it was deleted.
+    Item(ItemId, Option<Arc<ApiItem>>),
+    /// A record of the journal, as a buffer and its offset in it; `None` if the record was deleted. Pass
+    /// it to [`Journal::set`](crate::history::journal::Journal::set).
+    Journal(RecordId, Option<(Arc<[u8]>, usize)>),
+    /// A target changed its state, and the change is on disk.
+    Event(Event),
+    /// A target that is checked from each zone changed its state in one zone. This belongs in the uptime
+    /// history, but not in the event log.
+    ZoneEvent(Event),
+    /// The combined result of a target that is checked from each zone. Treat it like a check result.
+    Overall(Slot, CheckResult),
+    /// Publish this view to readers.
+    View(Arc<View>),
+    /// Send this packet to another node. Failure to open a stream is not an error.
+    Send(SocketAddr, Way, Vec<u8>),
+    /// Write this event to the log.
+    Log(Box<LogEvent>),
+    /// Notify a sink, and return the result with [`Input::Alerted`].
+    Alert(Box<Message>),
+    /// Open and close a connection, and always return [`Input::Connected`].
+    Connect(Box<Dial>),
+    /// The name of each network path of this node, and whether it is lost.
+    Paths(Vec<(Arc<str>, bool)>),
+    /// The node has checked a `push` target itself. Record the outcome like that of a probe, and
+    /// return it at once with [`Input::Probed`].
+    Heartbeat(Check, Box<Outcome>),
+    /// A target's current warnings, whichever node found them; empty if there are none.
+    Warned(Arc<str>, Arc<[Warning]>),
+    /// The silences, maintenance windows and delivery status of the sinks.
+    AlertStatus(Arc<AlertStatus>),
+    /// The cluster refuses this node, because another live node has the same name. This process must end.
+    Refused {
+        /// The name that both nodes use.
+        name: Arc<str>,
+        /// The address of the other node.
+        at: SocketAddr,
+    },
+    /// The node has left the cluster, and the process may exit.
+    Left,
+}
+
+/// Identifies an API request until its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Request(pub u64);
+
+/// A request for a target's statistics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatsQuery {
+    pub(crate) slot: Slot,
+    pub(crate) requester: Requester,
+}
+
+/// The source of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Requester {
+    /// An API client of this node.
+    Here(Request),
+    /// Another node, with its request number.
+    There(NodeId, u64),
+}
+
+/// The result of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The target is new.
+    Created(Version),
+    /// The target existed, and was replaced.
+    Replaced(Version),
+    /// The target is gone.
+    Deleted(Version),
+    /// There is no target of this name.
+    NotFound,
+    /// The target is defined in the config file, so the API can neither change nor delete it.
+    FromFile,
+    /// The maximum number of targets or of incident notices has been reached.
+    Full,
+    /// The request was accepted.
+    Accepted,
+    /// The node is standalone, so it cannot drain or forget a member.
+    NoCluster,
+}
+
+/// The number of a batch of writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Batch(pub u64);
+
+/// The changes made by a config reload. Names are in the order of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Diff {
+    /// New targets.
+    pub added: Vec<Arc<str>>,
+    /// Targets whose definition has changed.
+    pub changed: Vec<Arc<str>>,
+    /// Targets that are gone.
+    pub removed: Vec<Arc<str>>,
+    /// The number of unchanged targets, which keep their counters.
+    pub unchanged: usize,
+    /// Changes of the other sections, which the agent derives from [`Output::Section`].
+    pub sections: BTreeMap<Arc<str>, Changes>,
+}

@@ -1,0 +1,82 @@
+//! The component that tracks the node's start, its once-a-second housekeeping and its exit from a cluster.
+
+use base::{Duration, Time};
+
+use crate::context::Context;
+use crate::targets::active::Role;
+use crate::timing::TICK;
+
+/// How often a leaving node checks whether the handover is complete.
+const LEAVING_EVERY: Duration = Duration::from_millis(100);
+/// How long a leaving node waits for a member that could take its targets.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The result of the start, and the timers for the housekeeping and for leaving the cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Lifecycle {
+    is_restored: bool,
+    unreadable: u64,
+    housekeeping_at: Time,
+    /// When the node began to leave the cluster, and the deadline for the handover.
+    leaving: Option<(Time, Time)>,
+}
+
+impl Lifecycle {
+    /// Notes that the records from the disk have arrived. Until then the node is idle.
+    pub(crate) const fn restore(&mut self) {
+        self.is_restored = true;
+    }
+
+    pub(crate) const fn is_restored(&self) -> bool {
+        self.is_restored
+    }
+
+    pub(crate) const fn count_unreadable(&mut self, records: u64) {
+        self.unreadable += records;
+    }
+
+    /// The number of stored records that this release could not read.
+    pub(crate) const fn unreadable(&self) -> u64 {
+        self.unreadable
+    }
+
+    /// When the next housekeeping run is due.
+    pub(crate) const fn deadline(&self) -> Time {
+        self.housekeeping_at
+    }
+
+    /// Returns whether housekeeping should start now. If so, also schedules the next run.
+    pub(crate) fn start_housekeeping(&mut self, now: Time) -> bool {
+        let is_due = now >= self.housekeeping_at;
+        if is_due {
+            self.housekeeping_at = now + TICK;
+        }
+        is_due
+    }
+
+    /// Starts to leave the cluster, by handing all of this node's targets over to other nodes.
+    pub(crate) fn leave(&mut self, cx: &mut Context<'_>, within: Duration) {
+        self.leaving.get_or_insert((cx.now, cx.now + within));
+        cx.cluster.drain_away(cx.now);
+        self.housekeeping_at = cx.now + LEAVING_EVERY;
+    }
+
+    /// Leaves the cluster once the handover is complete, is impossible or has timed out.
+    pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
+        let Some((since, until)) = self.leaving else {
+            return;
+        };
+        self.housekeeping_at = cx.now + LEAVING_EVERY;
+        let is_alone = cx.cluster.membership.living() <= 1;
+        // If all nodes stop together, no node can take over the targets. Wait `SUCCESSOR_TIMEOUT` in case a
+        // node is just starting, and then stop waiting for a handover.
+        let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
+        let mut roles = cx.active.iter().map(|(_, it)| it.role);
+        let is_handed_over =
+            is_last || !roles.any(|it| matches!(it, Role::Owner | Role::HandingOver));
+        if is_alone || cx.now >= until || is_handed_over && are_alerts_settled {
+            self.leaving = None;
+            cx.cluster.leave(cx.now);
+        }
+    }
+}

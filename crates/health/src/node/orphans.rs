@@ -1,0 +1,188 @@
+//! The component that deletes the statuses, heartbeats and warnings of removed targets, so that a later
+//! target of the same name does not inherit them.
+//!
+//! Normally the owner deletes these entries with the target. This module covers the other cases, for example
+//! a target that was removed while its owner was stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time};
+
+use crate::alerts::Key;
+use crate::alerts::incidents::Incidents;
+use crate::cluster::{definition_key, status_key};
+use crate::context::Context;
+use crate::definition::Source;
+use crate::heartbeats::Heartbeats;
+use crate::status::Status;
+
+/// How long the store entries of an undefined target are kept, in case a peer sends its definition later.
+const ORPHAN_TTL: Duration = Duration::from_secs(60);
+
+/// Tracks the store entries that belong to no target, until they are deleted.
+#[derive(Debug, Default)]
+pub(crate) struct Orphans {
+    /// For each status whose target is undefined, the time since which the definition has been missing.
+    statuses: BTreeMap<Arc<str>, Time>,
+    /// Since when each target name has had heartbeat or warning entries that no definition needs.
+    entries: BTreeMap<Arc<str>, Time>,
+    /// Statuses in an older release's format, kept during the boot until their targets are defined.
+    migrated: BTreeMap<Arc<str>, Status>,
+    /// The number of targets that have a status, but are missing because the config file has no targets at
+    /// all. Their statuses are kept. The number is always 0 on a node that has ever had peers.
+    missing: usize,
+}
+
+impl Orphans {
+    pub(crate) const fn missing(&self) -> usize {
+        self.missing
+    }
+
+    pub(crate) fn keep_migrated(&mut self, name: Arc<str>, status: Status) {
+        self.migrated.insert(name, status);
+    }
+
+    pub(crate) fn take_migrated(&mut self, name: &str) -> Option<Status> {
+        self.migrated.remove(name)
+    }
+
+    /// Ends the boot, and returns the stored statuses that have no definition.
+    pub(crate) fn end_boot(&mut self, cx: &Context<'_>) -> Vec<(Arc<str>, Status)> {
+        self.migrated.clear();
+        let stored =
+            |name: Arc<str>| Some((Arc::clone(&name), cx.cluster.held_status(&name).0?.status));
+        self.undefined(cx).into_iter().filter_map(stored).collect()
+    }
+
+    fn undefined(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
+        let names = cx
+            .cluster
+            .names_with_status()
+            .chain(self.migrated.keys().cloned());
+        names.filter(|name| cx.known(name).is_none()).collect()
+    }
+
+    /// Handles a change to the status of an undefined target. Returns whether the status still exists.
+    pub(crate) fn status_stored(&mut self, cx: &Context<'_>, name: &Arc<str>) -> bool {
+        let exists = cx.cluster.held_status(name).0.is_some();
+        track(&mut self.statuses, cx.now, name, exists);
+        exists
+    }
+
+    /// Cancels the expiry of a status whose definition has now arrived.
+    pub(crate) fn defined(&mut self, cx: &Context<'_>, name: &str) {
+        if self.statuses.contains_key(name) && cx.known(name).is_some() {
+            self.statuses.remove(name);
+        }
+    }
+
+    /// Handles a config file on a node that never had peers. The first file that has targets deletes the
+    /// statuses of undefined targets at once, because no peer can send a definition later. Returns the
+    /// deleted statuses.
+    pub(crate) fn file_applied(
+        &mut self,
+        cx: &mut Context<'_>,
+        has_targets: bool,
+    ) -> Vec<(Arc<str>, Status)> {
+        let mut deleted = Vec::new();
+        if cx.is_booting || self.missing > 0 {
+            let names = self.undefined(cx);
+            // A file without targets may have been truncated by accident, so keep all statuses in that case.
+            self.missing = if has_targets { 0 } else { names.len() };
+            for name in names.into_iter().filter(|_| has_targets) {
+                let stored = cx.cluster.held_status(&name).0.map(|entry| entry.status);
+                let status = stored.or_else(|| self.migrated.remove(&name));
+                cx.cluster.write(cx.now, status_key(&name), None);
+                deleted.extend(status.map(|it| (name, it)));
+            }
+        }
+        deleted
+    }
+
+    /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this. Returns
+    /// them, each with the time at which its definition was first missing.
+    pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
+        let (now, mut deleted) = (cx.now, Vec::new());
+        if self.statuses.is_empty() || !cx.cluster.may_sweep() {
+            return deleted;
+        }
+        for (name, since) in self
+            .statuses
+            .extract_if(.., |_, since| now.since(*since) > ORPHAN_TTL)
+        {
+            // A definition from a newer release has no row on this node, but its target exists.
+            if cx.known(&name).is_none() && !has_stored_definition(cx, &name) {
+                let stored = cx.cluster.held_status(&name).0;
+                cx.cluster.write(now, status_key(&name), None);
+                deleted.extend(stored.map(|entry| (name, entry.status, since)));
+            }
+        }
+        deleted
+    }
+
+    /// Records whether a target name has heartbeat or warning entries that no definition needs.
+    pub(crate) fn track_entries(&mut self, now: Time, name: &Arc<str>, has_any: bool) {
+        track(&mut self.entries, now, name, has_any);
+    }
+
+    /// The names whose [`unneeded`] entries this node must now delete.
+    pub(crate) fn take_expired(&mut self, cx: &Context<'_>) -> Vec<Arc<str>> {
+        let awaits_file = cx.is_booting || self.missing > 0;
+        if self.entries.is_empty() || awaits_file || !cx.cluster.may_sweep() {
+            return Vec::new();
+        }
+        let is_due = |_: &Arc<str>, since: &mut Time| {
+            cx.cluster.is_sole || cx.now.since(*since) > ORPHAN_TTL
+        };
+        self.entries
+            .extract_if(.., is_due)
+            .map(|(name, _)| name)
+            .collect()
+    }
+}
+
+fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_orphan: bool) {
+    if is_orphan {
+        names.entry(Arc::clone(name)).or_insert(now);
+    } else {
+        names.remove(name);
+    }
+}
+
+/// The keys of the heartbeat and warning entries of `name` that its definition, if any, does not need.
+pub(crate) fn unneeded(
+    cx: &Context<'_>,
+    push: &Heartbeats,
+    incidents: &Incidents,
+    name: &Arc<str>,
+) -> Vec<Key> {
+    let slot = || cx.known(name).map(|entry| entry.slot);
+    let mut keys = Vec::new();
+    if push.has_record(name) && !slot().is_some_and(|slot| push.is_push(slot)) {
+        keys.push(Key::Heartbeat(Arc::clone(name)));
+    }
+    if incidents.warnings().contains_key(name) && slot().is_none() {
+        keys.push(Key::Warnings(Arc::clone(name)));
+    }
+    keys
+}
+
+/// Whether the store has a definition for `name`, even one that is not in effect on this node yet or that
+/// only a newer release can read.
+pub(crate) fn has_stored_definition(cx: &Context<'_>, name: &str) -> bool {
+    let is_stored = |source| {
+        cx.cluster
+            .store
+            .get(&definition_key(source, name))
+            .is_some()
+    };
+    is_stored(Source::File) || is_stored(Source::Api)
+}
+
+/// Deletes a removed target's status. The owner may have written a status while the target was being removed.
+pub(crate) fn delete_status(cx: &mut Context<'_>, name: &str) {
+    if !has_stored_definition(cx, name) && cx.cluster.store.get(&status_key(name)).is_some() {
+        cx.cluster.write(cx.now, status_key(name), None);
+    }
+}

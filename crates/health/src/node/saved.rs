@@ -1,0 +1,115 @@
+//! Decodes the records that a node reads from its disk at boot, including the formats of older releases.
+//!
+//! Nearly everything is in the replicated store. Older standalone nodes kept statuses, definitions, events
+//! and alerts in separate records. The boot migrates these to the store and to the ring buffer of events.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Version, Wall};
+
+use super::input::{Event, Key, Record};
+use crate::cluster::{Cluster, ClusterConfig, Known, LogEvent};
+use crate::config::ConfigSync;
+use crate::definition::{self, Definition};
+use crate::status::Status;
+use crate::targets::encoding;
+use crate::targets::streak::Counters;
+
+/// The decoded records from the disk, by kind.
+#[derive(Debug, Default)]
+pub(crate) struct Saved {
+    pub(crate) members: Option<Known>,
+    store: Vec<store::Record>,
+    pub(crate) event_counter: Option<Version>,
+    pub(crate) events: Vec<Event>,
+    /// Whether the disk's ring buffer of events is complete. Older releases kept some only in the statuses.
+    pub(crate) is_ring_whole: bool,
+    /// Each target's status and streak counters, and when they were saved. Older releases kept no other copy
+    /// of the status.
+    pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
+    pub(crate) definitions: Vec<Arc<Definition>>,
+    pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
+    pub(crate) unreadable: u64,
+}
+
+impl Saved {
+    pub(crate) fn decode(records: Vec<Record>, config: &ConfigSync) -> Self {
+        let mut saved = Self::default();
+        for record in records {
+            saved.unreadable += u64::from(saved.add(record, config).is_none());
+        }
+        saved
+    }
+
+    fn add(&mut self, Record { key, value }: Record, config: &ConfigSync) -> Option<()> {
+        match key {
+            Key::Members => self.members = Some(Known::decode(&value).ok()?),
+            Key::Store(key) => {
+                let content = Some(value);
+                let record = store::Record { key, content };
+                // Skip an invalid record now, because one invalid record makes the store reject all records.
+                record.check().ok()?;
+                self.store.push(record);
+            }
+            Key::Alert(key) => self.alerts.push((key, value)),
+            Key::Origin => {
+                let (version, is_ring_whole) = encoding::decode_version(&value).ok()?;
+                (self.event_counter, self.is_ring_whole) = (Some(version), is_ring_whole);
+            }
+            Key::Event(_) => self.events.push(encoding::decode_event(&value).ok()?),
+            Key::Status(name) => {
+                let (status, counters) = encoding::decode_status(&value).ok()?;
+                let saved = (status, counters, encoding::saved_at(&value));
+                self.statuses.insert(name, saved);
+            }
+            Key::Definition(name) => {
+                let definition = definition::decode(&value).ok();
+                let valid = definition.filter(|it| config.is_valid(&name, it))?;
+                self.definitions.push(Arc::new(valid));
+            }
+        }
+        Some(())
+    }
+
+    /// Builds the cluster state. Also returns a log event if the disk is a copy of another node's.
+    pub(crate) fn take_cluster(
+        &mut self,
+        mut config: ClusterConfig,
+    ) -> (Cluster, Option<LogEvent>) {
+        let mut known = self
+            .members
+            .take()
+            .unwrap_or_else(|| Known::nobody(config.fresh_id));
+        if config.is_alone {
+            // Keep the stored address. With a different address, the node would get a new ID when it rejoins
+            // its cluster.
+            config.address = known
+                .home
+                .as_ref()
+                .map_or(config.address, |home| home.address);
+            config.join.clear();
+            known = known.alone();
+        }
+        let (known, copied) = known.at_home(&config.name, config.address, config.fresh_id);
+        let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store));
+        let copied = copied.map(|home| LogEvent::CopiedDisk {
+            name: home.name,
+            address: home.address,
+        });
+        (
+            cluster.expect("the config and every record were checked"),
+            copied,
+        )
+    }
+
+    /// The oldest `since` of any status, which estimates when this node began to check targets.
+    pub(crate) fn oldest_status(&self, cluster: &Cluster) -> Option<Wall> {
+        let stored = cluster
+            .names_with_status()
+            .filter_map(|name| cluster.held_status(&name).0);
+        let older = self.statuses.values().map(|(status, ..)| status);
+        let older = older.filter(|it| it.transition > 0).map(|it| it.since);
+        stored.map(|it| it.status.since).chain(older).min()
+    }
+}

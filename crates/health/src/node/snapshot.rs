@@ -1,0 +1,168 @@
+//! The component that limits how often views are published, and rebuilds their [`ClusterView`] (the
+//! *snapshot*) a few times a second while the cluster changes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Time, Version};
+
+use crate::cluster::Cluster;
+use crate::cluster::view::{AcceptedWatermark, Basis, ClusterView, MemberView};
+use crate::config::ConfigSync;
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::targets::rows::Rows;
+use crate::view::staging::Staging;
+
+/// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
+const EVERY: Duration = Duration::from_millis(200);
+/// The minimum time between two views is this duration times the number of targets, because publishing a view
+/// takes longer with more targets.
+const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
+
+/// The timers for publishing views and rebuilding the [`ClusterView`], and cached parts of the last rebuild.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    view_every: Duration,
+    view_at: Time,
+    is_old: bool,
+    are_members_old: bool,
+    /// The earliest time at which the [`ClusterView`] is rebuilt again.
+    due: Time,
+    members: Arc<[MemberView]>,
+    watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
+    /// The value of `Store::growths` at the last `update`. That counter rises as the store sees new writes.
+    growths: u64,
+    /// The cached result of `seen`, with the value of `Store::growths` at the time it was built.
+    shown: (u64, Arc<store::Vector>),
+}
+
+impl Snapshot {
+    pub(crate) fn new(view_every: Duration) -> Self {
+        Self {
+            view_every,
+            view_at: Time::ZERO,
+            is_old: true,
+            are_members_old: true,
+            due: Time::ZERO,
+            members: Arc::default(),
+            watermarks: BTreeMap::new(),
+            growths: 0,
+            shown: (u64::MAX, Arc::default()),
+        }
+    }
+
+    /// When the next view is due.
+    pub(crate) fn view_deadline(&self, staging: &Staging) -> Option<Time> {
+        staging.is_ready().then_some(self.view_at)
+    }
+
+    /// Whether to publish a view now. Views are rate-limited, unless an API response is waiting.
+    pub(crate) fn start_view(&mut self, now: Time, staging: &Staging, rows: &Rows) -> bool {
+        let is_due = staging.is_ready() && (now >= self.view_at || staging.is_awaited());
+        if is_due {
+            let rows = u32::try_from(rows.capacity()).unwrap_or(u32::MAX);
+            self.view_at = now + self.view_every.max(VIEW_PER_ROW * rows);
+        }
+        is_due
+    }
+
+    /// When the [`ClusterView`] must be rebuilt next.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.is_old.then_some(self.due)
+    }
+
+    /// The set of store writes that the next view includes. Writes that are not on disk yet are excluded.
+    fn seen(&mut self, store: &store::Store, defect: Option<Defect>) -> Arc<store::Vector> {
+        let vector = match defect {
+            Some(Defect::SeenBeforeShown) => store.vector(),
+            Some(Defect::TokenSkipsGaps) => {
+                let mut vector = store.claimed();
+                for (_, seen) in &mut vector.seen {
+                    *seen = store::Seen::up_to(seen.last());
+                }
+                vector
+            }
+            _ if self.shown.0 == store.growths() => return Arc::clone(&self.shown.1),
+            _ => store.claimed(),
+        };
+        self.shown = (store.growths(), Arc::new(vector));
+        Arc::clone(&self.shown.1)
+    }
+
+    /// Adds the watermarks accepted since the last call.
+    fn take_watermarks(&mut self, cluster: &mut Cluster, config: &ConfigSync) {
+        let mut updates = Vec::new();
+        if std::mem::take(&mut self.are_members_old) {
+            self.members = cluster
+                .member_views(&Vec::from_iter(config.section_manifests()))
+                .into();
+            self.watermarks.clear();
+            let held = cluster.watermarks.held();
+            updates.extend(held.map(|(place, held)| (*place, held.clone())));
+        }
+        let fresh = cluster.watermarks.fresh();
+        updates.extend(fresh.map(|(place, held)| (place, held.clone())));
+        for ((owner, interval, basis), held) in updates {
+            let name = cluster.name_of(owner);
+            let place = cluster.assignments.place(&name);
+            let watermark = AcceptedWatermark {
+                at: held.at,
+                epoch: held.epoch,
+                except: held.except,
+            };
+            // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
+            // ID: one node's watermarks arrive in order, even if jitter makes a later watermark look older.
+            let known = self.watermarks.get(&(place, interval, basis));
+            if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
+                self.watermarks
+                    .insert((place, interval, basis), (owner, watermark));
+            }
+        }
+    }
+
+    /// Requests a new [`ClusterView`], because something in it has changed.
+    pub(crate) const fn invalidate(&mut self) {
+        self.is_old = true;
+    }
+
+    /// Requests a new member list, because the members or their target counts have changed.
+    pub(crate) const fn invalidate_members(&mut self) {
+        self.are_members_old = true;
+    }
+
+    /// Builds a new [`ClusterView`], if one is due. `own` is the version of this node's own latest event.
+    pub(crate) fn update(
+        &mut self,
+        cx: &mut Context<'_>,
+        config: &ConfigSync,
+        own: Version,
+    ) -> Option<Arc<ClusterView>> {
+        let now = cx.now;
+        // Rebuild whenever the store has seen a new write. A write that was already superseded changes no
+        // row, but a reader may be waiting for a view that includes its version.
+        let growths = cx.cluster.store.growths();
+        self.is_old |= std::mem::replace(&mut self.growths, growths) != growths;
+        if !self.is_old || now < self.due && !cx.staging.open.is_awaited() {
+            return None;
+        }
+        (self.is_old, self.due) = (false, now + EVERY);
+        self.take_watermarks(cx.cluster, config);
+        let accepted = self.watermarks.iter();
+        let cluster_view = ClusterView {
+            me: Arc::clone(&cx.cluster.name),
+            is_alone: cx.is_alone,
+            members: Arc::clone(&self.members),
+            is_ready: cx.cluster.is_ready(),
+            accusations: cx.cluster.accusations.iter().cloned().collect(),
+            own_addresses: cx.cluster.own_addresses.clone(),
+            names: Arc::clone(cx.cluster.assignments.names()),
+            watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),
+            spacing: cx.cluster.spacing(),
+            seen: self.seen(&cx.cluster.store, Defect::of(cx.defect)),
+            version: cx.cluster.store.version().unwrap_or_default(),
+            own,
+        };
+        Some(Arc::new(cluster_view))
+    }
+}

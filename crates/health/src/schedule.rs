@@ -1,0 +1,247 @@
+//! The component that decides which targets this node checks, and when each check starts.
+//!
+//! For each target, the node may have a role, such as owner (`roles.rs`). If it does, the target has due
+//! times (`schedule.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A new owner makes up
+//! for a missed check (`lapse.rs`) and continues the streak (`streaks.rs`). Start reading at
+//! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a [`Context`].
+
+mod changes;
+mod checks;
+mod deadlines;
+mod due_times;
+mod lapse;
+mod overload;
+mod pace;
+mod progress;
+mod roles;
+mod scan;
+mod streaks;
+mod watermarks;
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use crate::Totals;
+use crate::cluster::view::Owned;
+use crate::context::Context;
+use crate::explain::Explanation;
+use crate::node::input::{Output, Write};
+use crate::status::State;
+use crate::targets::active::{ActiveCheck, Role};
+use crate::targets::row::Row;
+use crate::timing::clock::{NodeClock, NodeTime};
+use crate::timing::slice::Slice;
+use crate::verdicts::Verdicts;
+pub(crate) use checks::Start;
+use deadlines::Deadlines;
+use due_times::Schedule;
+pub(crate) use due_times::{next_due, phase};
+pub(crate) use lapse::Lapse;
+use overload::Overload;
+use pace::Pace;
+use progress::Progress;
+use roles::Review;
+use scan::Scan;
+use streaks::Streaks;
+pub(crate) use streaks::pass_on_streak;
+use watermarks::Hanging;
+pub(crate) use watermarks::recount;
+
+/// One turn may scan this many slices of targets, because a scan only reads a few fields of each target.
+const SLICES_PER_SCAN: usize = 32;
+
+/// A target's slot, its interval, and the offset of its checks within the interval in microseconds.
+type Timing = (Slot, Duration, u64);
+
+/// An action that the scheduler requests from the rest of the node.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Pass this output to the agent.
+    Output(Output),
+    /// Add this write to the next batch for the disk.
+    Write(Write),
+    /// Store this [`Owned`] record for the target: its owner, its standbys and which watermarks cover it.
+    Owners(Slot, Owned),
+    /// This node has become the target's owner.
+    Acquired(Slot),
+    /// A target must be checked again at this time, ahead of its schedule.
+    Retry(Slot, Time),
+    /// This node no longer owns the target, or the target's definition is being replaced.
+    Disowned(Slot),
+    /// This node no longer checks the target.
+    Stopped(Slot),
+}
+
+/// Decides which targets this node checks, and when each check starts.
+#[derive(Debug)]
+pub(crate) struct Scheduler {
+    schedule: Schedule,
+    pace: Pace,
+    overload: Overload,
+    /// The targets to remove from and add to the schedule at the end of the current input. Each `usize` is a
+    /// sequence number that orders the changes across both lists.
+    removals: Vec<(Timing, usize)>,
+    additions: Vec<(Timing, usize)>,
+    /// Due times that previous owners missed, for targets taken over during the current input.
+    missed: Vec<(NodeTime, Slot)>,
+    /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
+    jumped: Time,
+    streaks: Streaks,
+    /// For each target that has moved to a new owner, when this node stops checking it.
+    handovers: Deadlines,
+    /// For each target that this node has recently stopped checking, the start of its last check. The time
+    /// prevents a duplicate check if the target is assigned to this node again.
+    stopped: Deadlines,
+    reviews: VecDeque<Review>,
+    hanging: Scan<Hanging>,
+    progress: Progress,
+    /// The most targets that one turn may process (`slice`), and the most that it may scan (`scan_max`).
+    slice: usize,
+    scan_max: usize,
+    /// Limits how many obsolete entries are removed from the check queues between two ticks.
+    drops: Slice,
+    /// The members that the failure detector suspects of being dead.
+    suspects: BTreeSet<Arc<str>>,
+    is_stopping: bool,
+    totals: Totals,
+    effects: VecDeque<Effect>,
+}
+
+impl Scheduler {
+    pub(crate) fn new(in_flight_max: u32, slice: usize) -> Self {
+        let slice = slice.max(1);
+        let (scan_max, mut drops) = (slice.saturating_mul(SLICES_PER_SCAN), Slice::default());
+        drops.renew(scan_max);
+        Self {
+            schedule: Schedule::default(),
+            pace: Pace::new(in_flight_max),
+            overload: Overload::default(),
+            removals: Vec::new(),
+            additions: Vec::new(),
+            missed: Vec::new(),
+            jumped: Time::ZERO,
+            streaks: Streaks::default(),
+            handovers: Deadlines::default(),
+            stopped: Deadlines::default(),
+            reviews: VecDeque::new(),
+            hanging: Scan::default(),
+            progress: Progress::default(),
+            slice,
+            scan_max,
+            drops,
+            suspects: BTreeSet::new(),
+            is_stopping: false,
+            totals: Totals::default(),
+            effects: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Effect> {
+        crate::context::pop(&mut self.effects)
+    }
+
+    /// Continues the work that did not fit into earlier turns. Call this on ticks only. If it ran on every
+    /// input, each result in a batch of check results would wait for another slice of work.
+    pub(crate) fn tick(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        self.drops.renew(self.scan_max);
+        self.continue_flush(cx, verdicts);
+        self.continue_repeats(cx);
+        self.scan_hanging(cx);
+        let progress = self.progress.advance(cx, self.scan_max);
+        if !progress.is_empty() {
+            cx.cluster.publish_watermarks(cx.now, progress);
+        }
+    }
+
+    pub(crate) fn deadline(&self, now: Time, clock: &NodeClock) -> Option<Time> {
+        if self.streaks.is_flushing()
+            || self.hanging.is_running()
+            || self.progress.scan.is_running()
+        {
+            return Some(now);
+        }
+        // This function runs after every input, so it uses a closure instead of a slower iterator chain.
+        let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
+            (Some(a), Some(b)) => Some(a.min(b)),
+            _ => a.or(b),
+        };
+        let first = earlier(self.streaks.deadline(), self.handovers.first());
+        if self.is_stopping {
+            return first;
+        }
+        let due = self.schedule.deadline();
+        let due = due.map(|due| clock.time(due) + self.pace.grouping());
+        earlier(first, earlier(due, self.pace.deadline()))
+    }
+
+    /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.
+    pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
+        let (slot, role) = (row.slot, cx.active[row.slot.index()].role);
+        if role == Role::Owner {
+            self.leave_round(cx, row);
+        }
+        let assignments = &mut cx.cluster.assignments;
+        assignments.count(cx.now, slot, row.name(), None, 0);
+        self.delete_streak(row.name());
+        if role != Role::None {
+            self.unschedule(slot, &row.scheduled());
+        }
+        cx.active.deactivate(slot);
+        // The next target in this slot must not inherit the time of this target's last check.
+        let owned = Owned::default();
+        self.effects.push_back(Effect::Owners(slot, owned));
+    }
+
+    /// Stops starting checks, and saves and sends the changed streaks without the usual delay.
+    pub(crate) const fn stop(&mut self, now: Time) {
+        self.is_stopping = true;
+        self.streaks.flush_at = now;
+    }
+
+    pub(crate) const fn is_stopping(&self) -> bool {
+        self.is_stopping
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        Totals {
+            in_flight: self.pace.in_flight,
+            waiting: self.pace.waiting(),
+            ..self.totals
+        }
+    }
+
+    pub(crate) const fn suspects(&self) -> &BTreeSet<Arc<str>> {
+        &self.suspects
+    }
+}
+
+/// Explains a target's progress towards its next verdict, with its counters and its next due time.
+pub(crate) fn explain(
+    now: Time,
+    clock: &NodeClock,
+    row: &Row,
+    active: &ActiveCheck,
+) -> Explanation {
+    if !active.is_live {
+        return Explanation {
+            state: row.state(),
+            ..Explanation::default()
+        };
+    }
+    let next = next_due(
+        clock.node(now),
+        active.interval,
+        phase(row.name(), active.interval),
+    );
+    let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
+    Explanation {
+        state: active.counters.state,
+        failures: active.counters.failures,
+        successes: active.counters.successes,
+        window: active.counters.window,
+        in_flight: active.in_flight,
+        next_due: is_scheduled.then(|| clock.time(next)),
+    }
+}

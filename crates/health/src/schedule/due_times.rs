@@ -1,0 +1,475 @@
+//! The due times of all targets.
+//!
+//! On the node clock, a target is due at `k·interval + phase`, where `phase = hash(name) mod interval`. The
+//! targets of one interval form a ring that is sorted by phase. A cursor points at the next due target, and
+//! advances in O(1). The ring is read in order, whereas a timer heap would cost a cache miss per level. A
+//! missed due time is skipped if the next is near. `pace.rs` applies the concurrency and rate limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{Duration, Slot};
+
+use super::Timing;
+pub(crate) use crate::definition::phase;
+use crate::timing::clock::{NodeTime, micros};
+use crate::timing::{SKIP_COSTS_MAX, TOO_LATE};
+
+/// Each scheduled target adds this many microseconds to the delay that is tolerated before a check is
+/// skipped, up to a tenth of the interval. The reason is that a node with many targets can be busy for longer
+/// than `TOO_LATE` during a reload or a mass outage.
+const LATE_PER_TARGET: u64 = 20;
+
+/// The maximum size of a block of entries in a [`Ring`]. It bounds the entries moved by an insert or removal.
+const BLOCK_MAX: usize = 512;
+
+#[derive(Debug, Default)]
+pub(super) struct Schedule {
+    rings: BTreeMap<u64, Ring>,
+    /// The rings by their next due time, so that finding the first is cheap with many intervals.
+    order: BTreeSet<(NodeTime, u64)>,
+    /// The number of targets in all rings.
+    targets: usize,
+}
+
+/// The targets of one interval, sorted by their offset (*phase*) within the interval.
+#[derive(Debug)]
+struct Ring {
+    interval: u64,
+    /// The sorted entries. No block is empty.
+    blocks: Vec<Vec<Entry>>,
+    len: usize,
+    /// The next entry that is due, as the index of a block and an index within that block.
+    cursor: (usize, usize),
+    /// Start of the interval in which the entry at the cursor is due.
+    lap: u64,
+    /// Due times up to and including this time have been handled, and are not returned again.
+    done: u64,
+    /// The clock's reading after its last jump. Checks due before the jump count as late from this time.
+    jumped_to: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Entry {
+    phase: u64,
+    slot: Slot,
+}
+
+/// A due check or a count of missed checks, as returned by [`Schedule::next`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// A target that is due, and its due time.
+    Due(Slot, NodeTime),
+    /// This many due times were missed.
+    Missed(u64),
+}
+
+/// A target's first due time after `now`.
+pub(crate) fn next_due(now: NodeTime, interval: Duration, phase: u64) -> NodeTime {
+    let interval = micros(interval);
+    let due = now.0 - now.0 % interval + phase;
+    NodeTime(if due > now.0 { due } else { due + interval })
+}
+
+fn by_interval(targets: impl IntoIterator<Item = Timing>) -> BTreeMap<u64, Vec<Entry>> {
+    let mut rings: BTreeMap<u64, Vec<Entry>> = BTreeMap::new();
+    for (slot, interval, phase) in targets {
+        rings
+            .entry(micros(interval))
+            .or_default()
+            .push(Entry { phase, slot });
+    }
+    rings
+}
+
+impl Schedule {
+    /// Adds targets; O(log n) for each.
+    pub(super) fn add(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
+        for (interval, entries) in by_interval(targets) {
+            self.change(interval, now, |ring| ring.add(now, entries));
+        }
+    }
+
+    /// Removes targets; O(log n) for each.
+    pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
+        for (interval, entries) in by_interval(targets) {
+            self.change(interval, now, |ring| ring.remove(&entries));
+        }
+    }
+
+    /// Changes one ring, creating or deleting it as needed, and updates `order`.
+    fn change(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
+        let ring = self
+            .rings
+            .entry(interval)
+            .or_insert_with(|| Ring::new(interval, now));
+        let before = ring.due();
+        self.targets -= ring.len;
+        change(ring);
+        self.targets += ring.len;
+        let after = ring.due();
+        if before != after {
+            before.map(|due| self.order.remove(&(due, interval)));
+            after.map(|due| self.order.insert((due, interval)));
+        }
+        if after.is_none() {
+            self.rings.remove(&interval);
+        }
+    }
+
+    fn sort(&mut self) {
+        self.order = self
+            .rings
+            .iter()
+            .filter_map(|(&interval, ring)| Some((ring.due()?, interval)))
+            .collect();
+    }
+
+    /// The next due time at or before `now`, if any; call again until `None`.
+    pub(super) fn next(&mut self, now: NodeTime) -> Option<Next> {
+        let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
+        let ring = self
+            .rings
+            .get_mut(&interval)
+            .expect("`order` holds only rings that are there");
+        let tolerance = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
+        let tolerance = tolerance.max(interval.saturating_sub(micros(SKIP_COSTS_MAX)));
+        let next = ring.next(now, tolerance.max(micros(TOO_LATE)));
+        let after = ring.due().expect("a ring in `order` has entries");
+        if after != due {
+            self.order.pop_first();
+            self.order.insert((after, interval));
+        }
+        next
+    }
+
+    /// The earliest due time.
+    pub(super) fn deadline(&self) -> Option<NodeTime> {
+        self.order.first().map(|&(due, _)| due)
+    }
+
+    /// Continues the schedule from `now` after a jump of the node clock. After a short jump forward, the
+    /// checks that were jumped over stay due, so that their targets do not go unchecked for almost two
+    /// intervals.
+    pub(super) fn anchor(&mut self, now: NodeTime) {
+        for ring in self.rings.values_mut() {
+            ring.jumped_to = now.0;
+            let passed = ring.due().and_then(|due| now.0.checked_sub(due.0));
+            if passed.is_some_and(|it| it < ring.interval / 2) {
+                continue;
+            }
+            ring.done = now.0;
+            ring.find_cursor();
+        }
+        self.sort();
+    }
+}
+
+impl Ring {
+    const fn new(interval: u64, now: NodeTime) -> Self {
+        Self {
+            interval,
+            blocks: Vec::new(),
+            len: 0,
+            cursor: (0, 0),
+            lap: 0,
+            done: now.0,
+            jumped_to: 0,
+        }
+    }
+
+    fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
+        if self.blocks.is_empty() {
+            self.done = now.0;
+            self.blocks.push(Vec::new());
+        } else if self.due().is_some_and(|due| due > now) {
+            // Advance `done`, so that the earlier due times of the new entries do not count as missed.
+            self.done = self.done.max(now.0.saturating_sub(micros(TOO_LATE)));
+        }
+        self.len += entries.len();
+        entries.sort_unstable();
+        for entry in entries {
+            let (mut at, mut index) = self.find(|other| *other < entry);
+            if at == self.blocks.len() {
+                at -= 1;
+                index = self.blocks[at].len();
+            }
+            let block = &mut self.blocks[at];
+            block.insert(index, entry);
+            if block.len() == BLOCK_MAX {
+                let second = block.split_off(BLOCK_MAX / 2);
+                block.shrink_to_fit();
+                self.blocks.insert(at + 1, second);
+            }
+        }
+        self.find_cursor();
+    }
+
+    fn remove(&mut self, entries: &[Entry]) {
+        for entry in entries {
+            let (at, index) = self.find(|other| other < entry);
+            if let Some(block) = self.blocks.get_mut(at).filter(|it| it[index] == *entry) {
+                block.remove(index);
+                self.len -= 1;
+                if block.is_empty() {
+                    self.blocks.remove(at);
+                }
+            }
+        }
+        self.find_cursor();
+    }
+
+    /// Returns the block and index of the first entry for which `is_before` is false, or `(blocks.len(), 0)`.
+    fn find(&self, is_before: impl Fn(&Entry) -> bool) -> (usize, usize) {
+        let at = (self.blocks).partition_point(|block| block.last().is_some_and(&is_before));
+        let index = self.blocks.get(at).map(|it| it.partition_point(&is_before));
+        (at, index.unwrap_or(0))
+    }
+
+    /// Moves the cursor to the first due time after `done`.
+    fn find_cursor(&mut self) {
+        self.lap = self.done - self.done % self.interval;
+        let within = self.done - self.lap;
+        self.cursor = self.find(|entry| entry.phase <= within);
+        self.wrap();
+    }
+
+    const fn wrap(&mut self) {
+        if self.cursor.0 >= self.blocks.len() {
+            self.cursor = (0, 0);
+            self.lap += self.interval;
+        }
+    }
+
+    /// Counts the due times from time zero to the cursor, as if the ring had always had its current entries.
+    fn position(&self) -> u64 {
+        let before: usize = self.blocks[..self.cursor.0].iter().map(Vec::len).sum();
+        (self.lap / self.interval)
+            .wrapping_mul(self.len as u64)
+            .wrapping_add((before + self.cursor.1) as u64)
+    }
+
+    fn due(&self) -> Option<NodeTime> {
+        let (at, index) = self.cursor;
+        Some(NodeTime(self.lap + self.blocks.get(at)?[index].phase))
+    }
+
+    fn next(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
+        let due = self.due()?;
+        if due > now {
+            return None;
+        }
+        if now.0.saturating_sub(due.0.max(self.jumped_to)) > tolerance {
+            return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
+        }
+        let (at, index) = self.cursor;
+        let block = &self.blocks[at];
+        let slot = block[index].slot;
+        self.done = due.0;
+        self.cursor = if index + 1 < block.len() {
+            (at, index + 1)
+        } else {
+            (at + 1, 0)
+        };
+        self.wrap();
+        // Targets can share a due time, so the cursor is advanced above instead of derived from `done`.
+        Some(Next::Due(slot, due))
+    }
+
+    /// Continues after `until`, and returns the number of skipped due times.
+    fn skip_to(&mut self, until: u64) -> u64 {
+        let before = self.position();
+        self.done = until;
+        self.find_cursor();
+        self.position().wrapping_sub(before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn at(millis: u64) -> NodeTime {
+        NodeTime(millis * 1_000)
+    }
+
+    fn drain(schedule: &mut Schedule, now: NodeTime) -> (Vec<u32>, u64) {
+        let (mut due, mut missed) = (Vec::new(), 0);
+        while let Some(next) = schedule.next(now) {
+            match next {
+                Next::Due(slot, _) => due.push(slot.0),
+                Next::Missed(n) => missed += n,
+            }
+        }
+        (due, missed)
+    }
+
+    fn three() -> Schedule {
+        let mut schedule = Schedule::default();
+        schedule.add(
+            at(5_000),
+            [
+                (Slot(1), SECOND, 100_000),
+                (Slot(2), SECOND, 500_000),
+                (Slot(3), 2 * SECOND, 300_000),
+            ],
+        );
+        schedule
+    }
+
+    #[test]
+    fn a_node_with_many_targets_skips_no_check_after_a_short_stall() {
+        let targets = |from| (from..100_000).map(|n| (Slot(n), 25 * SECOND, u64::from(n) * 250));
+        let mut schedule = Schedule::default();
+        schedule.add(at(0), targets(0));
+        let (due, missed) = drain(&mut schedule, at(900));
+        assert_eq!((due.len(), missed), (3_600, 0));
+        assert!(drain(&mut schedule, at(25_000)).1 > 0, "a long stall");
+        schedule.remove(at(25_000), targets(4_000));
+        assert!(drain(&mut schedule, at(25_900)).1 > 0, "a small node");
+    }
+
+    #[test]
+    fn every_target_is_due_once_per_interval_at_its_own_offset() {
+        let mut schedule = three();
+        let mut seen = Vec::new();
+        while schedule.deadline().is_some_and(|due| due < at(9_000)) {
+            let now = schedule.deadline().expect("checked");
+            for slot in drain(&mut schedule, now).0 {
+                seen.push((now.0 / 1_000, slot));
+            }
+        }
+        let due_at = [
+            (5_100, 1),
+            (5_500, 2),
+            (6_100, 1),
+            (6_300, 3),
+            (6_500, 2),
+            (7_100, 1),
+            (7_500, 2),
+        ];
+        assert_eq!(seen[..7], due_at);
+        assert_eq!(seen[7..], [(8_100, 1), (8_300, 3), (8_500, 2)]);
+    }
+
+    #[test]
+    fn checks_missed_in_a_stall_are_skipped_and_counted() {
+        let mut schedule = three();
+        assert_eq!(drain(&mut schedule, at(5_110)), (vec![1], 0));
+        assert_eq!(drain(&mut schedule, at(5_440)), (vec![], 0));
+        // A stall from 5.44 s to 35.52 s misses 30 checks of slot 1, 30 of slot 2 and 15 of slot 3.
+        let (due, missed) = drain(&mut schedule, at(35_520));
+        assert_eq!(due, [2], "only what is due now");
+        assert_eq!(missed, 30 + 30 + 15);
+    }
+
+    #[test]
+    fn a_late_check_is_skipped_only_if_the_next_check_is_due_within_30_seconds() {
+        let hourly = |slot, second: u64| (Slot(slot), 3_600 * SECOND, second * 1_000_000);
+        let mut schedule = Schedule::default();
+        schedule.add(at(0), [hourly(1, 10), hourly(2, 100)]);
+        assert_eq!(drain(&mut schedule, at(3_590_000)), (vec![2], 1));
+        schedule.add(at(3_590_000), [hourly(3, 1_000)]);
+        assert_eq!(drain(&mut schedule, at(3_590_000)), (vec![], 0));
+    }
+
+    #[test]
+    fn a_clock_jump_causes_no_extra_checks() {
+        let mut schedule = three();
+        schedule.anchor(at(3_605_000));
+        assert_eq!(drain(&mut schedule, at(3_605_050)), (vec![], 0));
+        schedule.anchor(at(5_000));
+        assert_eq!(drain(&mut schedule, at(5_150)), (vec![1], 0));
+    }
+
+    #[test]
+    fn targets_with_the_same_phase_are_all_due() {
+        let mut schedule = Schedule::default();
+        schedule.add(at(0), (0..5).map(|i| (Slot(i), SECOND, 7_000)));
+        assert_eq!(drain(&mut schedule, at(7)).0, [0, 1, 2, 3, 4]);
+        assert_eq!(drain(&mut schedule, at(7)).0, [0; 0]);
+    }
+
+    #[test]
+    fn adding_and_removing_targets_does_not_disturb_the_others() {
+        let mut schedule = three();
+        assert_eq!(drain(&mut schedule, at(5_200)).0, [1]);
+        schedule.add(at(5_200), [(Slot(9), SECOND, 50_000)]);
+        schedule.remove(at(5_200), [(Slot(3), 2 * SECOND, 300_000)]);
+        assert_eq!(drain(&mut schedule, at(5_550)).0, [2]);
+        assert_eq!(drain(&mut schedule, at(6_110)).0, [9, 1]);
+        schedule.remove(at(6_110), [(Slot(9), SECOND, 50_000)]);
+        assert_eq!(
+            drain(&mut schedule, at(7_000)).1,
+            1,
+            "slot 2 at 6.5 s was missed"
+        );
+        schedule.remove(
+            at(7_000),
+            [(Slot(2), SECOND, 500_000), (Slot(1), SECOND, 100_000)],
+        );
+        assert_eq!(schedule.deadline(), None);
+    }
+
+    #[test]
+    fn adding_and_removing_entries_keeps_a_ring_sorted_and_its_blocks_small() {
+        let entry = |n: u32| Entry {
+            phase: u64::from(n * 37 % 50),
+            slot: Slot(n),
+        };
+        let (mut ring, mut model) = (Ring::new(100, at(0)), BTreeSet::new());
+        for round in 0..20 {
+            let added: Vec<Entry> = (round * 300..round * 300 + 300).map(entry).collect();
+            let removed = [round * 7, round, round * 7, round * 3, 99_999].map(entry);
+            model.extend(added.iter().copied());
+            model.retain(|entry| !removed.contains(entry));
+            ring.add(at(0), added);
+            ring.remove(&removed);
+            assert!(ring.blocks.iter().flatten().eq(&model), "round {round}");
+            assert!(ring.blocks.iter().all(|block| block.len() < BLOCK_MAX));
+        }
+        ring.remove(&Vec::from_iter(model));
+        assert_eq!((ring.len, ring.due()), (0, None));
+    }
+
+    #[test]
+    fn the_next_due_time_is_at_most_one_interval_away_and_at_the_targets_offset() {
+        for millis in [0, 99, 100, 101, 999, 1_000] {
+            let due = next_due(at(millis), SECOND, 100_000);
+            assert!(due > at(millis) && due.0 <= at(millis).0 + 1_000_000);
+            assert_eq!(due.0 % 1_000_000, 100_000);
+        }
+    }
+
+    #[test]
+    fn the_returned_and_the_missed_checks_add_up_to_the_number_of_due_times() {
+        for seed in 0..300 {
+            let mut rng = base::Rng::new(seed);
+            let mut schedule = Schedule::default();
+            let n = 1 + rng.below(20);
+            schedule.add(
+                at(0),
+                (0..n)
+                    .map(|i| {
+                        (
+                            Slot(u32::try_from(i).unwrap()),
+                            SECOND,
+                            rng.below(1_000_000),
+                        )
+                    })
+                    .collect::<Vec<_>>(),
+            );
+            let (mut now, mut given, mut missed) = (0, 0, 0);
+            while now < 20_000 {
+                let most = if rng.chance(5) { 4_000 } else { 90 };
+                now += rng.below(most);
+                let (due, skipped) = drain(&mut schedule, at(now));
+                given += due.len() as u64;
+                missed += skipped;
+            }
+            let phases_done = schedule.rings.values().map(Ring::position).sum::<u64>();
+            assert_eq!(given + missed, phases_done, "seed {seed}");
+        }
+    }
+}

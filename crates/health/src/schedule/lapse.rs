@@ -1,0 +1,88 @@
+//! Finds the check that a target missed between its owner's failure and the takeover.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use base::{Duration, Slot, Time};
+
+use super::due_times::{next_due, phase};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::targets::row::Row;
+use crate::timing::clock::{NodeTime, micros};
+use crate::timing::{DELAY_MAX, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT};
+
+/// A period in which no node may have been checking a target. Checks due in `(from, until]` count as missed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Lapse {
+    pub(super) from: NodeTime,
+    pub(super) until: NodeTime,
+}
+
+/// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
+pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
+    let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
+    let next = next_due(now, interval, phase(row.name(), interval));
+    micros(age) + (next.0 - now.0) < micros(interval)
+}
+
+impl Lapse {
+    /// The period in which the targets that this node takes over from `former` may have gone unchecked.
+    pub(super) fn of(
+        cx: &Context<'_>,
+        suspects: &BTreeSet<Arc<str>>,
+        former: Option<&Arc<str>>,
+    ) -> Self {
+        let cluster = &*cx.cluster;
+        let (now, began) = (cx.clock.node(cx.now), cx.clock.node(cluster.began()));
+        let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
+        let (from, until) = match former.filter(|name| **name != cluster.name) {
+            // No other node owned the targets, so they have not been checked since this node went down.
+            None => (before(began, PEER_TIMEOUT), now),
+            // A live former owner keeps checking during the handover. Checks can have been missed only around
+            // this node's own restart, while peers still regarded this node as the owner.
+            Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => (
+                before(began, PEER_TIMEOUT),
+                NodeTime(began.0 + micros(TICK)),
+            ),
+            // A dead or suspected owner may have stopped right after it sent its last packet.
+            Some(former) => {
+                let (long_ago, last_packet) =
+                    (before(now, SILENT_MAX), cluster.last_packet_at(former));
+                let sent = last_packet.map(|at| before(cx.clock.node(at), TRANSIT));
+                (sent.map_or(long_ago, |sent| sent.max(long_ago)), now)
+            }
+        };
+        Self { from, until }
+    }
+
+    /// If a newly acquired target missed its last check and this node must run it now, returns the time at
+    /// which the check was due. `reported` is the age of the last streak that the previous owner sent.
+    pub(super) fn missed(
+        self,
+        cx: &Context<'_>,
+        slot: Slot,
+        reported: Option<Duration>,
+    ) -> Option<NodeTime> {
+        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        let is_ignored = Defect::NoCatchUp.is_in(cx.defect);
+        if row.is_paused() || !active.was_checked || active.waits || is_ignored {
+            return None;
+        }
+        let (now, (interval, timeout)) = (cx.clock.node(cx.now), row.pace());
+        let next = next_due(now, interval, phase(row.name(), interval));
+        let last = NodeTime(next.0.checked_sub(micros(interval))?);
+        let is_far = next.0 - now.0 > micros(TICK);
+        // This node may have run the last due check itself, as a standby or before a handover. Adding
+        // `TRANSIT` (250 ms) tolerates small adjustments of the wall clock since that check.
+        let is_made =
+            active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
+        // A check that was due before the lapse began is also lost if the owner failed before reporting the
+        // result. Repeat such a check only if waiting for the next check would exceed `DELAY_MAX`.
+        let is_reported = reported.is_some_and(|age| is_latest(cx, row, age));
+        let is_lost = interval > DELAY_MAX
+            && !is_reported
+            && last.0 + micros(timeout * 2 + REPORT_TAKES) > self.from.0;
+        (is_far && (last > self.from || is_lost) && last <= self.until && !is_made).then_some(last)
+    }
+}

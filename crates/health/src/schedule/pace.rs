@@ -1,0 +1,385 @@
+//! Limits how many checks are in flight, and how fast queued checks start.
+//!
+//! A check that is on time and within the concurrency limit starts at once. All others queue, the most
+//! overdue first. A token bucket releases them at 1.1 × the *steady rate*, which is the rate that the
+//! schedule needs. This avoids a burst after a stall, a lack of file descriptors or a clock jump. The factor
+//! is 1.35 while checks that a previous owner missed are queued.
+
+use std::cmp::Reverse;
+use std::collections::{BinaryHeap, VecDeque};
+use std::ops::RangeInclusive;
+
+use base::{Duration, Slot, Time};
+
+use crate::timing::clock::micros;
+
+/// A busy node delays due checks so that it can start them in groups of up to this size.
+const GROUP: u64 = 64;
+/// The longest delay for grouping checks grows with the mean check interval, but stays within this range.
+const GROUPING_MAX: RangeInclusive<Duration> =
+    Duration::from_millis(16)..=Duration::from_millis(50);
+/// A check that is overdue by more than this is queued, so that late checks do not start in a burst.
+const ON_TIME: Duration = Duration::from_millis(10);
+
+/// If a queued check is released this much later than it could have been, the process was stalled.
+const STALL: Duration = Duration::from_secs(1);
+
+/// If more due checks than this are queued, they start at 1.35 times the rate that the schedule needs, so
+/// that the queue empties before the same targets are due again.
+const LONG_QUEUE: usize = 1_000;
+
+/// The number of tokens that one check costs.
+const ONE: i64 = 1_000_000;
+/// The token bucket's minimum refill per second and minimum capacity: two checks.
+const LEAST: u64 = 2_000_000;
+
+/// The token bucket's minimum refill per second while new targets wait for their first check, so that targets
+/// with long intervals get a status soon.
+const FIRST: u64 = 20_000_000;
+
+/// At the concurrency limit, one in this many started checks is a missed check or a new target's first check.
+/// This share is small enough for the queue of due checks to keep shrinking.
+const OFF_SCHEDULE_EVERY: u8 = 16;
+
+/// The concurrency limit, the token bucket, and the queues of checks that wait for them.
+#[derive(Debug)]
+pub(super) struct Pace {
+    pub(super) in_flight: u32,
+    in_flight_max: u32,
+    /// Checks that are due, as (overdue since, scheduled time, slot). The most overdue target comes first.
+    due: BinaryHeap<Reverse<(Time, Time, Slot)>>,
+    /// How many due checks were released since the last check from `missed` or `first`.
+    due_in_a_row: u8,
+    /// Checks that a previous owner missed. They start after all checks in `due`.
+    missed: VecDeque<Slot>,
+    /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
+    /// reload does not delay other targets.
+    first: VecDeque<Slot>,
+    /// Whether new checks must queue because the concurrency limit was hit. Cleared once `due` is empty.
+    is_crowded: bool,
+    /// The steady rate: the checks per second that the schedule needs, in millionths.
+    steady: u64,
+    /// The number of scheduled targets.
+    targets: u64,
+    bucket: i64,
+    filled: Time,
+}
+
+impl Pace {
+    pub(super) const fn new(in_flight_max: u32) -> Self {
+        Self {
+            in_flight: 0,
+            in_flight_max,
+            due: BinaryHeap::new(),
+            due_in_a_row: 0,
+            missed: VecDeque::new(),
+            first: VecDeque::new(),
+            is_crowded: false,
+            steady: 0,
+            targets: 0,
+            bucket: 0,
+            filled: Time::ZERO,
+        }
+    }
+
+    /// Adds a target's checks to the rate that the schedule needs.
+    pub(super) fn add(&mut self, interval: Duration) {
+        self.steady += per_second(interval);
+        self.targets += 1;
+    }
+
+    pub(super) fn remove(&mut self, interval: Duration) {
+        self.steady -= per_second(interval);
+        self.targets -= 1;
+    }
+
+    /// Whether a due check that is `late` behind its scheduled time may start without queueing.
+    pub(super) fn has_capacity(&mut self, late: Duration) -> bool {
+        self.is_crowded |= self.in_flight >= self.in_flight_max;
+        (late <= ON_TIME || late <= ON_TIME + self.grouping()) && !self.is_crowded
+    }
+
+    /// Queues a check that was scheduled for `due`. `needed` is the time one interval after the target's last
+    /// check. The earlier of the two times decides the position in the queue.
+    pub(super) fn queue_due(&mut self, slot: Slot, due: Time, needed: Time) {
+        self.due.push(Reverse((needed.min(due), due, slot)));
+    }
+
+    /// Queues a check ahead of its schedule, behind all others.
+    pub(super) fn queue_early(&mut self, slot: Slot) {
+        self.first.push_back(slot);
+    }
+
+    /// Queues a check that a previous owner missed. It starts after due checks and before first checks.
+    pub(super) fn catch_up(&mut self, slot: Slot) {
+        self.missed.push_back(slot);
+    }
+
+    pub(super) fn started(&mut self, now: Time) {
+        self.fill(now);
+        self.in_flight += 1;
+        self.bucket = (self.bucket - ONE).max(-self.depth());
+    }
+
+    /// Counts a probe for a peer's vote request as in flight. It costs no tokens, because the votes in a mass
+    /// outage would otherwise delay the checks of healthy targets.
+    pub(super) const fn started_for_peer(&mut self) {
+        self.in_flight += 1;
+    }
+
+    /// How many probes for peers' vote requests may start now. They may not use the last quarter of the
+    /// concurrency limit, which is reserved for this node's own checks.
+    pub(super) const fn spare(&self) -> u32 {
+        (self.in_flight_max - self.in_flight_max / 4).saturating_sub(self.in_flight)
+    }
+
+    pub(super) fn ended(&mut self) {
+        self.in_flight = self
+            .in_flight
+            .checked_sub(1)
+            .expect("every check ends once");
+    }
+
+    /// Dequeues a check that may start now. Returns its slot, and its due time if it is a scheduled check.
+    pub(super) fn release(&mut self, now: Time) -> Option<(Slot, Option<Time>)> {
+        self.fill(now);
+        if self.bucket < ONE || self.in_flight >= self.in_flight_max {
+            return None;
+        }
+        let is_others_turn = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
+        if (self.due.is_empty() || is_others_turn)
+            && let Some(slot) = self.missed.pop_front().or_else(|| self.first.pop_front())
+        {
+            self.due_in_a_row = 0;
+            self.is_crowded &= !self.due.is_empty();
+            return Some((slot, None));
+        }
+        let next = self.due.pop();
+        self.due_in_a_row = self.due_in_a_row.saturating_add(1);
+        self.is_crowded &= !self.due.is_empty();
+        next.map(|Reverse((_, due, slot))| (slot, Some(due)))
+    }
+
+    /// When the next queued check may start; `None` if there is none or only the concurrency limit
+    /// blocks it.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        if self.waiting() == 0 || self.in_flight >= self.in_flight_max {
+            return None;
+        }
+        let lacking = (ONE - self.bucket).max(0).unsigned_abs();
+        Some(self.filled + Duration::from_micros((lacking * 1_000_000).div_ceil(self.gain())))
+    }
+
+    /// If the process has stalled, empties the queues `due` and `missed`, and returns their targets.
+    pub(super) fn forget_if_late(&mut self, now: Time) -> Vec<Slot> {
+        let could_have = self.deadline();
+        if could_have.is_none_or(|at| now.since(at) < STALL) {
+            return Vec::new();
+        }
+        self.is_crowded = false;
+        let due = self.due.drain().map(|Reverse((.., slot))| slot);
+        due.chain(self.missed.drain(..)).collect()
+    }
+
+    pub(super) const fn per_second(&self) -> u64 {
+        self.steady / 1_000_000
+    }
+
+    /// How long a due check may be delayed so that it starts together with others. Waking the threads for a
+    /// few checks costs as much CPU time as the checks themselves.
+    pub(super) fn grouping(&self) -> Duration {
+        match self.per_second() {
+            ..GROUP => Duration::ZERO,
+            rate => {
+                // `targets / rate` is the mean interval in seconds. Allow a delay of 1/500 of that interval.
+                let most = Duration::from_micros(self.targets * 2_000 / rate);
+                let most = most.clamp(*GROUPING_MAX.start(), *GROUPING_MAX.end());
+                most.min(Duration::from_micros(GROUP * 1_000_000 / rate))
+            }
+        }
+    }
+
+    /// The concurrency limit, if checks wait because of it.
+    pub(super) fn limit_reached(&self) -> Option<u32> {
+        self.is_crowded.then_some(self.in_flight_max)
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.due.len() + self.missed.len() + self.first.len()
+    }
+
+    /// Returns the token bucket's refill rate, in millionths of a check per second.
+    ///
+    /// While there is a backlog, the rate rises by a quarter of the steady rate, because the checks that a
+    /// dead owner missed must be run within the detection time. In the worst case, the survivor of a two-node
+    /// cluster must catch up on 5 seconds of checks for half of all targets.
+    fn gain(&self) -> u64 {
+        let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
+            0
+        } else {
+            self.steady / 4
+        };
+        let least = match self.first.is_empty() {
+            true => LEAST,
+            false => FIRST.saturating_sub(self.steady).max(LEAST),
+        };
+        self.steady + self.steady / 10 + more + least
+    }
+
+    /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `LEAST`.
+    fn depth(&self) -> i64 {
+        i64::try_from(self.steady / 20 + LEAST).unwrap_or(i64::MAX)
+    }
+
+    fn fill(&mut self, now: Time) {
+        // One second refills even an empty bucket, so cap the elapsed time at one second.
+        let passed = micros(now.since(self.filled)).min(1_000_000);
+        let gained = u128::from(self.gain()) * u128::from(passed) / 1_000_000;
+        self.bucket = (self.bucket + i64::try_from(gained).unwrap_or(i64::MAX)).min(self.depth());
+        self.filled = self.filled.max(now);
+    }
+}
+
+fn per_second(interval: Duration) -> u64 {
+    1_000_000_000_000 / micros(interval).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn pace_of(targets: u32, in_flight_max: u32) -> Pace {
+        let mut pace = Pace::new(in_flight_max);
+        (0..targets).for_each(|_| pace.add(SECOND));
+        pace
+    }
+
+    fn release_all(pace: &mut Pace, now: Time) -> u32 {
+        let mut released = 0;
+        while pace.release(now).is_some() {
+            pace.started(now);
+            pace.ended();
+            released += 1;
+        }
+        released
+    }
+
+    #[test]
+    fn queued_checks_start_only_slightly_faster_than_the_schedule_needs() {
+        let mut pace = pace_of(1_000, u32::MAX);
+        (0..5_000).for_each(|i| pace.queue_early(Slot(i)));
+        let mut released = Vec::new();
+        for second in 1..=4 {
+            let before: u32 = released.iter().sum();
+            let mut n = 0;
+            for step in 0..1_000 {
+                n += release_all(&mut pace, Time(second * 1_000_000 + step * 1_000));
+            }
+            released.push(n);
+            assert!(before <= 5_000);
+        }
+        assert!(
+            released.iter().all(|n| (1_000..=1_200).contains(n)),
+            "{released:?}"
+        );
+    }
+
+    #[test]
+    fn checks_missed_by_a_previous_owner_start_at_a_raised_rate_before_first_checks() {
+        let mut pace = pace_of(1_000, u32::MAX);
+        (0..500).for_each(|i| pace.queue_early(Slot(i)));
+        (500..3_000).for_each(|i| pace.catch_up(Slot(i)));
+        pace.queue_due(Slot(3_000), Time(0), Time(0));
+        let mut order = Vec::new();
+        let mut by_second = [0; 4];
+        for step in 0..4_000 {
+            let now = Time(1_000_000 + step * 1_000);
+            while let Some((slot, _)) = pace.release(now) {
+                pace.started(now);
+                pace.ended();
+                order.push(slot.0);
+                by_second[usize::try_from(step).unwrap() / 1_000] += 1;
+            }
+        }
+        assert_eq!(order[..3], [3_000, 500, 501]);
+        assert_eq!(order.last(), Some(&499));
+        // The bucket starts full, which adds 50 ms worth of checks to the first second.
+        assert!((1_300..1_420).contains(&by_second[0]), "{by_second:?}");
+        assert_eq!(by_second.iter().sum::<i32>(), 3_001);
+        assert!(by_second.iter().all(|n| *n < 1_420), "{by_second:?}");
+    }
+
+    #[test]
+    fn a_process_stall_drops_all_queued_checks_except_the_first_checks_of_new_targets() {
+        let mut pace = pace_of(1_000, 1);
+        pace.queue_early(Slot(0));
+        pace.queue_due(Slot(1), Time(900_000), Time(900_000));
+        pace.catch_up(Slot(2));
+        assert_eq!(pace.forget_if_late(Time(1_000_000)), []);
+        pace.started(Time(1_000_000));
+        assert_eq!(
+            pace.forget_if_late(Time(9_000_000)),
+            [],
+            "there was no room"
+        );
+        pace.ended();
+        let could_have = pace.deadline().expect("three wait");
+        let late = could_have + STALL;
+        assert_eq!(pace.forget_if_late(Time(late.0 - 1)), []);
+        assert_eq!(pace.forget_if_late(late), [Slot(1), Slot(2)]);
+        assert_eq!(pace.release(late), Some((Slot(0), None)));
+        assert_eq!(pace.waiting(), 0);
+    }
+
+    #[test]
+    fn a_punctual_check_starts_at_once_unless_the_concurrency_limit_holds_checks_back() {
+        let mut pace = pace_of(10, 2);
+        assert!(pace.has_capacity(Duration::ZERO));
+        pace.started(Time(0));
+        pace.started(Time(0));
+        assert!(!pace.has_capacity(Duration::ZERO));
+        pace.queue_due(Slot(7), Time(0), Time(0));
+        pace.ended();
+        assert!(
+            !pace.has_capacity(Duration::ZERO),
+            "no check overtakes a queued one"
+        );
+        assert!(pace.release(Time(1_000_000)).is_some());
+        assert!(
+            pace.has_capacity(ON_TIME) && !pace.has_capacity(ON_TIME + Duration::from_micros(1))
+        );
+    }
+
+    #[test]
+    fn at_the_concurrency_limit_a_new_target_is_checked_after_the_15_most_overdue_targets() {
+        let mut pace = pace_of(1_000, 1);
+        pace.started(Time(0));
+        assert!(!pace.has_capacity(Duration::ZERO));
+        pace.ended();
+        pace.queue_early(Slot(99));
+        for i in 0..40 {
+            pace.queue_due(Slot(i), Time(1_000), Time(u64::from(40 - i)));
+        }
+        let order = std::iter::from_fn(|| pace.release(Time(1_000_000)));
+        let mut order: Vec<u32> = order.map(|(slot, _)| slot.0).collect();
+        assert_eq!(order.remove(15), 99);
+        assert_eq!(order, Vec::from_iter((0..40).rev()));
+    }
+
+    #[test]
+    fn the_deadline_is_when_the_rate_limit_allows_the_next_queued_check() {
+        let mut pace = pace_of(100, 5);
+        (0..50).for_each(|i| pace.queue_early(Slot(i)));
+        release_all(&mut pace, Time(1));
+        let at = pace.deadline().expect("some still wait");
+        assert_eq!(release_all(&mut pace, at), 1);
+        (0..5).for_each(|_| pace.started(at));
+        assert_eq!(
+            pace.deadline(),
+            None,
+            "room is lacking, an outcome will wake us"
+        );
+    }
+}

@@ -1,0 +1,117 @@
+//! Computes progress watermarks. Many pending verdicts or new targets can hold back an owner's regular
+//! (*settled*) watermark. A progress watermark then keeps other nodes from showing its targets as stale.
+//!
+//! Among an owner's targets of one interval, take the one whose last result is oldest. The time of that
+//! result is the progress watermark. Finding it takes a scan, so this is done only while the settled
+//! watermark lags.
+
+use std::collections::{BTreeMap, BinaryHeap};
+
+use base::{Duration, Slot, Time, hash64};
+
+use super::scan::Scan;
+use crate::cluster::view::{Basis, Dated};
+use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Rounds};
+use crate::context::Context;
+use crate::status::State;
+use crate::targets::active::ActiveCheck;
+
+/// How many times per interval a progress watermark is renewed, at most.
+const RENEWALS: u32 = 4;
+
+/// The timers and the running scan for progress watermarks, which are sent while a regular watermark lags.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    /// For each interval whose regular watermark is late, when to compute the next progress watermark.
+    renewals: BTreeMap<Duration, Time>,
+    /// Finds the owned targets with the oldest results, over several turns. A target may safely get a newer
+    /// result during the scan, but the scan must visit every target that the watermark will cover.
+    pub(super) scan: Scan<Oldest>,
+}
+
+/// The targets whose last results are oldest. A watermark can exclude up to `EXCEPTIONS_MAX` targets, so the
+/// heap holds one target more. The result time of that extra target can become the watermark.
+type Oldest = BinaryHeap<(Dated, Slot)>;
+
+impl Progress {
+    /// Starts a scan of the owned targets if any progress watermark is due. Call it once a second.
+    pub(super) fn begin(&mut self, cx: &Context<'_>) {
+        if self.scan.is_running() {
+            return;
+        }
+        let (now, renewals) = (cx.now, &mut self.renewals);
+        renewals.retain(|_, at| *at > now);
+        let lagging = cx.cluster.rounds.lagging(now).map(|(interval, _)| interval);
+        let due = lagging.filter(|interval| !renewals.contains_key(interval));
+        let due: BTreeMap<_, _> = due.map(|interval| (interval, Oldest::new())).collect();
+        renewals.extend(due.keys().map(|it| (*it, now + *it / RENEWALS)));
+        self.scan.begin(due);
+    }
+
+    /// Scans up to `limit` more targets. Returns the watermarks once the scan is complete.
+    pub(super) fn advance(&mut self, cx: &Context<'_>, limit: usize) -> Vec<OwnWatermark> {
+        let visit =
+            |oldest: &mut Oldest, slot, active: &ActiveCheck| keep_if_old(cx, oldest, slot, active);
+        let (now, mut found) = (cx.now, self.scan.advance(cx.active, limit, visit));
+        if found.is_empty() {
+            return Vec::new();
+        }
+        let each = cx
+            .cluster
+            .rounds
+            .lagging(now)
+            .filter_map(|(interval, total)| {
+                let oldest = found.remove(&interval)?.into_sorted_vec();
+                let is_late = |(at, _): &(Dated, Slot)| at.age(now) > Rounds::age_max(interval);
+                let late = oldest.partition_point(is_late).min(EXCEPTIONS_MAX);
+                // Skip any target that was removed during the scan, and so has no row.
+                let rows = oldest[..late]
+                    .iter()
+                    .filter_map(|it| cx.targets.rows().get(it.1));
+                Some(OwnWatermark {
+                    interval,
+                    basis: Basis::Progress,
+                    at: oldest.get(late)?.0,
+                    total,
+                    except: rows.map(|row| hash64(row.name().as_bytes())).collect(),
+                })
+            });
+        each.collect()
+    }
+}
+
+fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
+    let is_full = oldest.len() > EXCEPTIONS_MAX;
+    let newest = oldest.peek().filter(|_| is_full).map(|(at, _)| *at);
+    let own = own_evidence(active);
+    if newest.is_some() && own >= newest {
+        return;
+    }
+    let (row, owned) = (cx.row(slot), cx.owned(slot));
+    if row.is_paused() || owned.is_fallback {
+        return;
+    }
+    // A status changes only at a check or when the target is created, so count the time of the last status
+    // change as the time of a result.
+    let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
+    let status = Dated::ago(cx.now, status_age);
+    let at = own
+        .max(owned.carried.get())
+        .map_or(status, |at| at.max(status));
+    oldest.push((at, slot));
+    if is_full {
+        oldest.pop();
+    }
+}
+
+/// Returns when this node last checked a target. For a target that is up, the time is capped at the last
+/// passed check plus the time that a verdict takes. The cap makes a target stale if it keeps failing without
+/// reaching a verdict.
+fn own_evidence(active: &ActiveCheck) -> Option<Dated> {
+    let checked = active.checked.get()?;
+    if active.counters.state != State::Up {
+        return Some(checked);
+    }
+    let verdict_time = active.rule.verdict_time(active.interval);
+    Some(checked.min(active.passed.get()?.plus(verdict_time)))
+}

@@ -1,0 +1,264 @@
+//! This node's role for each target: owner, active standby, or handing over.
+//!
+//! A target's due times depend on its name, so a new owner continues the old owner's schedule. A
+//! node that loses a target keeps checking it for one interval plus a second, because the new owner
+//! may not know yet. The first standby of a suspected owner starts checking at once.
+
+use std::sync::Arc;
+
+use base::{Slot, Time};
+use ownership::Change;
+
+use super::{Effect, Lapse, Scheduler};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::node::input::Output;
+use crate::targets::active::{ActiveCheck, Role};
+use crate::timing::clock::NodeTime;
+use crate::timing::{PEER_TIMEOUT, SILENT_MAX, TICK};
+use crate::verdicts::Verdicts;
+
+/// A pass over all targets that updates this node's roles, a slice at a time.
+#[derive(Debug)]
+pub(super) struct Review {
+    /// If set, the pass visits only the targets that this suspected member owns and for which this node is
+    /// the first standby.
+    suspect: Option<Arc<str>>,
+    next: Slot,
+}
+
+fn my_place(cx: &mut Context<'_>) -> u16 {
+    cx.cluster.assignments.place(&cx.cluster.name)
+}
+
+impl Scheduler {
+    /// After a change of a target's owners, returns the period in which the target may have gone unchecked.
+    /// Returns `None` if the change cannot affect this node's role, as with most changes in a large cluster.
+    pub(crate) fn lapse_after(
+        &self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        change: &Change,
+    ) -> Option<Lapse> {
+        let (slot, former) = (change.slot, change.before.first());
+        let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
+            && former.is_some_and(|name| cx.cluster.living(name).is_none());
+        let is_concerned = cx.owned(slot).three[..2].contains(&my_place(cx))
+            || cx.active[slot.index()].role != Role::None
+            || verdicts.must_retry(cx, slot);
+        if is_abandoned || !is_concerned {
+            return None;
+        }
+        let mut lapse = Lapse::of(cx, &self.suspects, former);
+        let (yields, row) = (verdicts.yields(), cx.row(slot));
+        let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
+        // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy
+        // link, the owner may have been declared dead before its yield arrived.
+        let has_given_up = |node: &Arc<str>| {
+            has_yielded(node)
+                || cx.cluster.living(node).is_none() && yields.nodes(row.name()).next().is_some()
+        };
+        if former.is_some_and(has_given_up)
+            && !has_yielded(&cx.cluster.name)
+            && (row.pace().0 > PEER_TIMEOUT || yields.nodes(row.name()).count() > 2)
+        {
+            // The previous owner yielded the target, so its last check had no result. Widen `lapse` to force
+            // a check now. The next due time is too late if the interval is long, or if many nodes must try
+            // the target in turn to find out that no node can check it.
+            (lapse.from, lapse.until) = (NodeTime(0), cx.clock.node(cx.now));
+        }
+        Some(lapse)
+    }
+
+    /// Updates this node's role for a target from the target's owners. If the node starts to check the
+    /// target, it makes up for a check that was missed during `lapse`.
+    pub(crate) fn update_role(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        lapse: Option<Lapse>,
+    ) {
+        let (me, [first, second, _]) = (my_place(cx), cx.owned(slot).three);
+        let is_owner = |name: &Arc<str>| cx.cluster.assignments.place(name) == first;
+        let is_active_standby =
+            second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
+        let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
+        match role {
+            // This node is outside the target's zones, so its results do not count, even during a handover.
+            _ if !cx.cluster.is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
+            Role::Owner if first == me => {}
+            _ if first == me => {
+                self.set_role(cx, slot, Role::Owner, lapse);
+                self.continue_streak(cx, slot);
+                self.join_round(cx, slot);
+                self.effects.push_back(Effect::Acquired(slot));
+            }
+            Role::Owner => {
+                // Keep checking for a while, because the new owner may not know of the change yet. A
+                // duplicate check is better than a missed one.
+                let until = cx.now + interval + TICK;
+                self.handovers.insert(slot, until);
+                let active = &mut cx.active[slot.index()];
+                active.owes_streak = active.in_flight || active.dirty;
+                self.set_role(cx, slot, Role::HandingOver, None);
+                self.disown(cx, slot);
+            }
+            Role::None if is_active_standby => self.set_role(cx, slot, Role::ActiveStandby, lapse),
+            Role::ActiveStandby if !is_active_standby => self.stop_checking(cx, slot),
+            Role::None | Role::ActiveStandby | Role::HandingOver => {}
+        }
+    }
+
+    /// Gives this node a role for the target. If the node had no role before, it starts to check the target.
+    fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
+        let reported = self.streaks.age(cx.now, cx.row(slot).name());
+        if cx.active[slot.index()].role != Role::None {
+            cx.active[slot.index()].role = role;
+            // This node already checks the target, but may have begun only after the last due time. If no
+            // node ran the check at that time and the interval is long, queue the check now.
+            let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
+            if missed.is_some() && cx.active[slot.index()].interval > PEER_TIMEOUT {
+                self.catch_up(cx.active, slot);
+            }
+            return;
+        }
+        let row = cx.row(slot);
+        let definition = row.scheduled();
+        let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
+        let last_start = self.stopped.remove(slot);
+        let is_starting = last_start.is_none() && cx.now.since(cx.cluster.began()) < SILENT_MAX;
+        let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
+        let active = ActiveCheck {
+            counters: self.inherit_streak(cx, row, is_uncovered),
+            last_start: last_start.unwrap_or_default(),
+            interval: definition.interval,
+            rule: definition.rule,
+            is_live: true,
+            role,
+            // If `was_checked` is false, the first check runs early. A target that has a status needs an
+            // early check only if no peer checked the target while this node was down.
+            was_checked: row.transition() > 0 && !is_uncovered && !ignores_phase,
+            ..ActiveCheck::default()
+        };
+        cx.active.activate(slot, active);
+        let ticket = &mut cx.active[slot.index()].ticket;
+        ticket.0 = ticket.0.wrapping_add(1);
+        if ignores_phase {
+            self.check_soon(cx.active, slot);
+        }
+        self.schedule(slot, &definition);
+        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, reported));
+        self.missed.extend(missed.map(|at| (at, slot)));
+        let define = Output::Define(slot, definition, row.source);
+        self.effects.push_back(Effect::Output(define));
+    }
+
+    /// Ends this node's role for a target, if it has one.
+    pub(crate) fn stop_checking(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        match cx.active[slot.index()].role {
+            Role::None => return,
+            Role::Owner => self.disown(cx, slot),
+            Role::ActiveStandby => self.keep_streak(cx, slot),
+            Role::HandingOver => {}
+        }
+        self.unschedule(slot, &cx.row(slot).scheduled());
+        self.stopped
+            .insert(slot, cx.active[slot.index()].last_start);
+        cx.active.deactivate(slot);
+        self.effects.push_back(Effect::Stopped(slot));
+    }
+
+    /// Drops the state that only a target's owner has.
+    pub(crate) fn disown(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.leave_round(cx, cx.row(slot));
+        // Delete the saved streak if the target has a new owner. A draining node, which hands over all its
+        // targets, keeps the streak instead, because the new owner may be about to stop too.
+        if !cx.cluster.is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
+            self.delete_streak(cx.row(slot).name());
+        }
+        self.effects.push_back(Effect::Disowned(slot));
+    }
+
+    pub(crate) fn is_handover_due(&self, now: Time) -> bool {
+        self.handovers.first().is_some_and(|due| due <= now)
+    }
+
+    /// Ends one expired handover. Returns the target if this node has stopped checking it as a result.
+    pub(crate) fn end_handover(&mut self, cx: &mut Context<'_>) -> Option<Slot> {
+        let slot = self.handovers.take_due(cx.now)?;
+        (cx.active[slot.index()].role == Role::HandingOver).then(|| {
+            self.stop_checking(cx, slot);
+            slot
+        })
+    }
+
+    /// Drops the entries of `stopped` that are older than [`SILENT_MAX`], because no takeover needs them.
+    pub(crate) fn forget_stopped(&mut self, now: Time) {
+        let expired = std::iter::from_fn(|| self.stopped.take_due(now - SILENT_MAX));
+        expired.take(self.scan_max).for_each(drop);
+    }
+
+    /// Records whether a member is suspected. On a change, starts to update this node's roles for the
+    /// member's targets, and returns `true`.
+    pub(crate) fn set_suspect(&mut self, name: &Arc<str>, is_suspect: bool) -> bool {
+        let is_news = if is_suspect {
+            self.suspects.insert(Arc::clone(name))
+        } else {
+            self.suspects.remove(name)
+        };
+        if is_news {
+            self.begin_review(Some(Arc::clone(name)));
+        }
+        is_news
+    }
+
+    /// Begins or restarts a [`Review`] of this node's roles for the targets of `suspect`, or for all targets.
+    pub(crate) fn begin_review(&mut self, suspect: Option<Arc<str>>) {
+        self.reviews.retain(|review| review.suspect != suspect);
+        let next = Slot(0);
+        self.reviews.push_back(Review { suspect, next });
+    }
+
+    pub(crate) fn is_reviewing(&self) -> bool {
+        !self.reviews.is_empty()
+    }
+
+    /// The next target whose role must be updated. Returns `None` if this turn's slice is used up, or while
+    /// the owners are being recomputed.
+    pub(crate) fn next_review(&mut self, cx: &mut Context<'_>) -> Option<(Slot, Lapse)> {
+        while !cx.cluster.ownership.has_moves()
+            && let Some(Review { suspect, next }) = self.reviews.front_mut()
+        {
+            let me = my_place(cx);
+            let owner = suspect.as_ref().map(|it| cx.cluster.assignments.place(it));
+            while next.index() < cx.targets.rows().capacity() {
+                let (slot, is_live) = (*next, cx.is_live(*next));
+                if is_live && !cx.cluster.slice.take() {
+                    return None;
+                }
+                next.0 += 1;
+                if is_live && owner.is_none_or(|owner| cx.owned(slot).three[..2] == [owner, me]) {
+                    return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
+                }
+            }
+            self.reviews.pop_front();
+        }
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_turn_drops_a_limited_number_of_expired_entries_for_stopped_targets() {
+        let mut scheduler = Scheduler::new(1, 1);
+        for n in 0..1_000 {
+            scheduler.stopped.insert(Slot(n), Time(n.into()));
+        }
+        scheduler.forget_stopped(Time::ZERO + SILENT_MAX * 2);
+        assert_eq!(scheduler.stopped.first(), Some(Time(32)));
+    }
+}

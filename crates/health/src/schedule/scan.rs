@@ -1,0 +1,84 @@
+//! A pass over the targets that this node owns, which may take several ticks.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Slot};
+
+use crate::targets::active::{ActiveCheck, ActiveChecks, Role};
+
+/// The state of one pass, which collects a `T` for each selected check interval.
+#[derive(Debug, Default)]
+pub(super) struct Scan<T> {
+    found: BTreeMap<Duration, T>,
+    /// The position in `ActiveChecks` at which the pass continues.
+    next: usize,
+    /// Targets that were added or changed since the last `advance`. The pass may have skipped them.
+    changed: Vec<Slot>,
+}
+
+impl<T> Scan<T> {
+    pub(super) fn is_running(&self) -> bool {
+        !self.found.is_empty()
+    }
+
+    pub(super) fn begin(&mut self, intervals: BTreeMap<Duration, T>) {
+        (self.found, self.next) = (intervals, 0);
+    }
+
+    /// Makes a running pass visit a target again.
+    pub(super) fn revisit(&mut self, slot: Slot) {
+        if self.is_running() {
+            self.changed.push(slot);
+        }
+    }
+
+    /// Visits the next `limit` checks. Returns the collected values if the pass has ended, else an empty map.
+    pub(super) fn advance(
+        &mut self,
+        checks: &ActiveChecks,
+        limit: usize,
+        mut visit: impl FnMut(&mut T, Slot, &ActiveCheck),
+    ) -> BTreeMap<Duration, T> {
+        if !self.is_running() {
+            return BTreeMap::new();
+        }
+        let changed = self.changed.drain(..).map(|it| (it, &checks[it.index()]));
+        for (slot, active) in changed.chain(checks.part(self.next, limit)) {
+            if active.role == Role::Owner
+                && let Some(found) = self.found.get_mut(&active.interval)
+            {
+                visit(found, slot, active);
+            }
+        }
+        self.next = self.next.saturating_add(limit);
+        if self.next < checks.positions() {
+            return BTreeMap::new();
+        }
+        std::mem::take(&mut self.found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_running_scan_visits_a_target_that_is_added_behind_its_cursor() {
+        let owned = ActiveCheck {
+            is_live: true,
+            role: Role::Owner,
+            ..ActiveCheck::default()
+        };
+        let (mut checks, mut scan) = (ActiveChecks::default(), Scan::default());
+        (0..4).for_each(|slot| checks.activate(Slot(slot), owned.clone()));
+        scan.begin([(owned.interval, Vec::new())].into());
+        let visit = |found: &mut Vec<u32>, slot: Slot, _: &ActiveCheck| found.push(slot.0);
+        assert!(scan.advance(&checks, 2, visit).is_empty());
+        checks.deactivate(Slot(0));
+        checks.activate(Slot(9), owned.clone());
+        scan.revisit(Slot(9));
+        let found = scan.advance(&checks, 2, visit);
+        assert_eq!(found[&owned.interval], [0, 1, 9, 2, 3]);
+        assert!(!scan.is_running());
+    }
+}

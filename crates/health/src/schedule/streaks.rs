@@ -1,0 +1,499 @@
+//! Keeps streaks (counts of failures or successes short of a verdict) across takeovers and restarts.
+//!
+//! An owner sends its streaks to its standbys and to the next owner. Each of these nodes saves to disk the
+//! streaks that would take long to count again, because after a restart it may be the only node that returns.
+//! An inherited streak leads to a verdict only after at least one new check.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Slot, Time, Wall};
+
+use super::lapse::is_latest;
+use super::{Effect, Scheduler};
+use crate::cluster::Streak;
+use crate::context::Context;
+use crate::definition::Rule;
+use crate::node::input::{Key, Write};
+use crate::status::{State, Status};
+use crate::targets::active::{ActiveCheck, ActiveChecks, Role};
+use crate::targets::encoding;
+use crate::targets::row::Row;
+use crate::targets::streak::Counters;
+use crate::timing::{CURRENT_FOR, DELAY_MAX, NEWS_MAX, RECHECK, SAVE_AFTER, TICK};
+use crate::verdicts::Verdicts;
+
+/// The maximum number of streaks kept for targets that other nodes own.
+const HELD_MAX: usize = 100_000;
+
+/// A streak that this node holds for a target that it does not own, in case it takes the target over.
+#[derive(Clone, Debug)]
+struct Held {
+    streak: Streak,
+    /// When the streak was received or read from the disk.
+    since: Time,
+    /// The streak's age at `since`.
+    age_then: Duration,
+    /// Whether the streak was read from the disk instead of received.
+    is_restored: bool,
+}
+
+impl Held {
+    fn age(&self, now: Time) -> Duration {
+        now.since(self.since) + self.age_then
+    }
+}
+
+/// The streaks that were received, are saved on disk, or wait to be flushed.
+#[derive(Debug, Default)]
+pub(super) struct Streaks {
+    held: BTreeMap<Arc<str>, Held>,
+    /// The last name in `held` that `expire_streaks` has examined. Its next call continues after this name.
+    tested: Arc<str>,
+    /// The owned targets that have begun to fail. The set may also contain targets that have stopped failing.
+    pub(super) failing: BTreeSet<Slot>,
+    /// Targets whose streaks are on this node's disk.
+    saved: BTreeSet<Arc<str>>,
+    /// Targets whose streaks are saved only at shutdown.
+    unsaved: BTreeSet<Slot>,
+    /// Targets whose streaks have changed since the last flush.
+    dirty: Vec<Slot>,
+    pub(super) flush_at: Time,
+    /// The targets that the running flush has not reached yet.
+    flushing: VecDeque<Slot>,
+    /// The members that may have lost this node's streaks, each with the next slot whose streak to resend.
+    repeats: BTreeMap<NodeId, Slot>,
+}
+
+impl Streaks {
+    pub(super) fn is_flushing(&self) -> bool {
+        !self.flushing.is_empty() || !self.repeats.is_empty()
+    }
+
+    /// The age of the last streak that another owner has reported for a target.
+    pub(super) fn age(&self, now: Time, name: &str) -> Option<Duration> {
+        Some(self.held.get(name)?.age(now))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Time> {
+        (!self.dirty.is_empty()).then_some(self.flush_at)
+    }
+}
+
+fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
+    Streak {
+        target,
+        transition,
+        failures: counters.failures,
+        successes: counters.successes,
+        window: counters.window,
+        is_checking: false,
+    }
+}
+
+/// The streak to send for a target that this node checks.
+fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
+    Streak {
+        // A new owner uses this flag to repeat a check whose result was lost, but only for long intervals.
+        is_checking: active.in_flight && active.interval > DELAY_MAX,
+        ..streak_of(row.title(), row.transition(), active.counters)
+    }
+}
+
+/// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
+fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
+    let mut counters = Counters::new(state);
+    counters.failures = streak.failures.min(rule.fall - 1);
+    counters.successes = streak.successes.min(rule.rise - 1);
+    counters.window = streak.window;
+    counters
+}
+
+/// Sends a target's streak to its new owner and standbys, if this node was the owner until now. Call this
+/// when those nodes change, because they may never have received the streak or may have lost it in a restart.
+pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
+    let active = &cx.active[slot.index()];
+    if active.role == Role::Owner && !active.counters.is_at_rest() {
+        let streak = current_streak(cx.row(slot), active);
+        cx.cluster.send_streak(slot, &streak, false);
+    }
+}
+
+/// Whether a streak of this age may still be used. An older one probably lacks the results of later checks.
+fn is_valid(interval: Duration, age: Duration) -> bool {
+    age < NEWS_MAX.max(interval * 2)
+}
+
+/// Whether losing a streak of `failures` failed checks would delay the verdict by more than [`DELAY_MAX`].
+fn is_costly(interval: Duration, failures: u16) -> bool {
+    interval * failures.into() > DELAY_MAX
+}
+
+/// Whether an owned target is up or new, but has begun to fail.
+fn is_failing(active: &ActiveCheck) -> bool {
+    let counters = &active.counters;
+    let is_pending = counters.state != State::Down && counters.failures < active.rule.fall;
+    active.role == Role::Owner
+        && counters.failures > 0
+        && (is_pending || counters.state == State::Up)
+}
+
+impl Scheduler {
+    /// Restores a streak from the disk, and returns whether its record must be kept on disk.
+    pub(crate) fn restore_streak(
+        &mut self,
+        cx: &Context<'_>,
+        name: &Arc<str>,
+        transition: u32,
+        (counters, saved_at): (Counters, Option<Wall>),
+    ) -> bool {
+        let streak = streak_of(Arc::clone(name), transition, counters);
+        if streak.is_at_rest() {
+            return false;
+        }
+        // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
+        let saved_at = saved_at.filter(|_| !cx.is_alone);
+        let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
+        let held = Held {
+            streak,
+            since: cx.now,
+            age_then: age,
+            is_restored: true,
+        };
+        self.streaks.held.insert(Arc::clone(name), held);
+        self.streaks.saved.insert(Arc::clone(name))
+    }
+
+    pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
+        let slot = cx.known(&streak.target).map(|entry| entry.slot);
+        if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
+            // This node already owns the target, but the previous owner may have run one more check. Adopt
+            // the received streak if it has more failures and no check has passed here, or if it has no
+            // failures and no check has failed here.
+            let is_current = streak.transition == cx.row(slot).transition();
+            let active = &mut cx.active[slot.index()];
+            let has_passed = active.passed.get().is_some();
+            let is_longer = !has_passed && streak.failures > active.counters.failures;
+            let is_ended =
+                !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
+            if is_current && (is_longer || is_ended) {
+                active.counters = counters_of(&streak, active.counters.state, active.rule);
+                self.streak_changed(cx, slot);
+            }
+        } else {
+            // If the sender is in the middle of a check, the streak is already one interval old.
+            let age = slot
+                .filter(|_| streak.is_checking)
+                .map(|it| cx.row(it).pace().0);
+            self.remember_streak((cx.now, age.unwrap_or_default()), streak.clone());
+            self.save_received_streak(cx, &streak);
+        }
+    }
+
+    fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
+        let row = cx.known(&streak.target).map(|it| cx.row(it.slot));
+        let Some(row) = row.filter(|row| {
+            // `expire_streaks` deletes only the streaks in `held` from disk, so do not save any other streak.
+            self.streaks.held.contains_key(row.name())
+                && row.transition() == streak.transition
+                && !row.is_outage()
+                && is_costly(row.pace().0, streak.failures)
+        }) else {
+            return self.delete_streak(&streak.target);
+        };
+        // While the sender's check is running, the streak lacks the result of that check. The disk record
+        // cannot store the `is_checking` flag that says so. Save the streak only after the check has ended.
+        if !streak.is_checking {
+            let counters = counters_of(streak, row.state(), row.scheduled().rule);
+            self.write_streak(cx, row, &row.status(), &counters);
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn has_received_streak(&self, name: &str) -> bool {
+        self.streaks.held.contains_key(name)
+    }
+
+    /// The initial counters of a target that this node starts to check. `is_uncovered` means that no other
+    /// node has checked the target while this node was restarting.
+    pub(super) fn inherit_streak(
+        &self,
+        cx: &Context<'_>,
+        row: &Row,
+        is_uncovered: bool,
+    ) -> Counters {
+        let interval = row.pace().0;
+        // A streak from disk is usable only if no other node can have checked the target since the streak was
+        // saved. That holds if no check has been due, or if no peer took the target over.
+        let has_lasted = |it: &Held| {
+            is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
+        };
+        let held = self.streaks.held.get(row.name()).filter(|it| {
+            // Ignore a streak that was counted before the target's last change of state.
+            it.streak.transition == row.transition()
+                && is_valid(interval, cx.now.since(it.since))
+                && (!it.is_restored || has_lasted(it))
+        });
+        match held {
+            Some(it) => counters_of(&it.streak, row.state(), row.scheduled().rule),
+            None => Counters::new(row.state()),
+        }
+    }
+
+    /// Continues a newly owned target's inherited streak. If there is none, deletes any saved streak.
+    pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        let held = self.streaks.held.remove(row.name()).map(|it| it.streak);
+        let held = held.filter(|it| it.transition == row.transition());
+        let failures = held.map_or(0, |it| it.failures);
+        let is_at_rest = active.counters.is_at_rest();
+        // A standby or the previous owner may have counted enough failures for `down` without writing that
+        // status. If the interval is long, check again soon to reach the verdict.
+        let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
+        if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
+            let at = active.last_start + RECHECK;
+            if active.last_start != Time::ZERO && at > cx.now {
+                self.effects.push_back(Effect::Retry(slot, at));
+            } else {
+                self.catch_up(cx.active, slot);
+            }
+        }
+        match is_at_rest {
+            true => self.delete_streak(row.name()),
+            false => self.streak_changed(cx, slot),
+        }
+    }
+
+    /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
+    pub(super) fn keep_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        if active.has_failed && active.counters.failures > 0 {
+            let streak = streak_of(row.title(), row.transition(), active.counters);
+            self.remember_streak((active.last_start, Duration::ZERO), streak);
+        }
+    }
+
+    fn remember_streak(&mut self, (since, age_then): (Time, Duration), streak: Streak) {
+        let held = &mut self.streaks.held;
+        if streak.is_at_rest() {
+            held.remove(&streak.target);
+        } else if held.len() < HELD_MAX || held.contains_key(&streak.target) {
+            let entry = Held {
+                streak,
+                since,
+                age_then,
+                is_restored: false,
+            };
+            held.insert(Arc::clone(&entry.streak.target), entry);
+        }
+    }
+
+    /// Deletes the expired streaks in the next part of `held`, also from disk. Runs once a second.
+    pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
+        if !cx.cluster.is_ready() {
+            return;
+        }
+        let Streaks { held, tested, .. } = &mut self.streaks;
+        let from = Excluded(std::mem::take(tested));
+        let last = held.range((from.clone(), Unbounded)).nth(self.scan_max);
+        let until = last.map_or(Unbounded, |(name, _)| {
+            *tested = Arc::clone(name);
+            Included(Arc::clone(name))
+        });
+        let expired = held.extract_if((from, until), |name, it| {
+            let interval = cx.known(name).map(|entry| cx.row(entry.slot).pace().0);
+            !is_valid(interval.unwrap_or_default(), cx.now.since(it.since))
+        });
+        for (name, _) in Vec::from_iter(expired) {
+            self.delete_streak(&name);
+        }
+    }
+
+    /// Updates the set of failing targets. Call this when an owned target may have begun or ceased to fail.
+    pub(crate) fn update_failing(&mut self, checks: &ActiveChecks, slot: Slot) {
+        if is_failing(&checks[slot.index()]) {
+            self.streaks.failing.insert(slot);
+        } else {
+            self.streaks.failing.remove(&slot);
+        }
+    }
+
+    /// Queues an early check of each target that has begun to fail, if its interval is longer than 10 s.
+    pub(crate) fn check_failing(&mut self, checks: &mut ActiveChecks) {
+        for slot in self.streaks.failing.clone() {
+            if checks[slot.index()].interval > SAVE_AFTER * 2 {
+                self.check_soon(checks, slot);
+            }
+        }
+    }
+
+    /// Whether any target that this node owns or is a standby for has begun to fail but is not down yet.
+    pub(crate) fn is_any_failing(&self, cx: &Context<'_>) -> bool {
+        let is_up = |name: &str| {
+            let row = cx.known(name).and_then(|it| cx.targets.rows().get(it.slot));
+            row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
+        };
+        let mut current = (self.streaks.held.values())
+            .filter(|it| !it.is_restored && cx.now.since(it.since) < CURRENT_FOR)
+            .map(|it| &it.streak);
+        let mut failing = self.streaks.failing.iter();
+        failing.any(|slot| is_failing(&cx.active[slot.index()]))
+            || current.any(|streak| streak.failures > 0 && is_up(&streak.target))
+    }
+
+    /// Schedules a target's streak to be sent or saved within [`TICK`].
+    pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.update_failing(cx.active, slot);
+        if !std::mem::replace(&mut cx.active[slot.index()].dirty, true) {
+            if self.streaks.dirty.is_empty() {
+                self.streaks.flush_at = cx.now + TICK;
+            }
+            self.streaks.dirty.push(slot);
+        }
+    }
+
+    /// Handles a new status, which resets the target's streak. Schedules an update of any copy of it on disk.
+    pub(crate) fn streak_reset(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.update_failing(cx.active, slot);
+        if self.streaks.saved.contains(cx.row(slot).name()) {
+            self.streak_changed(cx, slot);
+        }
+    }
+
+    pub(crate) fn is_flush_due(&self, now: Time) -> bool {
+        self.streaks.deadline().is_some_and(|due| due <= now)
+            || self.is_stopping
+                && !(self.streaks.flushing.is_empty() && self.streaks.unsaved.is_empty())
+    }
+
+    /// Begins to send the changed streaks to the standbys and the disk.
+    pub(crate) fn flush_streaks(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        if self.is_stopping {
+            for slot in std::mem::take(&mut self.streaks.unsaved) {
+                self.streak_changed(cx, slot);
+            }
+        }
+        let streaks = &mut self.streaks;
+        streaks.flushing.extend(std::mem::take(&mut streaks.dirty));
+        self.continue_flush(cx, verdicts);
+    }
+
+    /// Schedules resending streaks to a member that has restarted or was suspected. Only streaks that would
+    /// take long to count again are resent.
+    pub(crate) fn repeat_streaks(&mut self, member: NodeId) {
+        if !self.streaks.failing.is_empty() {
+            self.streaks.repeats.insert(member, Slot(0));
+        }
+    }
+
+    /// Resends as many streaks as this turn allows, for [`Self::repeat_streaks`].
+    pub(super) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
+        let Some((member, from)) = self.streaks.repeats.pop_first() else {
+            return;
+        };
+        let mut failing = self.streaks.failing.range(from..);
+        for slot in failing.by_ref().take(self.slice) {
+            let (row, active) = (cx.row(*slot), &cx.active[slot.index()]);
+            if is_failing(active) && is_costly(active.interval, active.counters.failures) {
+                let streak = current_streak(row, active);
+                cx.cluster.repeat_streak(*slot, streak, member);
+            }
+        }
+        let next = failing.next().map(|slot| (member, *slot));
+        self.streaks.repeats.extend(next);
+    }
+
+    /// Saves and sends as many changed streaks as a turn allows. At shutdown it handles all of them, because
+    /// no further tick may come.
+    pub(super) fn continue_flush(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
+        let limit = if self.is_stopping {
+            usize::MAX
+        } else {
+            self.slice
+        };
+        for _ in 0..limit {
+            let Some(slot) = self.streaks.flushing.pop_front() else {
+                return self.streaks.flushing.shrink_to_fit();
+            };
+            // The target may have been removed or handed over since it was queued for the flush.
+            let active = &mut cx.active[slot.index()];
+            let is_owner = active.role == Role::Owner;
+            // After a handover, the former owner sends the streak from its last check. It does not send a
+            // streak that an inconclusive check has reset, so that the new owner keeps the earlier failures.
+            let is_owed =
+                active.owes_streak && (active.has_result || !active.counters.is_at_rest());
+            if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
+                continue;
+            }
+            active.owes_streak &= active.in_flight;
+            let row = cx.row(slot);
+            if is_owner {
+                self.save_streak(cx, verdicts, row);
+            }
+            if !cx.is_alone {
+                let streak = current_streak(row, &cx.active[slot.index()]);
+                // If the target is restricted to zones, its standbys may fail together with its owner.
+                // `is_local` makes `send_streak` send the streak to the nodes that send alerts too.
+                let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
+                cx.cluster.send_streak(slot, &streak, is_local);
+            }
+        }
+    }
+
+    /// Whether a streak is worth a disk commit, which writes about 25 kB.
+    ///
+    /// Isolated failures are common, and losing one in a crash seldom delays a verdict: either the standbys
+    /// have the streak, or the target is checked early after the restart.
+    fn is_worth_saving(&self, cx: &Context<'_>, active: &ActiveCheck) -> bool {
+        let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
+        // Save any failure soon after the node's start, so that a node in a crash loop can reach a verdict.
+        let has_just_started =
+            active.last_start.since(cx.cluster.began()) < active.interval.max(SAVE_AFTER);
+        failing_for >= SAVE_AFTER
+            || is_costly(active.interval, active.counters.failures)
+            || active.counters.successes > 0
+            || has_just_started
+            || self.is_stopping
+    }
+
+    fn save_streak(&mut self, cx: &Context<'_>, verdicts: &Verdicts, row: &Row) {
+        let active = &cx.active[row.slot.index()];
+        if active.counters == Counters::new(active.counters.state) {
+            self.streaks.unsaved.remove(&row.slot);
+            return self.delete_streak(row.name());
+        }
+        if !self.is_worth_saving(cx, active) {
+            self.streaks.unsaved.insert(row.slot);
+            // Delete any older streak from disk, because it could cause a false verdict after a crash.
+            return self.delete_streak(row.name());
+        }
+        let status = verdicts.newest_of(row, cx.cluster);
+        self.write_streak(cx, row, &status, &active.counters);
+    }
+
+    fn write_streak(&mut self, cx: &Context<'_>, row: &Row, status: &Status, counters: &Counters) {
+        let value = encoding::encode_streak(status, counters, cx.wall());
+        let name = row.title();
+        self.streaks.saved.insert(Arc::clone(&name));
+        let write = Write::Set(Key::Status(name), value);
+        self.effects.push_back(Effect::Write(write));
+    }
+
+    /// Removes a target's streak from the disk.
+    pub(super) fn delete_streak(&mut self, name: &str) {
+        if let Some(name) = self.streaks.saved.take(name) {
+            let write = Write::Remove(Key::Status(name));
+            self.effects.push_back(Effect::Write(write));
+        }
+    }
+
+    /// Removes the saved streaks of all targets that are no longer defined.
+    pub(crate) fn delete_undefined_streaks(&mut self, cx: &mut Context<'_>) {
+        let saved = self.streaks.saved.iter();
+        let undefined = saved.filter(|name| cx.known(name).is_none());
+        for name in undefined.cloned().collect::<Vec<_>>() {
+            self.delete_streak(&name);
+        }
+    }
+}

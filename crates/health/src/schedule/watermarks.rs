@@ -1,0 +1,240 @@
+//! Tracks which targets the owners' watermarks cover, and publishes this node's.
+//!
+//! Every node keeps an *assignment checksum* of each owner's targets, which identifies the targets that the
+//! owner's watermarks cover. The owner also adds each target to a *round* (`cluster/rounds.rs`). Once all
+//! targets of a round have been checked, the round's start becomes the watermark. A watermark can list a few
+//! targets as *exceptions*, which it does not cover.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Slot, hash64};
+use ownership::Change;
+
+use super::{Effect, Scheduler};
+use crate::cluster::view::{Basis, Dated, NOBODY, Owned};
+use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Stamp};
+use crate::context::Context;
+use crate::defect::Defect;
+use crate::status::State;
+use crate::targets::active::ActiveCheck;
+use crate::targets::row::Row;
+
+/// A search for hanging targets, whose unfinished checks or verdicts keep a watermark from advancing.
+#[derive(Debug, Default)]
+pub(super) struct Hanging {
+    round: Stamp,
+    /// Whether the round of checks is overdue. If so, the search collects every target that the watermark
+    /// waits for. If not, the search collects only the targets with a pending verdict.
+    is_overdue: bool,
+    /// The targets found so far, at most one more than a watermark can list as exceptions.
+    slots: Vec<Slot>,
+}
+
+impl Hanging {
+    /// Creates a search for each interval whose watermark is late and has room for more exceptions.
+    fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
+        let rounds = &cx.cluster.rounds;
+        // When a watermark is about to become stale (`expiring`), exclude the targets with a pending verdict
+        // from it. This keeps one failing target from making all other targets stale.
+        let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
+        let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
+        let mut all = BTreeMap::new();
+        for ((interval, round), is_overdue) in expiring.chain(overdue) {
+            if rounds.behind(interval).len() < EXCEPTIONS_MAX {
+                let slots = Vec::new();
+                all.insert(
+                    interval,
+                    Self {
+                        round,
+                        is_overdue,
+                        slots,
+                    },
+                );
+            }
+        }
+        all
+    }
+
+    fn includes(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
+        active.stamp != self.round
+            && (self.is_overdue || !active.counters.is_at_rest())
+            && active.counters.state != State::Paused
+            && !cx.cluster.rounds.behind(active.interval).contains(&slot)
+            && is_watermarked(cx.row(slot), cx.owned(slot))
+    }
+}
+
+/// Whether a target belongs in its owner's watermark. A target that no node can probe (`is_fallback`) is left
+/// out, because it would hold the watermark back, and because older releases assign it no owner.
+fn is_watermarked(row: &Row, owned: Owned) -> bool {
+    !row.is_paused() && !owned.is_fallback
+}
+
+/// Returns a target's [`Owned`] record with an updated `carried` field, which is the last known check time.
+/// The field is raised to the latest check time that the owner's watermarks prove.
+fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
+    let mut owned = cx.owned(slot);
+    let Some(row) = cx.targets.rows().get(slot) else {
+        return owned;
+    };
+    // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. To
+    // estimate the time of the last check, add the time that a verdict takes.
+    let settled = covered(cx, owned, row, Basis::Settled);
+    let settled = settled.map(|at| at.plus(row.definition().verdict_time()));
+    if let Some(checked) = settled.max(covered(cx, owned, row, Basis::Progress)) {
+        owned.carried.raise(checked.min(Dated::of(cx.now)));
+    }
+    owned
+}
+
+/// Returns the time of the owner's latest watermark that covers a target, even if no view shows it yet.
+fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
+    let (cluster, interval) = (&*cx.cluster, row.pace().0);
+    let shown = cx.view().cluster();
+    let shown =
+        shown.and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
+    let owner = cluster.assignments.names().get(usize::from(owned.three[0]));
+    let owner = owner.and_then(|name| cluster.living(name));
+    let held = owner.and_then(|id| cluster.watermarks.get((id, interval, basis)));
+    let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
+    shown.max(held.map(|it| it.at))
+}
+
+/// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
+/// returns the target's new `Owned::epoch`, which counts such changes.
+pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
+    let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
+    let of = is_watermarked(row, owned).then_some((place, row.pace().0));
+    let assignments = &mut cx.cluster.assignments;
+    let owner = assignments.names().get(usize::from(place));
+    let owner = owner.filter(|_| !Defect::WatermarkHoldsAtOnce.is_in(cx.defect));
+    let foreign = owner.map_or(0, |owner| row.foreign_to(owner));
+    assignments.count(cx.now, slot, row.name(), of, foreign)
+}
+
+impl Scheduler {
+    /// Records a change of a target's owner or standbys.
+    pub(crate) fn assign(&mut self, cx: &mut Context<'_>, change: &Change) {
+        let slot = change.slot;
+        let mut three = [NOBODY; 3];
+        if !(change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect)) {
+            for (place, name) in three.iter_mut().zip(&change.after) {
+                *place = cx.cluster.assignments.place(name);
+            }
+        }
+        let mut owned = match cx.owned(slot) {
+            before if before.three[0] == three[0] => before,
+            _ => with_freshness(cx, slot),
+        };
+        let changes_rounds = cx.owns(slot) && owned.is_fallback != change.is_fallback;
+        (owned.three, owned.is_fallback) = (three, change.is_fallback);
+        if changes_rounds {
+            self.leave_round(cx, cx.row(slot));
+            self.join_round_as(cx, slot, owned);
+        }
+        owned.epoch = recount(cx, slot, owned).unwrap_or(owned.epoch);
+        self.effects.push_back(Effect::Owners(slot, owned));
+    }
+
+    /// Saves a target's last check time, as known from watermarks. Call it before redefining the target.
+    pub(crate) fn carry_freshness(&mut self, cx: &Context<'_>, slot: Slot) {
+        let owned = with_freshness(cx, slot);
+        self.effects.push_back(Effect::Owners(slot, owned));
+    }
+
+    /// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
+    /// older watermarks stop covering the target.
+    pub(crate) fn count_assignment(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let mut owned = cx.owned(slot);
+        if let Some(epoch) = recount(cx, slot, owned) {
+            owned.epoch = epoch;
+            self.effects.push_back(Effect::Owners(slot, owned));
+        }
+    }
+
+    /// Makes this node's watermark wait for a check of a target that it owns.
+    pub(crate) fn join_round(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.join_round_as(cx, slot, cx.owned(slot));
+    }
+
+    fn join_round_as(&mut self, cx: &mut Context<'_>, slot: Slot, owned: Owned) {
+        self.update_failing(cx.active, slot);
+        self.progress.scan.revisit(slot);
+        let is_watermarked = is_watermarked(cx.row(slot), owned);
+        let active = &mut cx.active[slot.index()];
+        active.stamp = Stamp::default();
+        if is_watermarked {
+            cx.cluster.rounds.join(cx.now, slot, active.interval);
+        }
+    }
+
+    pub(super) fn leave_round(&mut self, cx: &mut Context<'_>, row: &Row) {
+        let (slot, active) = (row.slot, &cx.active[row.slot.index()]);
+        self.streaks.failing.remove(&slot);
+        if is_watermarked(row, cx.owned(slot)) {
+            let rounds = &mut cx.cluster.rounds;
+            rounds.leave(cx.now, slot, active.interval, active.stamp);
+        }
+    }
+
+    /// Excludes an owned target from this node's watermark until the target has been checked again.
+    pub(crate) fn unsettle(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        if cx.owns(slot) {
+            self.leave_round(cx, cx.row(slot));
+            self.join_round(cx, slot);
+        }
+    }
+
+    /// Lets late watermarks advance by excluding the targets that hold them back. Call this once a second.
+    pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
+        cx.cluster.rounds.advance_idle(cx.now);
+        if !self.hanging.is_running() {
+            self.hanging.begin(Hanging::rounds(cx));
+            self.scan_hanging(cx);
+        }
+    }
+
+    pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
+        let visit = |it: &mut Hanging, slot, active: &ActiveCheck| {
+            if it.slots.len() <= EXCEPTIONS_MAX && it.includes(cx, slot, active) {
+                it.slots.push(slot);
+            }
+        };
+        let found = self.hanging.advance(cx.active, self.scan_max, visit);
+        if found.is_empty() {
+            return;
+        }
+        // The scan can span several turns, so verify that each found target still holds its watermark back.
+        let current = Hanging::rounds(cx);
+        for (interval, Hanging { mut slots, .. }) in found {
+            slots.retain(|&slot| {
+                let (active, round) = (&cx.active[slot.index()], current.get(&interval));
+                cx.owns(slot)
+                    && active.interval == interval
+                    && round.is_some_and(|it| it.includes(cx, slot, active))
+            });
+            if !slots.is_empty() {
+                cx.cluster.rounds.leave_behind(cx.now, interval, &slots);
+            }
+        }
+    }
+
+    pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>) {
+        if !cx.cluster.is_ready() {
+            return;
+        }
+        self.progress.begin(cx);
+        let progress = self.progress.advance(cx, self.scan_max);
+        let hash = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
+        let watermarks = cx.cluster.rounds.watermarks();
+        let settled = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
+            interval,
+            basis: Basis::Settled,
+            at: Dated::of(at),
+            total,
+            except: behind.iter().map(hash).collect(),
+        });
+        let own = settled.chain(progress).collect();
+        cx.cluster.publish_watermarks(cx.now, own);
+    }
+}

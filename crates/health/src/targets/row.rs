@@ -1,0 +1,488 @@
+//! A row: one target's definition and status. Both stay encoded, because a node has a row for every target
+//! but checks only some of them.
+//!
+//! The definition is decoded on demand, and shares its bytes with the store. The fields that every
+//! list needs (name, state) are read without decoding.
+
+use std::sync::Arc;
+
+use base::{Duration, Slot, Wall, hash64};
+
+use super::encoding;
+use super::status_entry::StatusEntry;
+use crate::ProbeKinds;
+use crate::alerts::Subject;
+use crate::cluster::view::Votes;
+use crate::definition::{self, Definition, Locations, Source};
+use crate::heartbeats::FIRST_HEARTBEAT;
+use crate::outcome::Reason;
+use crate::status::{State, Status};
+
+/// One target in encoded form; [`Row::open`] decodes it into an [`OpenRow`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// The encoded definition, shared with the store.
+    definition: Arc<[u8]>,
+    /// The encoded status with its votes, possibly preceded by its store key.
+    status: Arc<[u8]>,
+    /// The target's index on this node.
+    pub slot: Slot,
+    /// The offset at which the encoded status begins in `status`. The highest bits hold [`FLAGS`] instead.
+    at: u16,
+    /// Where the definition comes from.
+    pub source: Source,
+    state: State,
+}
+
+/// Flag: the API also defines this name, but the config file's definition wins.
+const SHADOWED: u16 = 1 << 15;
+/// Flag: an operator has paused the target.
+const SUSPENDED: u16 = 1 << 14;
+/// The flag bits of `Row::at`. The offset never uses these bits, because a store key has at most 801 bytes.
+const FLAGS: u16 = SHADOWED | SUSPENDED;
+
+/// A decoded row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenRow {
+    row: Row,
+    /// The target's definition.
+    pub definition: Arc<Definition>,
+    /// The target's status, which readers see only once it is on disk.
+    pub status: Status,
+    /// The votes on the last verdict; `None` if none were requested.
+    pub votes: Option<Arc<Votes>>,
+}
+
+impl std::ops::Deref for OpenRow {
+    type Target = Row;
+
+    fn deref(&self) -> &Row {
+        &self.row
+    }
+}
+
+impl OpenRow {
+    /// Returns the target's data for use in alerts. The warnings that the owner has found are left out.
+    #[must_use]
+    pub fn subject(&self, now: Wall, probes: ProbeKinds) -> Subject {
+        Subject::of((&self.definition, &self.status), &[], now, probes)
+    }
+
+    /// Builds a row from decoded parts.
+    #[must_use]
+    pub fn new(
+        slot: Slot,
+        definition: Arc<Definition>,
+        (source, shadowed): (Source, bool),
+        status: Status,
+        votes: Option<Arc<Votes>>,
+    ) -> Self {
+        let (bytes, origin) = (definition::encode(&definition), (source, shadowed));
+        Self {
+            row: Row::new(slot, bytes.into(), origin, &status, &votes),
+            definition,
+            status,
+            votes,
+        }
+    }
+
+    /// The encoded row.
+    #[must_use]
+    pub const fn row(&self) -> &Row {
+        &self.row
+    }
+}
+
+fn encoded(status: &Status, votes: &Option<Arc<Votes>>) -> Arc<[u8]> {
+    let entry = StatusEntry {
+        status: status.clone(),
+        by: "".into(),
+        votes: votes.clone(),
+        is_chosen: false,
+    };
+    entry.encode().into()
+}
+
+impl Row {
+    pub(crate) fn new(
+        slot: Slot,
+        definition: Arc<[u8]>,
+        (source, shadowed): (Source, bool),
+        status: &Status,
+        votes: &Option<Arc<Votes>>,
+    ) -> Self {
+        Self {
+            definition,
+            status: encoded(status, votes),
+            slot,
+            at: if shadowed { SHADOWED } else { 0 },
+            source,
+            state: status.state,
+        }
+    }
+
+    /// Returns a copy of the row with another status.
+    pub(crate) fn with_status(&self, status: &Status, votes: &Option<Arc<Votes>>) -> Self {
+        self.with_entry((encoded(status, votes), 0), status.state)
+    }
+
+    /// Returns a copy of the row with another status, whose encoding begins at offset `from` of `entry`.
+    pub(crate) fn with_entry(&self, (entry, from): (Arc<[u8]>, usize), state: State) -> Self {
+        let from = u16::try_from(from).expect("a key has at most 801 bytes");
+        Self {
+            status: entry,
+            at: self.at & FLAGS | from,
+            state,
+            ..self.clone()
+        }
+    }
+
+    /// Returns a copy of the row with another definition.
+    pub(crate) fn with_definition(
+        &self,
+        definition: Arc<[u8]>,
+        (source, shadowed): (Source, bool),
+    ) -> Self {
+        let shadowed = if shadowed { SHADOWED } else { 0 };
+        Self {
+            definition,
+            at: self.at & !SHADOWED | shadowed,
+            source,
+            ..self.clone()
+        }
+    }
+
+    /// Whether the row's definition is the same allocation as `definition`, not merely equal bytes.
+    pub(crate) fn keeps(&self, definition: &Arc<[u8]>) -> bool {
+        Arc::ptr_eq(&self.definition, definition)
+    }
+
+    /// Whether the row's status is the same allocation as `entry`, not merely equal bytes.
+    pub(crate) fn keeps_entry(&self, entry: &Arc<[u8]>) -> bool {
+        Arc::ptr_eq(&self.status, entry)
+    }
+
+    /// Whether `other` is a clone of this row, and not only equal to it.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        self.keeps(&other.definition) && self.keeps_entry(&other.status) && self.at == other.at
+    }
+
+    /// Whether the config file's definition shadows (hides) a definition of the same name from the API.
+    #[must_use]
+    pub const fn shadowed(&self) -> bool {
+        self.at & SHADOWED != 0
+    }
+
+    /// The encoded definition.
+    pub(crate) fn packed(&self) -> &[u8] {
+        &self.definition
+    }
+
+    fn status_bytes(&self) -> &[u8] {
+        &self.status[usize::from(self.at & !FLAGS)..]
+    }
+
+    /// Returns a hash of the status if the status is foreign to `owner`: another node wrote it, or it was
+    /// chosen among concurrent writes, so `owner` may not know it. Returns 0 if `owner` wrote the status or
+    /// no node did. The result goes into the checksum that identifies the targets of a watermark.
+    pub(crate) fn foreign_to(&self, owner: &str) -> u64 {
+        let entry = self.status_bytes();
+        match StatusEntry::observer_in(entry) {
+            Some(by) if by.is_empty() || by == owner => 0,
+            _ => hash64(entry),
+        }
+    }
+
+    /// The target's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        definition::name_in(&self.definition)
+    }
+
+    /// The zone, if this row is a per-zone check of a target with `each`.
+    #[must_use]
+    pub fn zone(&self) -> Option<&str> {
+        definition::split_zone(self.name()).1
+    }
+
+    /// Whether the target has an overall state, combined from per-zone checks, and is not probed itself.
+    #[must_use]
+    pub fn is_overall(&self) -> bool {
+        definition::is_overall_in(&self.definition)
+    }
+
+    /// The zones that check the target, read without decoding its definition.
+    #[must_use]
+    pub fn locations(&self) -> Option<Locations> {
+        definition::locations_in(&self.definition)
+    }
+
+    /// The target's name as an owned string.
+    #[must_use]
+    pub fn title(&self) -> Arc<str> {
+        self.name().into()
+    }
+
+    /// The target's state, which readers see only once it is on disk.
+    #[must_use]
+    pub const fn state(&self) -> State {
+        self.state
+    }
+
+    /// The sequence number of the target's last state change; 0 before the first.
+    #[must_use]
+    pub fn transition(&self) -> u32 {
+        encoding::transition_in(self.status_bytes())
+    }
+
+    /// The target's group in the web UI and in the summary.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        definition::group_in(&self.definition)
+    }
+
+    /// The target's labels, read without decoding its definition.
+    pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
+        definition::labels_in(&self.definition)
+    }
+
+    /// The tag that identifies the target's kind of probe.
+    #[must_use]
+    pub fn probe_tag(&self) -> u64 {
+        definition::probe_tag_in(&self.definition)
+    }
+
+    /// The pace of the target's checks, as `(interval, timeout)`.
+    #[must_use]
+    pub fn pace(&self) -> (Duration, Duration) {
+        definition::pace_in(&self.definition)
+    }
+
+    /// Decodes the definition, which costs a few hundred nanoseconds.
+    #[must_use]
+    pub fn definition(&self) -> Arc<Definition> {
+        let definition = definition::decode(&self.definition);
+        Arc::new(definition.expect("a row holds only valid encodings"))
+    }
+
+    /// Whether the definition or an operator pauses the target. `state` becomes `Paused` a moment later.
+    #[must_use]
+    pub fn is_paused(&self) -> bool {
+        self.is_suspended() || definition::is_paused_in(&self.definition)
+    }
+
+    /// Whether an operator has paused the target.
+    pub(crate) const fn is_suspended(&self) -> bool {
+        self.at & SUSPENDED != 0
+    }
+
+    pub(crate) fn with_suspended(mut self, is_suspended: bool) -> Self {
+        self.at = self.at & !SUSPENDED | if is_suspended { SUSPENDED } else { 0 };
+        self
+    }
+
+    /// Decodes the definition for the scheduler. `paused` is also set if an operator has paused the target.
+    pub(crate) fn scheduled(&self) -> Arc<Definition> {
+        let mut definition = self.definition();
+        Arc::make_mut(&mut definition).paused |= self.is_suspended();
+        definition
+    }
+
+    /// Decodes the status and its votes. The writer's name is set only if the bytes came from the store.
+    pub(crate) fn entry(&self) -> StatusEntry {
+        let entry = StatusEntry::decode(self.status_bytes());
+        entry.expect("a row holds only valid encodings")
+    }
+
+    /// Decodes the target's status.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.entry().status
+    }
+
+    /// When the target entered its current state.
+    #[must_use]
+    pub fn since(&self) -> Wall {
+        encoding::since_in(self.status_bytes())
+    }
+
+    /// The reason for the target's state, read without decoding the whole status.
+    pub(crate) fn reason(&self) -> Reason {
+        encoding::reason_in(self.status_bytes())
+    }
+
+    /// The votes on the last verdict.
+    #[must_use]
+    pub fn votes(&self) -> Option<Arc<Votes>> {
+        self.entry().votes
+    }
+
+    /// Whether the target is failing, but too few nodes have voted to confirm the failure.
+    #[must_use]
+    pub fn is_unconfirmed(&self) -> bool {
+        self.state == State::Unknown && self.reason() == Reason::Unconfirmed
+    }
+
+    /// Whether the target's state is `unknown` because none of its zones has a live node.
+    #[must_use]
+    pub fn has_no_live_node(&self) -> bool {
+        self.state == State::Unknown && self.reason() == Reason::NoLiveNode
+    }
+
+    /// Whether this is a `push` target whose job has never reported, and is not late yet.
+    #[must_use]
+    pub fn awaits_first_heartbeat(&self) -> bool {
+        matches!(self.state, State::Up | State::Unknown)
+            && self.probe_tag() == crate::Push::TAG
+            && (self.transition() == 0
+                || (self.status().detail).is_some_and(|it| it.for_node() == FIRST_HEARTBEAT))
+    }
+
+    /// Whether the target is shown as an outage: it is down, or its failure is unconfirmed.
+    #[must_use]
+    pub fn is_outage(&self) -> bool {
+        self.state == State::Down || self.is_unconfirmed()
+    }
+
+    /// Decodes the whole row.
+    #[must_use]
+    pub fn open(&self) -> OpenRow {
+        let entry = self.entry();
+        OpenRow {
+            row: self.clone(),
+            definition: self.definition(),
+            status: entry.status,
+            votes: entry.votes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::view::Vote;
+    use crate::definition::{ProbeSpec, encode};
+    use crate::targets::testing::definition;
+
+    /// Returns definitions with varied values in the fields that a row reads without decoding.
+    fn definitions() -> Vec<Arc<Definition>> {
+        let long = "é".repeat(200);
+        let mut all = Vec::new();
+        for (n, name) in ["web", "a b/ü", &long].into_iter().enumerate() {
+            let plain = definition(name);
+            all.push(Arc::clone(&plain));
+            all.push(Arc::new(Definition {
+                probe: ProbeSpec::http_get("http://db/"),
+                interval: Duration::from_micros(1_500_001 + n as u64),
+                timeout: Duration::from_micros(700_003),
+                paused: true,
+                labels: [("team".into(), "pay".into())].into(),
+                group: Some("wëb".into()),
+                ..Definition::clone(&plain)
+            }));
+        }
+        all
+    }
+
+    fn status() -> Status {
+        let up = Status::new(Wall(5)).changed(State::Up, Wall(7), Reason::None, None, 1);
+        up.changed(
+            State::Down,
+            Wall(-9),
+            Reason::Refused,
+            Some("why".into()),
+            2,
+        )
+    }
+
+    fn votes() -> Option<Arc<Votes>> {
+        let vote = Vote {
+            node: "n1".into(),
+            passed: Some(false),
+            reason: Reason::Refused,
+        };
+        Some(Arc::new(Votes {
+            votes: vec![vote],
+            contested: true,
+        }))
+    }
+
+    fn packed(definition: &Definition) -> Arc<[u8]> {
+        encode(definition).into()
+    }
+
+    fn row(definition: &Definition) -> Row {
+        let origin = (Source::File, true);
+        Row::new(Slot(7), packed(definition), origin, &status(), &votes())
+    }
+
+    #[test]
+    fn row_accessors_match_the_decoded_definition_and_status() {
+        for definition in definitions() {
+            let row = row(&definition);
+            assert_eq!(row.name(), &*definition.name);
+            assert_eq!(row.title(), definition.name);
+            assert_eq!(row.pace(), (definition.interval, definition.timeout));
+            assert_eq!(row.group(), definition.group.as_deref());
+            assert_eq!(row.probe_tag(), definition.probe.tag());
+            assert_eq!(row.is_paused(), definition.paused);
+            assert_eq!(row.definition(), definition);
+            assert_eq!((row.state(), row.transition()), (State::Down, 2));
+            assert_eq!((row.since(), row.reason()), (Wall(-9), Reason::Refused));
+            assert_eq!((row.source, row.shadowed()), (Source::File, true));
+        }
+    }
+
+    #[test]
+    fn opening_a_row_decodes_its_definition_status_and_votes() {
+        let row = row(&definition("web"));
+        let open = row.open();
+        assert_eq!((&open.status, &open.votes), (&status(), &votes()));
+        assert_eq!(
+            (open.definition.clone(), open.slot),
+            (definition("web"), Slot(7))
+        );
+        assert_eq!(open.row(), &row);
+    }
+
+    #[test]
+    fn status_and_definition_are_replaced_independently() {
+        let other = definition("other");
+        let row = row(&definition("web"));
+        let up = Status::new(Wall(1));
+        let changed = row.with_status(&up, &None);
+        assert_eq!((changed.status(), changed.votes()), (up, None));
+        assert_eq!(changed.definition(), definition("web"));
+        let changed = row.with_definition(packed(&other), (Source::Api, false));
+        assert_eq!((changed.status(), changed.votes()), (status(), votes()));
+        assert_eq!((changed.name(), changed.transition()), ("other", 2));
+        assert_eq!((changed.source, changed.shadowed()), (Source::Api, false));
+    }
+
+    #[test]
+    fn a_row_shares_the_stores_status_bytes() {
+        let entry = StatusEntry {
+            status: status(),
+            by: "n1".into(),
+            votes: votes(),
+            is_chosen: false,
+        };
+        let bytes: Arc<[u8]> = [b"sweb".to_vec(), entry.encode()].concat().into();
+        let fresh = Status::new(Wall(1));
+        let origin = (Source::File, false);
+        let row = Row::new(Slot(7), packed(&definition("web")), origin, &fresh, &None);
+        assert!(!row.keeps_entry(&bytes));
+        let row = row.with_entry((Arc::clone(&bytes), 4), State::Down);
+        assert!(row.keeps_entry(&bytes));
+        assert_eq!(row.entry(), entry);
+        let origin = (Source::File, true);
+        let row = row.with_definition(packed(&definition("web")), origin);
+        assert_eq!((row.entry(), row.shadowed()), (entry, true));
+        assert_eq!((row.state(), row.transition()), (State::Down, 2));
+    }
+
+    #[test]
+    fn a_row_and_an_optional_row_both_take_forty_bytes() {
+        assert_eq!((size_of::<Row>(), size_of::<Option<Row>>()), (40, 40));
+    }
+}

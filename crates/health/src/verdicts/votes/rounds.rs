@@ -1,0 +1,687 @@
+//! Vote rounds and the quorum that must precede a `down`.
+//!
+//! The owner opens a round when a failed check would mark a target as down. The possible decisions are:
+//!
+//! - *Down* if a strict majority of the voters and the owner saw a failure, and more than half
+//!   of all members have sent a packet since the first failure.
+//! - *Outvoted* if a strict majority saw the target pass.
+//! - *Unconfirmed* at the deadline. The round then stays open for late votes.
+//!
+//! A missing vote does not lower the majority. In a two-node cluster, a node may decide alone
+//! ([`Quorum::lost`]).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Slot, Time};
+
+use crate::cluster::packet::VoteReply;
+use crate::cluster::view::Vote;
+use crate::definition::Zones;
+use crate::outcome::{CheckResult, Reason};
+use crate::timing::{PEER_TIMEOUT, TICK};
+
+/// The maximum number of open rounds. At this limit, a target must wait for its next failure to open a round.
+const VOTE_ROUNDS_MAX: usize = 100_000;
+
+/// The decision of a vote round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    /// A majority saw a failure, and a quorum of members responded.
+    Down,
+    /// A majority saw the target pass.
+    Outvoted,
+    /// The deadline passed without either majority.
+    Unconfirmed,
+    /// The owner decided alone, because the only other member is gone.
+    Alone,
+}
+
+impl Decision {
+    /// The name in logs.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Down => "down",
+            Self::Outvoted => "outvoted",
+            Self::Unconfirmed => "unconfirmed",
+            Self::Alone => "down, observed by one node",
+        }
+    }
+}
+
+/// Formats votes for a log line: `n1 failed, n2 passed, n3 did not respond`.
+#[must_use]
+pub fn format_votes(votes: &[Vote]) -> String {
+    let words = votes.iter().map(|vote| {
+        let result = match vote.passed {
+            Some(true) => "passed",
+            Some(false) => "failed",
+            None => "did not respond",
+        };
+        format!("{} {result}", vote.node)
+    });
+    words.collect::<Vec<_>>().join(", ")
+}
+
+/// A verdict that is waiting for votes.
+#[derive(Clone, Debug)]
+pub(crate) struct VoteRound {
+    pub(crate) id: u64,
+    pub(crate) slot: Slot,
+    /// The zones that vote and form the quorum; `None` for the whole cluster.
+    pub(crate) zones: Option<Zones>,
+    /// The time of the streak's first failure. Only later votes and packets count.
+    pub(crate) since: Time,
+    pub(crate) opened: Time,
+    pub(crate) until: Time,
+    pub(crate) reason: Reason,
+    pub(crate) detail: Option<Arc<str>>,
+    /// Maps each voter to its check result and the result's arrival time, or to `None` before it has voted.
+    pub(crate) voters: BTreeMap<NodeId, Option<(CheckResult, Time)>>,
+    /// The number of voters from which the majority is computed. It is not reduced if fewer are alive.
+    pub(crate) voters_wanted: usize,
+    /// The highest member count that a voter has reported.
+    pub(crate) members: usize,
+    /// Whether at least half of the members were dead when the voters were chosen. Such a round cannot decide
+    /// `Down` even if those members return, because whatever revived them may also have fixed the target.
+    pub(crate) is_minority: bool,
+    pub(crate) stage: Stage,
+}
+
+/// The progress of a vote round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stage {
+    /// The requests were sent.
+    Requested,
+    /// The request was repeated to voters that had not responded.
+    Reminded,
+    /// The deadline has passed. Late votes still count, because in a mass outage the voters' checks can be
+    /// queued for longer than the deadline.
+    Overdue,
+}
+
+/// All open vote rounds.
+#[derive(Debug, Default)]
+pub(crate) struct VoteRounds {
+    open: BTreeMap<u64, VoteRound>,
+    of_slot: BTreeMap<Slot, u64>,
+    /// The next reminder or expiry of each round that is not overdue.
+    due: BTreeSet<(Time, u64)>,
+    /// The time of the first failure of each round that is not overdue, with the round's id.
+    since: BTreeSet<(Time, u64)>,
+    /// Rounds that were opened or got a vote since they were last evaluated.
+    fresh: BTreeSet<u64>,
+    /// The rounds that have enough failure votes but no quorum yet, grouped by the zones that form the
+    /// quorum. Each element is (time of the first failure, round id).
+    awaiting_quorum: BTreeMap<Option<Zones>, BTreeSet<(Time, u64)>>,
+    /// Votes received during the current input, including those for rounds that have ended.
+    pub(crate) received: Vec<(NodeId, VoteReply)>,
+    last: u64,
+}
+
+impl VoteRounds {
+    /// Creates a table that numbers rounds from `last + 1`. `last` must differ between boots, or a late vote
+    /// could match a new round about another target.
+    pub(crate) fn beginning_at(last: u64) -> Self {
+        Self {
+            last,
+            ..Self::default()
+        }
+    }
+
+    /// Opens a round and returns its id. An overdue round is reopened and keeps its votes newer than `since`,
+    /// except for passes that contradicted another kind of failure.
+    /// Returns `None` if the target already has a running round or too many rounds are open.
+    pub(crate) fn open(&mut self, mut vote_round: VoteRound) -> Option<u64> {
+        match self.of(vote_round.slot) {
+            Some(old) if old.stage != Stage::Overdue => return None,
+            Some(old) => {
+                let is_same_failure = old.reason == vote_round.reason;
+                for (voter, reply) in &mut vote_round.voters {
+                    let earlier = old.voters.get(voter).copied().flatten();
+                    *reply = earlier.filter(|(result, at)| {
+                        *at > vote_round.since
+                            && (is_same_failure || *result != CheckResult::Passed)
+                    });
+                }
+                // Keep the id, so that votes still in transit match.
+                (vote_round.id, vote_round.members) = (old.id, old.members);
+                self.drop(vote_round.slot);
+            }
+            None if self.open.len() >= VOTE_ROUNDS_MAX => return None,
+            None => {
+                self.last += 1;
+                vote_round.id = self.last;
+            }
+        }
+        let id = vote_round.id;
+        self.of_slot.insert(vote_round.slot, id);
+        self.due.insert((vote_round.due(), id));
+        self.since.insert((vote_round.since, id));
+        self.fresh.insert(id);
+        self.open.insert(id, vote_round);
+        Some(id)
+    }
+
+    /// Closes a slot's round, because the target has recovered or moved to another owner.
+    pub(crate) fn drop(&mut self, slot: Slot) -> Option<VoteRound> {
+        let id = self.of_slot.remove(&slot)?;
+        let vote_round = self.open.remove(&id)?;
+        self.due.remove(&(vote_round.due(), id));
+        self.since.remove(&(vote_round.since, id));
+        self.stop_awaiting(&vote_round);
+        self.fresh.remove(&id);
+        Some(vote_round)
+    }
+
+    fn stop_awaiting(&mut self, vote_round: &VoteRound) {
+        if let Some(rounds) = self.awaiting_quorum.get_mut(&vote_round.zones) {
+            rounds.remove(&(vote_round.since, vote_round.id));
+            if rounds.is_empty() {
+                self.awaiting_quorum.remove(&vote_round.zones);
+            }
+        }
+    }
+
+    /// The electorates (sets of zones, or `None` for the whole cluster) in which a round awaits a quorum.
+    pub(crate) fn electorates(&self) -> impl Iterator<Item = Option<&Zones>> {
+        self.awaiting_quorum.keys().map(Option::as_ref)
+    }
+
+    /// The open round of a slot.
+    pub(crate) fn of(&self, slot: Slot) -> Option<&VoteRound> {
+        self.open.get(self.of_slot.get(&slot)?)
+    }
+
+    /// Whether no round is running; overdue ones do not count.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    /// Whether a round, overdue or not, has a vote that has not been evaluated.
+    pub(crate) fn has_new_votes(&self) -> bool {
+        !self.fresh.is_empty()
+    }
+
+    /// Records a vote. Duplicates and votes from nodes that are not voters are ignored.
+    pub(crate) fn record(&mut self, now: Time, from: NodeId, reply: VoteReply) {
+        self.received.push((from, reply.clone()));
+        let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
+            return;
+        };
+        if let Some(vote) = vote_round.voters.get_mut(&from) {
+            vote.get_or_insert((reply.result, now));
+            // For a target that is restricted to zones, ignore the member count of a voter that abstains.
+            // That voter may have counted the whole cluster instead of those zones.
+            if vote_round.zones.is_none() || !matches!(reply.result, CheckResult::Inconclusive(_)) {
+                vote_round.members = vote_round.members.max(usize::from(reply.members));
+            }
+            self.fresh.insert(reply.vote_round);
+        }
+    }
+
+    /// Returns the rounds that can be decided now, oldest first. Decided ones are removed; expired
+    /// ones are reported once and stay open.
+    pub(crate) fn decide(
+        &mut self,
+        now: Time,
+        is_quorate: impl Fn(Option<&Zones>, Time, usize) -> bool,
+    ) -> Vec<(VoteRound, Decision)> {
+        if self.open.is_empty() {
+            return Vec::new();
+        }
+        let mut candidates = std::mem::take(&mut self.fresh);
+        let expired = self.due.iter().take_while(|(due, _)| *due <= now);
+        candidates.extend(expired.map(|(_, id)| *id));
+        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
+        // Once one round lacks a quorum, all later rounds do too, so stop there.
+        for (zones, rounds) in &self.awaiting_quorum {
+            let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
+            candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
+        }
+        let mut decided = Vec::new();
+        for id in candidates {
+            let Some(vote_round) = self.open.get_mut(&id) else {
+                continue;
+            };
+            match vote_round.decision(now, &is_quorate) {
+                Some(Decision::Unconfirmed) => {
+                    self.due.remove(&(vote_round.due(), id));
+                    self.since.remove(&(vote_round.since, id));
+                    vote_round.stage = Stage::Overdue;
+                    let vote_round = vote_round.clone();
+                    self.stop_awaiting(&vote_round);
+                    decided.push((vote_round, Decision::Unconfirmed));
+                }
+                Some(decision) => {
+                    let slot = vote_round.slot;
+                    let vote_round = self.drop(slot).expect("the round is open");
+                    decided.push((vote_round, decision));
+                }
+                // The round has enough failure votes, so queue it until there is a quorum. An overdue round
+                // must wait for a new vote instead, because its voters may have been partitioned together
+                // with this node.
+                None if vote_round.stage != Stage::Overdue && vote_round.has_enough_failures() => {
+                    let rounds = self.awaiting_quorum.entry(vote_round.zones.clone());
+                    rounds.or_default().insert((vote_round.since, id));
+                }
+                None => {}
+            }
+        }
+        decided
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
+        self.open.values()
+    }
+
+    /// Returns each round once, after a third of its time, so that the caller repeats its vote requests.
+    pub(crate) fn remind(&mut self, now: Time) -> Vec<VoteRound> {
+        let mut reminded = Vec::new();
+        let due = self.due.iter().take_while(|(due, _)| *due <= now);
+        for (at, id) in due.copied().collect::<Vec<_>>() {
+            let vote_round = self
+                .open
+                .get_mut(&id)
+                .expect("a round with a timer is open");
+            if vote_round.stage == Stage::Requested {
+                vote_round.stage = Stage::Reminded;
+                self.due.remove(&(at, id));
+                self.due.insert((vote_round.due(), id));
+                reminded.push(vote_round.clone());
+            }
+        }
+        reminded
+    }
+
+    /// The start of the newest failure streak among the rounds that are not overdue. To give all those rounds
+    /// a quorum, a majority of the members must send packets after this time.
+    pub(crate) fn quorum_needed_since(&self) -> Option<Time> {
+        self.since.last().map(|(since, _)| *since)
+    }
+
+    /// The next reminder or expiry.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.due.first().map(|(due, _)| *due)
+    }
+}
+
+impl VoteRound {
+    /// When to repeat the vote requests or, after that, when the round expires. The result is in whole
+    /// microseconds like [`Time`], so that a tick at exactly this time finds the round due.
+    const fn due(&self) -> Time {
+        match self.stage {
+            Stage::Requested => {
+                Time(self.opened.0 + self.until.0.saturating_sub(self.opened.0) / 3)
+            }
+            Stage::Reminded | Stage::Overdue => self.until,
+        }
+    }
+
+    fn count(&self, passed: bool) -> usize {
+        let same = |vote: &&Option<(CheckResult, Time)>| match vote {
+            Some((CheckResult::Passed, _)) => passed,
+            Some((CheckResult::Failed(_), _)) => !passed,
+            Some((CheckResult::Inconclusive(_), _)) | None => false,
+        };
+        self.voters.values().filter(same).count()
+    }
+
+    /// Whether any voter saw the target pass.
+    pub(crate) fn passes_elsewhere(&self) -> bool {
+        self.count(true) > 0
+    }
+
+    /// Whether more voters saw the target pass than fail.
+    pub(crate) fn rather_passes(&self) -> bool {
+        self.count(true) > self.count(false)
+    }
+
+    fn has_enough_failures(&self) -> bool {
+        // The owner counts as one more voter that saw a failure.
+        (self.count(false) + 1) * 2 > self.voters_wanted + 1
+    }
+
+    fn decision(
+        &self,
+        now: Time,
+        is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
+    ) -> Option<Decision> {
+        let is_quorate =
+            || !self.is_minority && is_quorate(self.zones.as_ref(), self.since, self.members);
+        if self.has_enough_failures() && is_quorate() {
+            Some(Decision::Down)
+        } else if self.count(true) * 2 > self.voters_wanted + 1 {
+            Some(Decision::Outvoted)
+        } else if now >= self.until && self.stage != Stage::Overdue {
+            Some(Decision::Unconfirmed)
+        } else {
+            None
+        }
+    }
+}
+
+/// Tracks whether more than half of the members, including this node, have sent a packet since a given time.
+///
+/// In a cluster of more than fifty, only the fifty members whose ids hash lowest count.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Quorum {
+    last_packet: BTreeMap<NodeId, Time>,
+    /// The other members that count: alive, suspect and dead ones.
+    known: BTreeSet<NodeId>,
+    /// The number of join addresses that count as members although they never responded.
+    unmet: usize,
+}
+
+/// The maximum number of members that the quorum is computed over.
+const QUORUM_MEMBERS_MAX: usize = 50;
+
+impl Quorum {
+    /// Records a packet from a node.
+    pub(crate) fn record(&mut self, from: NodeId, now: Time) {
+        if self.known.contains(&from) {
+            self.last_packet.insert(from, now);
+        }
+    }
+
+    /// Sets the members that count, and the number of join addresses that never responded.
+    pub(crate) fn count(&mut self, me: NodeId, all: impl Iterator<Item = NodeId>, unmet: usize) {
+        self.unmet = unmet.min(QUORUM_MEMBERS_MAX - 1);
+        let mut all: Vec<NodeId> = all.filter(|id| *id != me).collect();
+        if all.len() >= QUORUM_MEMBERS_MAX {
+            // Ordering by hash gives all nodes the same sample without coordination.
+            all.sort_by_key(|id| base::hash64(&id.0.to_le_bytes()));
+            all.truncate(QUORUM_MEMBERS_MAX - 1);
+        }
+        self.known = all.into_iter().collect();
+        self.last_packet.retain(|id, _| self.known.contains(id));
+    }
+
+    /// The number of join addresses that count as members although they never responded.
+    pub(crate) const fn unmet(&self) -> usize {
+        self.unmet
+    }
+
+    pub(crate) fn known(&self) -> impl Iterator<Item = NodeId> {
+        self.known.iter().copied()
+    }
+
+    pub(crate) fn others(&self) -> usize {
+        self.known.len() + self.unmet
+    }
+
+    /// The number of members that count, including this node.
+    pub(crate) fn members(&self) -> usize {
+        self.others() + 1
+    }
+
+    /// Whether a majority has sent a packet after `since`. `members` is the cluster size that voters report.
+    /// It can exceed this node's own count if this node has lost its disk.
+    pub(crate) fn is_met(&self, since: Time, members: usize) -> bool {
+        let last_packet = self.last_packet.values().filter(|at| **at > since).count();
+        (last_packet + 1) * 2 > self.members().max(members.min(QUORUM_MEMBERS_MAX))
+    }
+
+    /// In a two-node cluster, returns the peer if it has been silent for `PEER_TIMEOUT`. `stall_ended_at` is
+    /// when this node's own process last resumed after a stall.
+    pub(crate) fn lost(&self, now: Time, stall_ended_at: Time) -> Option<NodeId> {
+        let other = *self.known.first()?;
+        let last_packet = self.last_packet.get(&other).copied().unwrap_or_default();
+        // Silence during this node's own stall does not count.
+        let is_gone = now.since(last_packet.max(stall_ended_at)) >= PEER_TIMEOUT;
+        (self.others() == 1 && is_gone).then_some(other)
+    }
+
+    /// The members that have sent no packet after `since`.
+    pub(crate) fn silent(&self, since: Time) -> impl Iterator<Item = NodeId> {
+        let is_silent = move |id: &&NodeId| self.last_packet.get(id).is_none_or(|at| *at <= since);
+        self.known.iter().filter(is_silent).copied()
+    }
+}
+
+/// How long a vote round waits for votes, given the `timeout` of the target's checks.
+pub(crate) fn vote_timeout(timeout: Duration) -> Duration {
+    timeout + TICK
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FAILED: CheckResult = CheckResult::Failed(Reason::Refused);
+
+    fn vote_round(voters: &[u64], voters_wanted: usize) -> VoteRound {
+        VoteRound {
+            id: 0,
+            slot: Slot(1),
+            zones: None,
+            since: Time(1),
+            opened: Time(2),
+            until: Time(1_000),
+            reason: Reason::Refused,
+            detail: None,
+            voters: voters.iter().map(|&id| (NodeId(id), None)).collect(),
+            voters_wanted,
+            members: 0,
+            is_minority: false,
+            stage: Stage::Requested,
+        }
+    }
+
+    fn rule(vote_rounds: &mut VoteRounds, now: u64, quorate: bool) -> Option<Decision> {
+        let decided = vote_rounds.decide(Time(now), |_, _, _| quorate);
+        decided.first().map(|(_, decision)| *decision)
+    }
+
+    fn cast_vote(
+        vote_rounds: &mut VoteRounds,
+        now: u64,
+        from: u64,
+        vote_round: u64,
+        result: CheckResult,
+    ) {
+        let reply = VoteReply {
+            vote_round,
+            result,
+            members: 3,
+        };
+        vote_rounds.record(Time(now), NodeId(from), reply);
+    }
+
+    #[test]
+    fn down_needs_both_a_quorum_and_a_strict_majority_of_failure_votes() {
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
+        assert_eq!(rule(&mut vote_rounds, 10, true), None, "one of three");
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 10, false), None, "no quorum");
+        assert_eq!(rule(&mut vote_rounds, 10, true), Some(Decision::Down));
+        assert!(vote_rounds.is_empty());
+    }
+
+    #[test]
+    fn missing_and_inconclusive_votes_do_not_reduce_the_number_of_failures_needed_for_down() {
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
+        let unable = CheckResult::Inconclusive(crate::outcome::InconclusiveReason::Unable);
+        cast_vote(&mut vote_rounds, 5, 1, id, unable);
+        assert_eq!(rule(&mut vote_rounds, 999, true), None);
+        assert_eq!(
+            rule(&mut vote_rounds, 1_000, true),
+            Some(Decision::Unconfirmed)
+        );
+        // Two voters are expected, but none is available.
+        vote_rounds.open(vote_round(&[], 2)).unwrap();
+        assert_eq!(rule(&mut vote_rounds, 999, true), None);
+        assert_eq!(
+            rule(&mut vote_rounds, 1_000, true),
+            Some(Decision::Unconfirmed)
+        );
+    }
+
+    #[test]
+    fn a_reminder_is_due_at_the_time_that_the_deadline_method_returns() {
+        for span in 1..100 {
+            let mut vote_rounds = VoteRounds::default();
+            let mut vote_round = vote_round(&[1], 1);
+            vote_round.until = Time(vote_round.opened.0 + span);
+            vote_rounds.open(vote_round);
+            let due = vote_rounds.deadline().unwrap();
+            assert_eq!(vote_rounds.remind(due).len(), 1, "{span} us");
+        }
+    }
+
+    #[test]
+    fn an_overdue_round_is_decided_only_when_a_new_vote_arrives() {
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
+        assert_eq!(
+            rule(&mut vote_rounds, 1_000, true),
+            Some(Decision::Unconfirmed)
+        );
+        assert_eq!(
+            rule(&mut vote_rounds, 1_001, true),
+            None,
+            "reported only once"
+        );
+        assert!(vote_rounds.is_empty() && vote_rounds.deadline().is_none());
+        assert_eq!(vote_rounds.quorum_needed_since(), None);
+        cast_vote(&mut vote_rounds, 2_000, 1, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 2_000, false), None, "no quorum");
+        assert_eq!(
+            rule(&mut vote_rounds, 2_001, true),
+            None,
+            "the quorum returned without a new vote"
+        );
+        cast_vote(&mut vote_rounds, 2_002, 2, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 2_002, true), Some(Decision::Down));
+        assert!(vote_rounds.of(Slot(1)).is_none());
+    }
+
+    #[test]
+    fn a_reopened_round_keeps_only_the_votes_received_since_the_current_streak_began() {
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1, 2, 3, 4], 4)).unwrap();
+        cast_vote(&mut vote_rounds, 900, 1, id, FAILED);
+        cast_vote(&mut vote_rounds, 990, 2, id, FAILED);
+        assert_eq!(
+            vote_rounds.open(vote_round(&[1], 1)),
+            None,
+            "the round is still running"
+        );
+        assert_eq!(
+            rule(&mut vote_rounds, 1_000, false),
+            Some(Decision::Unconfirmed)
+        );
+        let mut reopened = vote_round(&[2, 3, 1, 4], 4);
+        (reopened.since, reopened.opened, reopened.until) = (Time(950), Time(1_500), Time(2_500));
+        assert_eq!(vote_rounds.open(reopened), Some(id));
+        let earlier = |id: u64| vote_rounds.of(Slot(1)).unwrap().voters[&NodeId(id)].is_some();
+        assert_eq!([earlier(1), earlier(2), earlier(3)], [false, true, false]);
+        cast_vote(&mut vote_rounds, 1_600, 4, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 1_600, true), Some(Decision::Down));
+    }
+
+    #[test]
+    fn a_waiting_round_is_decided_once_a_quorum_has_responded_since_its_first_failure() {
+        let mut vote_rounds = VoteRounds::default();
+        for slot in 0..10_u32 {
+            let mut vote_round = vote_round(&[1], 1);
+            (vote_round.slot, vote_round.since) = (Slot(slot), Time(u64::from(slot)));
+            let id = vote_rounds.open(vote_round).unwrap();
+            cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        }
+        assert_eq!(rule(&mut vote_rounds, 6, false), None);
+        let decided = vote_rounds.decide(Time(7), |_, since, _| since < Time(4));
+        assert_eq!(decided.len(), 4);
+        assert!(
+            decided
+                .iter()
+                .all(|(_, decision)| *decision == Decision::Down)
+        );
+        assert_eq!(vote_rounds.decide(Time(8), |_, _, _| true).len(), 6);
+    }
+
+    #[test]
+    fn two_passing_votes_outvote_the_owner() {
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
+        cast_vote(&mut vote_rounds, 5, 1, id, CheckResult::Passed);
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        cast_vote(&mut vote_rounds, 5, 9, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 10, true), None);
+        cast_vote(&mut vote_rounds, 5, 2, id, CheckResult::Passed);
+        assert_eq!(rule(&mut vote_rounds, 10, true), Some(Decision::Outvoted));
+    }
+
+    #[test]
+    fn a_slot_cannot_open_a_second_round_until_the_running_round_is_closed() {
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
+        assert_eq!(vote_rounds.open(vote_round(&[1], 1)), None);
+        assert!(vote_rounds.drop(Slot(1)).is_some());
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        assert_eq!(rule(&mut vote_rounds, 2_000, true), None);
+        assert!(vote_rounds.open(vote_round(&[1], 1)).is_some());
+    }
+
+    #[test]
+    fn a_quorum_needs_packets_from_a_majority_after_the_first_failure() {
+        let mut quorum = Quorum::default();
+        quorum.count(NodeId(0), (0..5).map(NodeId), 0);
+        assert_eq!(quorum.others(), 4);
+        quorum.record(NodeId(1), Time(10));
+        assert!(!quorum.is_met(Time(5), 0));
+        quorum.record(NodeId(2), Time(11));
+        assert!(quorum.is_met(Time(5), 0));
+        assert!(
+            !quorum.is_met(Time(10), 0),
+            "a packet as old as the failure"
+        );
+        assert_eq!(quorum.silent(Time(10)).count(), 3);
+        quorum.record(NodeId(77), Time(20));
+        quorum.record(NodeId(1), Time(20));
+        assert!(quorum.is_met(Time(10), 0));
+    }
+
+    #[test]
+    fn a_quorum_needs_every_node_in_a_cluster_of_one_or_two() {
+        let mut quorum = Quorum::default();
+        assert!(quorum.is_met(Time(0), 0));
+        quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
+        assert!(!quorum.is_met(Time(0), 0));
+        quorum.record(NodeId(1), Time(1));
+        assert!(quorum.is_met(Time(0), 0));
+    }
+
+    #[test]
+    fn members_that_this_node_has_never_seen_count_towards_the_cluster_size() {
+        let mut quorum = Quorum::default();
+        quorum.count(NodeId(0), [NodeId(1)].into_iter(), 0);
+        quorum.record(NodeId(1), Time(10));
+        assert!(quorum.is_met(Time(5), 3), "two of three");
+        assert!(!quorum.is_met(Time(5), 4), "two of four");
+        assert!(!quorum.is_met(Time(5), usize::MAX), "two of fifty");
+        let mut alone = Quorum::default();
+        alone.count(NodeId(0), std::iter::empty(), 2);
+        assert_eq!(alone.others(), 2);
+        assert!(!alone.is_met(Time(5), 0), "one of three");
+        let mut vote_rounds = VoteRounds::default();
+        let id = vote_rounds.open(vote_round(&[1], 1)).unwrap();
+        cast_vote(&mut vote_rounds, 5, 1, id, FAILED);
+        let decided = |members| move |_: Option<&Zones>, _, of| of <= members;
+        assert!(vote_rounds.decide(Time(6), decided(2)).is_empty());
+        assert_eq!(vote_rounds.decide(Time(7), decided(3)).len(), 1);
+    }
+
+    #[test]
+    fn two_nodes_of_a_large_cluster_sample_nearly_the_same_quorum_members() {
+        let mut quorum = Quorum::default();
+        quorum.count(NodeId(0), (0..1_000).map(NodeId), 0);
+        assert_eq!(quorum.others(), 49);
+        let chosen = quorum.known.clone();
+        quorum.count(NodeId(500), (0..1_000).map(NodeId), 0);
+        let same = quorum.known.intersection(&chosen).count();
+        assert!(same >= 48, "{same}");
+    }
+}

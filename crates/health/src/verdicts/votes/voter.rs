@@ -1,0 +1,363 @@
+//! The voter's side of a vote round: probes made at another owner's request.
+//!
+//! These *confirmation probes* are limited to twice the node's own check rate, which suffices even if every
+//! target fails. Near its concurrency limit, a node makes only 50 a second. Three rules avoid wasted probes:
+//!
+//! - A repeated request keeps its position and is answered for its newest round.
+//! - Old requests for targets that are already down are dropped.
+//! - Each node works in a different order, so one voter has often settled a round before the other
+//!   gets to it.
+//!
+//! Drive it with [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`].
+//! `votes.rs` counts the votes.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
+
+use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
+use crate::context::Context;
+use crate::definition;
+use crate::node::input::{Check, Output, Probed};
+use crate::outcome::{CheckResult, InconclusiveReason};
+use crate::status::State;
+use crate::targets::active::Role;
+use crate::targets::streak;
+use crate::timing::VOTE_QUEUED;
+use crate::verdicts::{Effect, Verdicts};
+
+/// The maximum number of queued vote requests. Further requests are dropped.
+const REQUESTS_MAX: usize = 10_000;
+/// The rate limit for probes that peers request never falls below this many probes per second.
+const CONFIRMATION_PROBES: u64 = 50;
+/// The queue of vote requests is served at least this many times per second.
+const TURNS: u64 = 50;
+/// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
+const CONFIRMATION: u32 = 1 << 31;
+
+/// A vote request's queue position: (hash of this node's id and the target's name, requester, target's name).
+type QueueKey = (u64, NodeId, Arc<str>);
+
+/// The queued and running probes that peers have requested from this node, to get its votes.
+#[derive(Debug, Default)]
+pub(in crate::verdicts) struct ConfirmationProbes {
+    /// Queued requests, each with the time at which it first arrived.
+    waiting: BTreeMap<QueueKey, (VoteRequest, Time)>,
+    /// The key of the request that was served last. The next request is the one after this key.
+    last_taken: Option<QueueKey>,
+    /// Running probes, with the requester and its vote round.
+    running: BTreeMap<(Slot, Ticket), (NodeId, u64)>,
+    last: u32,
+    /// Tokens left in the rate limiter, which was last refilled at `filled`.
+    tokens: u64,
+    filled: Time,
+}
+
+impl ConfirmationProbes {
+    /// When the rate limit allows the next queued request.
+    pub(in crate::verdicts) fn deadline(&self) -> Option<Time> {
+        let soon = self.filled + Duration::from_millis(1_000 / TURNS);
+        (!self.waiting.is_empty()).then_some(soon)
+    }
+
+    fn request(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
+        // The hash includes this node's id, so each voter serves its queue in a different order.
+        let mut bytes = me.0.to_le_bytes().to_vec();
+        bytes.extend_from_slice(request.target.as_bytes());
+        let place = (hash64(&bytes), from, Arc::clone(&request.target));
+        if let Some((waits, _)) = self.waiting.get_mut(&place) {
+            *waits = request;
+        } else if self.waiting.len() < REQUESTS_MAX {
+            self.waiting.insert(place, (request, now));
+        }
+    }
+
+    /// Removes and returns the request after `last_taken`. The search wraps around, so no request starves.
+    fn take(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
+        let behind = self.last_taken.take().and_then(|last| {
+            let mut rest = self
+                .waiting
+                .range((Bound::Excluded(last), Bound::Unbounded));
+            rest.next().map(|(place, _)| place.clone())
+        });
+        let place = behind.or_else(|| self.waiting.keys().next().cloned())?;
+        let (request, since) = self.waiting.remove(&place)?;
+        let from = place.1;
+        self.last_taken = Some(place);
+        Some((from, request, since))
+    }
+
+    fn fill(&mut self, now: Time, rate: u64) {
+        let gained = crate::timing::clock::micros(now.since(self.filled)) * rate / 1_000_000;
+        // Advance `filled` only after a whole token is gained. Frequent calls would round every gain to zero.
+        if gained > 0 {
+            (self.tokens, self.filled) = ((self.tokens + gained).min(rate), now);
+        }
+    }
+
+    fn of(&self, slot: Slot) -> impl Iterator<Item = (&(Slot, Ticket), &(NodeId, u64))> {
+        self.running
+            .range((slot, Ticket(0))..=(slot, Ticket(u32::MAX)))
+    }
+
+    /// Forgets the running probes of a slot that is being freed.
+    pub(in crate::verdicts) fn forget(&mut self, slot: Slot) {
+        self.running.retain(|(of, _), _| *of != slot);
+    }
+}
+
+impl Verdicts {
+    /// Queues a peer's request for a vote.
+    pub(crate) fn vote_requested(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        request: VoteRequest,
+    ) {
+        let now = cx.now;
+        let slot = cx.known(&request.target).map(|entry| entry.slot);
+        let is_under_way = slot.is_some_and(|slot| {
+            let mut probes = self.confirmation_probes.of(slot);
+            probes.any(|(_, requester)| *requester == (from, request.vote_round))
+        });
+        if !is_under_way {
+            let me = cx.cluster.me;
+            self.confirmation_probes.request(now, me, from, request);
+        }
+    }
+
+    /// Starts as many queued probes as the rate limit allows. `own_rate` is this node's checks per second,
+    /// and `spare` is how many more probes may run concurrently.
+    pub(crate) fn make_confirmation_probes(
+        &mut self,
+        cx: &mut Context<'_>,
+        own_rate: u64,
+        spare: u32,
+    ) {
+        let now = cx.now;
+        let rate = CONFIRMATION_PROBES.max((own_rate * 2).min(u64::from(spare) * TURNS));
+        if self.confirmation_probes.waiting.is_empty() {
+            return;
+        }
+        self.confirmation_probes.fill(now, rate);
+        let tokens = &mut self.confirmation_probes.tokens;
+        *tokens = (*tokens).min(CONFIRMATION_PROBES.max(spare.into()));
+        loop {
+            if self.confirmation_probes.tokens == 0 {
+                return;
+            }
+            let Some((from, request, since)) = self.confirmation_probes.take() else {
+                return;
+            };
+            if now.since(since) > VOTE_QUEUED && self.is_decided(cx, &request.target) {
+                continue;
+            }
+            if now.since(since) > VOTE_QUEUED * 2 {
+                self.effects.push_back(Effect::ProbeDelayed);
+            }
+            self.confirmation_probes.tokens -= 1;
+            self.confirmation_probe(cx, from, &request);
+        }
+    }
+
+    /// Whether the target is already down, so that no further vote is needed.
+    fn is_decided(&self, cx: &Context<'_>, target: &str) -> bool {
+        let entry = cx.known(target);
+        entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
+    }
+
+    fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
+        let entry = cx.known(&request.target);
+        let slot = entry.map(|entry| entry.slot).filter(|slot| {
+            let row = cx.row(*slot);
+            cx.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == request.sum
+        });
+        let Some(slot) = slot else {
+            // Abstain if the target is unknown, paused, defined differently here or meant for other zones.
+            let result = CheckResult::Inconclusive(InconclusiveReason::Unable);
+            return self.send_vote(cx, from, request.vote_round, None, result);
+        };
+        self.probe_for(cx, from, request.vote_round, slot);
+    }
+
+    /// Probes a target once, and sends the result to `from` unless that is this node.
+    pub(in crate::verdicts) fn probe_for(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        vote_round: u64,
+        slot: Slot,
+    ) {
+        if cx.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
+            // This node does not normally check the target, so the agent needs its definition first.
+            let row = cx.row(slot).clone();
+            let definition = row.definition();
+            self.effects
+                .push_back(Effect::Output(Output::Define(slot, definition, row.source)));
+        }
+        let now = cx.now;
+        let confirmation_probes = &mut self.confirmation_probes;
+        confirmation_probes.last = confirmation_probes.last.wrapping_add(1);
+        let ticket = Ticket(CONFIRMATION | confirmation_probes.last);
+        confirmation_probes
+            .running
+            .insert((slot, ticket), (from, vote_round));
+        let due = now;
+        self.effects
+            .push_back(Effect::Probe(Check { slot, ticket, due }));
+    }
+
+    pub(crate) fn is_probed_for_others(&self, slot: Slot) -> bool {
+        self.confirmation_probes.of(slot).next().is_some()
+    }
+
+    fn send_vote(
+        &mut self,
+        cx: &mut Context<'_>,
+        to: NodeId,
+        vote_round: u64,
+        slot: Option<Slot>,
+        result: CheckResult,
+    ) {
+        let zones = slot.and_then(|slot| cx.zones_of(slot));
+        let members = cx.cluster.quorum_in(zones).members();
+        let reply = Section::VoteReply(VoteReply {
+            vote_round,
+            result,
+            members: u16::try_from(members).expect("the member count fits"),
+        });
+        cx.cluster.send_section(to, &reply);
+    }
+
+    fn reply(
+        &mut self,
+        cx: &mut Context<'_>,
+        from: NodeId,
+        vote_round: u64,
+        slot: Slot,
+        result: CheckResult,
+    ) {
+        self.send_vote(cx, from, vote_round, Some(slot), result);
+        let to = cx.cluster.name_of(from);
+        if let Some(row) = cx.targets.rows().get(slot) {
+            let target = row.title();
+            self.effects.push_back(Effect::Event(LogEvent::VoteSent {
+                target,
+                vote_round,
+                to,
+                result,
+            }));
+        }
+    }
+
+    /// If `probed` is the result of a probe that a peer requested, sends the vote and returns `true`.
+    pub(crate) fn take_confirmation(&mut self, cx: &mut Context<'_>, probed: &Probed) -> bool {
+        let key = (probed.slot, probed.ticket);
+        let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {
+            return false;
+        };
+        let result = self.prove_vote(cx, probed, streak::evaluate(probed));
+        if from != cx.cluster.me {
+            self.reply(cx, from, vote_round, probed.slot, result);
+        }
+        let is_mine = cx.active[probed.slot.index()].role != Role::None;
+        if cx.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
+            self.effects
+                .push_back(Effect::Output(Output::Undefine(probed.slot)));
+        }
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(
+        confirmation_probes: &mut ConfirmationProbes,
+        now: u64,
+        from: u64,
+        target: &str,
+        vote_round: u64,
+    ) {
+        let target = target.into();
+        let request = VoteRequest {
+            vote_round,
+            target,
+            sum: 0,
+        };
+        confirmation_probes.request(Time(now), NodeId(9), NodeId(from), request);
+    }
+
+    fn taken(confirmation_probes: &mut ConfirmationProbes) -> Vec<(u64, u64)> {
+        let each = std::iter::from_fn(|| confirmation_probes.take());
+        each.map(|(from, request, _)| (from.0, request.vote_round))
+            .collect()
+    }
+
+    #[test]
+    fn a_repeated_vote_request_replaces_the_queued_one_but_keeps_its_arrival_time() {
+        let mut confirmation_probes = ConfirmationProbes::default();
+        for vote_round in 0..10 {
+            request(&mut confirmation_probes, vote_round, 1, "a", vote_round);
+        }
+        request(&mut confirmation_probes, 1, 2, "a", 77);
+        assert_eq!(
+            confirmation_probes.waiting.len(),
+            2,
+            "another node's question is its own"
+        );
+        let (_, _, since) = confirmation_probes.take().expect("one waits");
+        assert_eq!(since, Time(0));
+        request(&mut confirmation_probes, 1, 1, "a", 10);
+        let mut rest = taken(&mut confirmation_probes);
+        rest.sort_unstable();
+        assert_eq!(rest, [(1, 10), (2, 77)]);
+    }
+
+    #[test]
+    fn the_queue_is_bounded_and_serves_every_request_in_turn() {
+        let mut confirmation_probes = ConfirmationProbes::default();
+        let names: Vec<String> = (0..100).map(|i| format!("t{i}")).collect();
+        let mut came: BTreeMap<u64, u32> = BTreeMap::new();
+        for _ in 0..300 {
+            for (vote_round, name) in names.iter().enumerate() {
+                request(&mut confirmation_probes, 0, 1, name, vote_round as u64);
+            }
+            let (_, request, _) = confirmation_probes.take().expect("they wait");
+            *came.entry(request.vote_round).or_default() += 1;
+        }
+        assert!(came.values().all(|times| *times == 3), "{came:?}");
+        for vote_round in 0..20_000 {
+            request(
+                &mut confirmation_probes,
+                0,
+                2,
+                &format!("t{vote_round}"),
+                vote_round,
+            );
+        }
+        assert_eq!(confirmation_probes.waiting.len(), REQUESTS_MAX);
+    }
+
+    #[test]
+    fn two_nodes_serve_the_same_requests_in_different_orders() {
+        let orders = [8, 9].map(|me| {
+            let mut confirmation_probes = ConfirmationProbes::default();
+            for vote_round in 0..50 {
+                let target = format!("t{vote_round}").into();
+                let sum = 0;
+                let request = VoteRequest {
+                    vote_round,
+                    target,
+                    sum,
+                };
+                confirmation_probes.request(Time(0), NodeId(me), NodeId(1), request);
+            }
+            taken(&mut confirmation_probes)
+        });
+        assert_ne!(orders[0], orders[1]);
+    }
+}

@@ -1,0 +1,224 @@
+//! Holds a node's status page notices, and turns changes and expiry into writes to the store.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::{Notice, Progress, Update};
+use crate::alerts::after;
+use crate::cluster::update_key;
+use crate::node::input::Answer;
+
+/// The limit on unresolved notices.
+pub const OPEN_MAX: usize = 50;
+/// The most updates in one notice. An update that resolves an open notice is accepted beyond the limit.
+pub const UPDATES_MAX: usize = 50;
+/// Beyond this many notices, posting a new notice deletes the oldest resolved notice.
+const TOTAL_MAX: usize = 100;
+/// How long a resolved notice is kept.
+const KEPT: Duration = Duration::from_hours(30 * 24);
+/// An expired notice is deleted only after this process has seen no change to it for this long.
+const HELD_MIN: Duration = Duration::from_hours(24);
+
+/// A key of the store with its new value, or `None` to delete it.
+type Write = (Vec<u8>, Option<Vec<u8>>);
+
+/// A requested change to the notice with the given ID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Adds an update. [`Update::FIRST`] creates the notice.
+    Post(Arc<str>, Box<Update>),
+    /// Deletes the notice with all its updates.
+    Delete(Arc<str>),
+}
+
+/// All notice updates in the store, including this node's writes that are not on disk yet.
+#[derive(Debug, Default)]
+pub struct Ledger {
+    /// The notices by ID, each with the time when this process last saw the notice change. A notice whose
+    /// first update is missing is in this map too, but is not shown to users.
+    entries: BTreeMap<Arc<str>, (Notice, Time)>,
+    is_changed: bool,
+}
+
+impl Ledger {
+    /// Applies a change and returns its store writes. The change is durable once the first write is on disk.
+    ///
+    /// # Errors
+    /// [`Answer::NotFound`], or [`Answer::Full`] at a limit. Nothing was changed.
+    pub fn apply(&mut self, now: Time, wall: Wall, change: Change) -> Result<Vec<Write>, Answer> {
+        match change {
+            Change::Post(id, update) => self.post(now, wall, &id, *update),
+            Change::Delete(id) if self.get(&id).is_some() => Ok(self.delete(&id)),
+            Change::Delete(_) => Err(Answer::NotFound),
+        }
+    }
+
+    fn post(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        id: &Arc<str>,
+        mut update: Update,
+    ) -> Result<Vec<Write>, Answer> {
+        let known = self.get(id);
+        if known.is_none() && update.id != Update::FIRST {
+            return Err(Answer::NotFound);
+        }
+        let was_open = known.is_some_and(Notice::is_open);
+        let is_open = update.progress != Progress::Resolved;
+        let is_long = known.is_some_and(|known| known.updates.len() >= UPDATES_MAX);
+        let open = self.visible().filter(|one| one.is_open()).count();
+        let is_full = match (was_open, is_open) {
+            (true, false) => false,
+            (false, true) => is_long || open >= OPEN_MAX,
+            _ => is_long,
+        };
+        if is_full {
+            return Err(Answer::Full);
+        }
+        let next = known.map(|known| Wall(known.latest().order.0.saturating_add(1)));
+        (update.at, update.order) = (wall, next.map_or(wall, |next| next.max(wall)));
+        if let Some(known) = known {
+            update.pages = known.pages().to_vec();
+        }
+        let mut writes = vec![(update_key(id, &update), Some(update.encode()))];
+        self.set(now, id, update.id, Some(update));
+        let excess = self.visible().count().saturating_sub(TOTAL_MAX);
+        let all = self.list();
+        let oldest = all.iter().rev().filter(|a| !a.is_open() && a.id != *id);
+        writes.extend(oldest.take(excess).flat_map(|old| self.delete(&old.id)));
+        Ok(writes)
+    }
+
+    fn delete(&mut self, id: &str) -> Vec<Write> {
+        let removed = self.entries.remove(id).into_iter();
+        let mut updates = Vec::from_iter(removed.flat_map(|(a, _)| a.updates));
+        // Delete the notice's first update first, because that one write hides the whole notice.
+        updates.sort_unstable_by_key(|update| update.id);
+        self.is_changed = true;
+        let write = |update: Arc<Update>| (update_key(id, &update), None);
+        updates.into_iter().map(write).collect()
+    }
+
+    /// Sets one update of the notice `id`, or removes that update if `value` is `None`.
+    pub(crate) fn set(&mut self, now: Time, id: &Arc<str>, update: u64, value: Option<Update>) {
+        let held = self.entries.get(id).map_or(&[][..], |(a, _)| &a.updates);
+        if held.iter().find(|u| u.id == update).map(|u| &**u) == value.as_ref() {
+            return;
+        }
+        let others = held.iter().filter(|u| u.id != update).cloned();
+        let mut updates: Vec<Arc<Update>> = others.chain(value.map(Arc::new)).collect();
+        updates.sort_by_key(|u| (u.order, u.id));
+        self.is_changed = true;
+        self.entries.remove(id);
+        if !updates.is_empty() {
+            let id = Arc::clone(id);
+            self.entries
+                .insert(Arc::clone(&id), (Notice { id, updates }, now));
+        }
+    }
+
+    /// Deletes old resolved notices, and updates whose notice has no first update. Returns the store writes.
+    pub(crate) fn expire(&mut self, now: Time, wall: Wall) -> Vec<Write> {
+        let expired = self.entries.values().filter(|(one, changed)| {
+            let held = now.since(*changed);
+            let is_old = held >= KEPT || after(one.latest().order, KEPT) <= wall;
+            held >= HELD_MIN && (!one.has_first() || !one.is_open() && is_old)
+        });
+        let ids: Vec<Arc<str>> = expired.map(|(one, _)| Arc::clone(&one.id)).collect();
+        ids.iter().flat_map(|id| self.delete(id)).collect()
+    }
+
+    fn get(&self, id: &str) -> Option<&Notice> {
+        self.visible().find(|one| *one.id == *id)
+    }
+
+    fn visible(&self) -> impl Iterator<Item = &Notice> {
+        let all = self.entries.values().map(|(one, _)| one);
+        all.filter(|one| one.has_first())
+    }
+
+    /// The open notices and then the resolved ones, each most recently updated first.
+    #[must_use]
+    pub fn list(&self) -> Arc<[Notice]> {
+        let mut all: Vec<Notice> = self.visible().cloned().collect();
+        all.sort_by_key(|one| Reverse((one.is_open(), one.latest().order)));
+        all.into()
+    }
+
+    /// Returns [`Self::list`] if the notices may have changed since the last call.
+    pub(crate) fn take_changed(&mut self) -> Option<Arc<[Notice]>> {
+        std::mem::take(&mut self.is_changed).then(|| self.list())
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Progress::{Investigating, Resolved};
+
+    const DAY: i64 = 86_400_000;
+
+    /// Posts an update. Returns the number of store writes, or `None` if the post is refused.
+    fn post(ledger: &mut Ledger, id: usize, update: u64, progress: Progress) -> Option<usize> {
+        let update = Box::new(Update {
+            id: update,
+            progress,
+            ..Update::default()
+        });
+        let (wall, id) = (Wall(id.try_into().ok()?), id.to_string().into());
+        let writes = ledger.apply(Time::ZERO, wall, Change::Post(id, update));
+        writes.ok().map(|writes| writes.len())
+    }
+
+    #[test]
+    fn a_post_beyond_a_limit_is_refused_unless_it_resolves_an_open_notice() {
+        let ledger = &mut Ledger::default();
+        assert!((0..OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
+        assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), None);
+        let last = UPDATES_MAX as u64;
+        assert!((1..last).all(|update| post(ledger, 0, update, Investigating).is_some()));
+        assert_eq!(post(ledger, 0, last, Investigating), None);
+        assert_eq!(post(ledger, 0, last, Resolved), Some(1));
+        assert_eq!(post(ledger, 0, last + 1, Resolved), None);
+        assert_eq!(post(ledger, OPEN_MAX, 0, Investigating), Some(1));
+    }
+
+    #[test]
+    fn the_oldest_resolved_notice_is_replaced_at_the_limit() {
+        let ledger = &mut Ledger::default();
+        post(ledger, 0, 0, Investigating);
+        assert!((1..TOTAL_MAX).all(|id| post(ledger, id, 0, Resolved) == Some(1)));
+        assert_eq!(post(ledger, TOTAL_MAX, 0, Investigating), Some(2));
+        assert!(ledger.get("0").is_some() && ledger.get("1").is_none());
+    }
+
+    #[test]
+    fn a_resolved_notice_expires_once_it_is_30_days_old_and_was_held_unchanged_for_a_day() {
+        let remaining = |held_days: u64, wall_days: i64| {
+            let mut ledger = Ledger::default();
+            post(&mut ledger, 0, 0, Investigating);
+            post(&mut ledger, 1, 0, Resolved);
+            let orphan = Update {
+                id: 7,
+                ..Update::default()
+            };
+            ledger.set(Time::ZERO, &"2".into(), 7, Some(orphan));
+            let now = Time::ZERO + Duration::from_hours(24 * held_days);
+            let writes = ledger.expire(now, Wall(wall_days * DAY));
+            assert_eq!(writes.len() + ledger.entries.len(), 3);
+            Vec::from_iter(ledger.entries.into_keys()).join("")
+        };
+        assert_eq!(remaining(0, 1_000), "012");
+        assert_eq!(remaining(29, 29), "01");
+        assert_eq!(remaining(1, 31), "0");
+        assert_eq!(remaining(30, -1_000), "0");
+    }
+}
