@@ -60,9 +60,6 @@ const EVALUATE_PER_SUBJECT: Duration = Duration::from_micros(40);
 /// Finding due alerts and matching silences are done in slices. This pause between them lets checks run.
 pub(crate) const SLICE_EVERY: Duration = Duration::from_millis(10);
 
-/// The stored [`Warning`]s, by target name.
-pub(crate) type Warnings = BTreeMap<Arc<str>, Arc<[Warning]>>;
-
 /// An event that the alerts state machine handles.
 #[derive(Clone, Debug)]
 pub(crate) enum Input {

@@ -17,9 +17,11 @@ mod greeting;
 pub(crate) mod keys;
 mod members;
 pub(crate) mod origins;
+mod outgoing;
 pub(crate) mod packet;
 mod peers;
 pub(crate) mod pending;
+mod quorum;
 mod responder;
 mod roster;
 pub(crate) mod view;
@@ -30,15 +32,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Rng, Slot, Time, Version, Way};
+use base::{NodeId, Rng, Time, Version, Way};
 use membership::{Membership, Standing, State};
 use ownership::Ownership;
 use store::Store;
 
-pub use crate::verdicts::votes::rounds::format_votes;
-pub(crate) use crate::verdicts::votes::rounds::{
-    Decision, Quorum, Stage, VoteRound, VoteRounds, vote_timeout,
-};
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use effect::Effect;
 pub use effect::{Dropped, LogEvent};
@@ -46,14 +44,14 @@ pub(crate) use files::checksums::{PartChecksums, Reading};
 #[cfg(test)]
 pub(crate) use files::revision::sum_of;
 pub(crate) use files::revision::{Manifest, RevisionTracker, Root};
-pub(crate) use freshness::OwnWatermark;
 pub(crate) use freshness::assignments::Assignments;
 pub(crate) use freshness::rounds::{Rounds, Stamp};
 use freshness::watermarks::Scan;
 pub(crate) use freshness::watermarks::Watermarks;
+pub(crate) use freshness::{FreshnessTracker, OwnWatermark};
 pub(crate) use keys::{
-    Kind, NodeOrigins, chunk_key, definition_key, gone_key, item_key, kind_of, manifest_key,
-    origins_key, reading_key, status_key, unable_key, update_key,
+    NodeOrigins, chunk_key, definition_key, gone_key, manifest_key, origins_key, reading_key,
+    status_key, unable_key,
 };
 pub use packet::contents;
 #[cfg(test)]
@@ -63,6 +61,7 @@ pub(crate) use packet::{
     Watermark,
 };
 pub(crate) use peers::Known;
+pub(crate) use quorum::Quorum;
 pub use responder::{Responder, is_urgent};
 pub use wire::{WIRE, WIRE_OLDEST};
 
@@ -70,18 +69,16 @@ use crate::defect::Defect;
 use crate::definition::Zones;
 use crate::timing::TICK;
 use crate::timing::slice::Slice;
-use first_sync::{FirstSync, Sources};
-use members::SEEK_EVERY;
-#[cfg(not(test))]
-use packet::pack;
-use packet::{PAYLOAD_MAX, PacketError, unpack};
+use files::Files;
+use first_sync::FirstSync;
+use members::{SEEK_EVERY, Search};
+use outgoing::Outgoing;
+use packet::{PacketError, unpack};
 use peers::{Peers, StoredMember};
 use roster::Roster;
 use view::{Accusation, MemberView};
 use wire::PeerVersions;
 
-/// If the periodic work starts this late, the process was stalled or overloaded.
-const STALL_MIN: Duration = Duration::from_millis(100);
 /// This node's state as a member of the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -96,66 +93,28 @@ pub(crate) struct Cluster {
     pub(crate) membership: Membership,
     pub(crate) store: Store,
     pub(crate) ownership: Ownership,
-    pub(crate) watermarks: Watermarks,
-    pub(crate) rounds: Rounds,
     pub(crate) slice: Slice,
-    pub(crate) assignments: Assignments,
-    /// For each member, the last status write that it made before each of its restarts. This node accepts the
-    /// member's watermarks only after it has received these writes. See [`NodeOrigins`].
-    pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
-    pub(crate) vote_rounds: VoteRounds,
     pub(crate) quorum: Quorum,
     pub(crate) zones: zones::ZoneTable,
-    pub(crate) revisions: RevisionTracker,
-    /// The checksums of each node's config file.
-    pub(crate) readings: BTreeMap<NodeId, Reading>,
+    pub(crate) files: Files,
+    pub(crate) search: Search,
+    outgoing: Outgoing,
     peers: Peers,
     peer_versions: PeerVersions,
     rng: Rng,
     now: Time,
     began: Option<Time>,
     is_ready: bool,
-    /// The deadline until which a new cluster waits for all members to be ready, so that the first ready
-    /// member does not take all targets. `None` if the cluster is not waiting.
-    start_together: Option<Time>,
     /// The node is configured to run without peers.
     is_alone: bool,
-    /// The sync progress with each peer. Used only while a node with a new data directory first syncs.
-    sources: Sources,
     is_draining: bool,
-    expects_peers: bool,
-    /// Addresses to join, contacted from the first tick on.
-    join: Vec<SocketAddr>,
-    /// The latest result of resolving the join list, and when to try its addresses again.
-    resolved: BTreeSet<SocketAddr>,
-    rejoin_at: Time,
-    /// Join addresses at which no member has ever responded.
-    unmet: BTreeSet<SocketAddr>,
-    /// Join addresses that lead back to this node, as through NAT, most recent last.
-    pub(crate) own_addresses: Vec<SocketAddr>,
-    roster: Roster,
     live_addresses: BTreeMap<SocketAddr, NodeId>,
-    /// The source address of the datagram that is being handled, and the address that its sender advertises.
-    /// They differ if NAT has rewritten the source. A reply over TCP must go to the advertised address.
-    rewritten: Option<(SocketAddr, SocketAddr)>,
-    /// Addresses at which a different cluster has responded, so that each is logged only once.
-    foreign_addresses: BTreeSet<SocketAddr>,
-    greeted_at: Time,
     housekeeping_at: Time,
-    /// The time of the last tick or packet.
-    last_active: Time,
-    /// The last stall of this process, as `(until, length)`. A packet that is read before `until` is assumed
-    /// to have waited in the socket for `length`.
-    last_stall: (Time, Duration),
-    relay_at: Time,
-    ping_at: Time,
-    seek_at: Time,
     is_leaving: bool,
     /// The number of members, including dead ones but not join addresses that never responded.
     total: usize,
     /// Membership has changed since the last `count_members`.
     needs_recount: bool,
-    outbox: BTreeMap<SocketAddr, Vec<u8>>,
     effects: VecDeque<Effect>,
     /// [`Effect::Suspect`]s that are held back until all ownership changes have been emitted. A standby
     /// checks an owner's targets while the owner is suspected. If the owner dies, the standby must be notified
@@ -163,14 +122,11 @@ pub(crate) struct Cluster {
     suspicions: VecDeque<Effect>,
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
-    sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
     pub(crate) dropped: Dropped,
     /// Recent reports by one member that another is unresponsive, newest last.
     pub(crate) accusations: VecDeque<Accusation>,
     /// A bug that a test has injected, to prove that the tests catch it.
     pub(crate) defect: Option<Defect>,
-    /// The first address seen for each member. Used only when a test injects [`Defect::FormerAddress`].
-    former: BTreeMap<Arc<str>, SocketAddr>,
 }
 
 impl Cluster {
@@ -213,55 +169,40 @@ impl Cluster {
             membership,
             store,
             ownership: Ownership::new(),
-            watermarks: Watermarks::default(),
-            rounds: Rounds::default(),
             slice: Slice::default(),
-            assignments: Assignments::default(),
-            found: BTreeMap::new(),
-            vote_rounds: VoteRounds::beginning_at(Rng::new(config.seed ^ 0xca5e).word() >> 32),
             quorum: Quorum::default(),
             zones: BTreeMap::new(),
-            revisions: RevisionTracker::default(),
-            readings: BTreeMap::new(),
+            files: Files {
+                sources,
+                ..Files::default()
+            },
+            search: Search {
+                expects_peers,
+                join,
+                unmet,
+                roster: Roster::new(config.forget_unlisted_after),
+                ..Search::default()
+            },
+            outgoing: Outgoing::default(),
             peers: Peers::new(known),
             peer_versions: PeerVersions::new(config.wire),
             rng: Rng::new(config.seed ^ 0x0c1a),
             now: Time::ZERO,
             began: None,
             is_ready: false,
-            start_together: None,
             is_alone: config.is_alone,
-            sources,
             is_draining: false,
-            expects_peers,
-            join,
-            resolved: BTreeSet::new(),
-            rejoin_at: Time::ZERO,
-            unmet,
-            own_addresses: Vec::new(),
-            roster: Roster::new(config.forget_unlisted_after),
             live_addresses: BTreeMap::new(),
-            rewritten: None,
-            foreign_addresses: BTreeSet::new(),
-            greeted_at: Time::ZERO,
             housekeeping_at: Time::ZERO,
-            last_active: Time::ZERO,
-            last_stall: (Time::ZERO, Duration::ZERO),
-            relay_at: Time::ZERO,
-            ping_at: Time::ZERO,
-            seek_at: Time::ZERO,
             is_leaving: false,
             total: 1,
             needs_recount: false,
-            outbox: BTreeMap::new(),
             effects: VecDeque::new(),
             suspicions: VecDeque::new(),
             joining: Vec::new(),
-            sends: VecDeque::new(),
             dropped: Dropped::default(),
             accusations: VecDeque::new(),
             defect: None,
-            former: BTreeMap::new(),
         };
         // Targets are restored before any member is seen, but a target with `each: all` is checked from every
         // zone and so needs the list of zones. Take the zones from the members remembered on disk.
@@ -271,15 +212,14 @@ impl Cluster {
     }
 
     /// Runs the timers that are due.
-    pub(crate) fn tick(&mut self, now: Time) {
-        self.detect_stall(now);
+    pub(crate) fn tick(&mut self, now: Time, freshness: &mut FreshnessTracker) {
+        freshness.detect_stall(self, now);
         self.now = now;
         if self.began.is_none() {
             self.began = Some(now);
             self.housekeeping_at = now;
-            self.relay_at = now;
-            self.seek_at = now + SEEK_EVERY;
-            let join = membership::Input::Join(self.join.clone());
+            self.search.seek_at = now + SEEK_EVERY;
+            let join = membership::Input::Join(self.search.join.clone());
             self.membership.handle(now, join);
         }
         if self.membership.deadline().is_none_or(|due| due <= now) {
@@ -289,33 +229,25 @@ impl Cluster {
             self.store.handle(now, store::Input::Tick);
         }
         self.drain();
-        self.ping_silent_members();
-        if self.watermarks.has_news() && now >= self.relay_at {
-            self.relay_at = now + RELAY_EVERY;
-            self.send_watermarks();
-        }
+        freshness.tick(self);
         if now >= self.housekeeping_at {
             self.housekeeping_at = now + TICK;
-            self.accept_watermarks(Scan::All);
+            freshness.accept(self, Scan::All);
             self.become_ready();
             self.review_joint_start();
             self.seek();
         }
     }
 
-    /// Detects a stall of this process. Packets read afterwards may have waited in the socket for the whole
-    /// stall.
-    fn detect_stall(&mut self, now: Time) {
-        let idle = now.since(std::mem::replace(&mut self.last_active, now));
-        let is_late = self.began.is_some() && now > self.housekeeping_at + STALL_MIN;
-        if is_late && idle > STALL_MIN {
-            self.last_stall = (now + TICK, idle);
-        }
-    }
-
     /// Handles a packet from a peer.
-    pub(crate) fn received(&mut self, now: Time, from: SocketAddr, way: Way, bytes: &[u8]) {
-        self.detect_stall(now);
+    pub(crate) fn received(
+        &mut self,
+        now: Time,
+        freshness: &mut FreshnessTracker,
+        (from, way): (SocketAddr, Way),
+        bytes: &[u8],
+    ) {
+        freshness.detect_stall(self, now);
         (self.now, self.last_packet) = (now, now);
         let (sender, sections) = match unpack(self.peer_versions.newest(), bytes) {
             Ok(packet) => packet,
@@ -346,19 +278,19 @@ impl Cluster {
         self.peers.record(now, sender);
         let member = self.membership.member(sender);
         let member = member.filter(|_| way == Way::Datagram);
-        self.rewritten = member.map(|member| (from, member.address));
+        self.outgoing.rewritten = member.map(|member| (from, member.address));
         for section in sections {
-            self.section(sender, from, way, section);
+            self.section(freshness, sender, (from, way), section);
         }
         self.drain();
-        self.rewritten = None;
+        self.outgoing.rewritten = None;
     }
 
     fn too_new(&mut self, from: SocketAddr, version: u8) {
         self.dropped.too_new += 1;
         // The sender probably uses this wire version because a newer release once ran at this node's address.
         // If this node is alone, send a join request, which tells the sender this node's wire versions.
-        if self.expects_peers && self.membership.living() == 1 {
+        if self.search.expects_peers && self.membership.living() == 1 {
             self.add_join_address(from);
         }
         if self.peer_versions.refuse(self.now, from) {
@@ -372,7 +304,13 @@ impl Cluster {
         }
     }
 
-    fn section(&mut self, sender: NodeId, from: SocketAddr, way: Way, section: Section) {
+    fn section(
+        &mut self,
+        freshness: &mut FreshnessTracker,
+        sender: NodeId,
+        (from, way): (SocketAddr, Way),
+        section: Section,
+    ) {
         let now = self.now;
         match section {
             Section::Membership(bytes) => {
@@ -386,7 +324,7 @@ impl Cluster {
             Section::VoteRequest(request) => {
                 self.effects.push_back(Effect::VoteRequest(sender, request))
             }
-            Section::VoteReply(reply) => self.vote_rounds.record(now, sender, reply),
+            Section::VoteReply(reply) => self.effects.push_back(Effect::VoteReply(sender, reply)),
             Section::Ping => self.send_section(sender, &Section::Pong),
             Section::Pong => self.effects.push_back(Effect::Pong(sender)),
             // `Self::received` has already checked any greeting.
@@ -400,20 +338,7 @@ impl Cluster {
                 .effects
                 .push_back(Effect::StatsResponse(sender, stats_response)),
             Section::History(bytes) => self.effects.push_back(Effect::History(sender, bytes)),
-            Section::Watermarks(watermarks) => {
-                // If this process has just stalled, the packet may have waited in the socket. Add the length
-                // of the stall to the age of each watermark, so that none looks more recent than it is.
-                let (until, span) = self.last_stall;
-                let waited = if now < until { span } else { Duration::ZERO };
-                for mut watermark in watermarks
-                    .into_iter()
-                    .filter(|watermark| watermark.owner != self.me)
-                {
-                    watermark.age += waited;
-                    self.watermarks.record(now, watermark);
-                }
-                self.accept_watermarks(Scan::New);
-            }
+            Section::Watermarks(watermarks) => freshness.received(self, watermarks),
         }
     }
 
@@ -430,16 +355,6 @@ impl Cluster {
         first
     }
 
-    /// The next packet to send; drain until `None`, after the effects.
-    pub(crate) fn send(&mut self) -> Option<(SocketAddr, Way, Vec<u8>)> {
-        if let Some(first) = self.sends.pop_front() {
-            return Some(first);
-        }
-        let (to, sections) = self.outbox.pop_first()?;
-        let wire = self.peer_versions.to(to);
-        Some((to, Way::Datagram, pack(wire, self.me, &sections)))
-    }
-
     /// When [`Self::tick`] is due.
     pub(crate) fn deadline(&self) -> Time {
         let mut first = self.housekeeping_at;
@@ -447,11 +362,6 @@ impl Cluster {
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
         or(self.membership.deadline());
         or(self.store.deadline());
-        if !self.vote_rounds.is_empty() {
-            or(self.vote_rounds.deadline());
-            or(Some(self.ping_at));
-        }
-        or(self.watermarks.has_news().then_some(self.relay_at));
         first
     }
 
@@ -473,103 +383,17 @@ impl Cluster {
         self.store.version().expect("something was just written")
     }
 
-    /// Sends a section to a node, if its address is known.
-    pub(crate) fn send_section(&mut self, to: NodeId, section: &Section) {
-        if let Some(address) = self.address_of(to) {
-            self.put(address, Way::Datagram, section);
-        }
-    }
-
-    /// Like [`Self::send_section`], but uses a stream if the section does not fit a datagram.
-    pub(crate) fn send_any_size(&mut self, to: NodeId, section: &Section) {
-        if let Some(address) = self.address_of(to) {
-            let is_long = section.encode().len() > PAYLOAD_MAX;
-            let way = if is_long { Way::Stream } else { Way::Datagram };
-            self.put(address, way, section);
-        }
-    }
-
-    fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        let member = self.membership.member(id)?;
-        let former = self.former.get(&member.name);
-        Some(former.copied().unwrap_or(member.address))
-    }
-
-    fn put(&mut self, to: SocketAddr, way: Way, section: &Section) {
-        let bytes = section.encode_for(self.peer_versions.to(to));
-        self.put_encoded(to, way, bytes);
-    }
-
-    fn put_encoded(&mut self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
-        let wire = self.peer_versions.to(to);
-        if way == Way::Stream {
-            self.sends.push_back((to, way, pack(wire, self.me, &bytes)));
-            return;
-        }
-        // Sections for one peer are collected, so that they share a datagram.
-        let waiting = self.outbox.entry(to).or_default();
-        if !waiting.is_empty() && waiting.len() + bytes.len() > PAYLOAD_MAX {
-            let full = std::mem::take(waiting);
-            self.sends.push_back((to, way, pack(wire, self.me, &full)));
-        }
-        self.outbox.entry(to).or_default().extend(bytes);
-    }
-
-    /// Sends a target's streak to its owner and standbys. If `to_senders` is true, the nodes that send alerts
-    /// get the streak too.
-    pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
-        let standbys = self.ownership.owners(slot).map(|it| &it.name);
-        let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
-        let others = others.filter(|name| **name != self.name);
-        for id in BTreeSet::from_iter(others.filter_map(|name| self.living(name))) {
-            self.send_section(id, &Section::Streak(streak.clone()));
-        }
-    }
-
-    /// Sends a target's streak to the member `to`, if that member is the target's owner or standby.
-    pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
-        let is_it = |it: &ownership::Member| self.living(&it.name) == Some(to);
-        if self.ownership.owners(slot).any(is_it) {
-            self.send_section(to, &Section::Streak(streak));
-        }
-    }
-
-    /// The names of all targets from the config file in the store. O(n) in store entries.
-    #[cfg(test)]
-    pub(crate) fn names_in_file(&self) -> impl Iterator<Item = Arc<str>> {
-        self.live_kinds().filter_map(|kind| match kind {
-            Kind::Definition(crate::Source::File, name) => Some(name),
-            _ => None,
-        })
-    }
-
-    /// The names of the targets that have a status. O(n) in store entries.
-    pub(crate) fn names_with_status(&self) -> impl Iterator<Item = Arc<str>> {
-        self.live_kinds().filter_map(|kind| match kind {
-            Kind::Status(name) => Some(name),
-            _ => None,
-        })
-    }
-
-    fn live_kinds(&self) -> impl Iterator<Item = Kind> {
+    /// The names in the live entries whose keys are `prefix` and a name. O(n) in store entries.
+    pub(crate) fn names_under(&self, prefix: Vec<u8>) -> impl Iterator<Item = Arc<str>> {
         let live = self.store.iter().filter(|(_, held)| held.value.is_some());
-        live.filter_map(|(key, _)| kind_of(&key))
+        live.filter_map(move |(key, _)| {
+            Some(str::from_utf8(key.strip_prefix(&*prefix)?).ok()?.into())
+        })
     }
 
     /// The id of the live member with this name.
     pub(crate) fn living(&self, name: &str) -> Option<NodeId> {
         self.peers.living(name)
-    }
-
-    /// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it
-    /// did not answer in the previous round (`last`), it must also have sent a packet since `last` began.
-    pub(crate) fn may_answer(&self, id: NodeId, last: Option<&VoteRound>) -> bool {
-        let member = self.membership.member(id);
-        let is_alive = member.is_some_and(|member| member.state == State::Alive);
-        let silent = last.filter(|vote_round| matches!(vote_round.voters.get(&id), Some(None)));
-        is_alive
-            && silent
-                .is_none_or(|vote_round| self.peers.last_packet_from(id) > Some(vote_round.opened))
     }
 
     /// Whether any member has this name, alive or dead.
@@ -580,6 +404,10 @@ impl Cluster {
     /// When the last packet arrived from any member with this name, alive or dead.
     pub(crate) fn last_packet_at(&self, name: &str) -> Option<Time> {
         self.peers.last_packet_at(name)
+    }
+
+    pub(crate) fn last_packet_from(&self, id: NodeId) -> Option<Time> {
+        self.peers.last_packet_from(id)
     }
 
     /// When this process had its first tick.
@@ -629,12 +457,12 @@ impl Cluster {
     }
 
     /// The counters of dropped input.
-    pub(crate) const fn dropped(&self) -> Dropped {
+    pub(crate) const fn dropped(&self, freshness: &FreshnessTracker) -> Dropped {
         let counted = self.membership.counters();
         Dropped {
             members: counted.over_bounds,
             names: counted.names_refused,
-            watermarks: self.watermarks.dropped(),
+            watermarks: freshness.watermarks.dropped(),
             origins: self.store.counters().crowded,
             ..self.dropped
         }
@@ -801,12 +629,6 @@ const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.
 const EFFECTS_CAPACITY: usize = 64;
-
-/// With up to this many peers, an owner sends its watermarks directly to each. Larger clusters relay them.
-const DIRECT_MAX: usize = 12;
-/// The minimum time between two transmissions of watermarks. It is short because every node that forwards a
-/// watermark may delay it by this much.
-const RELAY_EVERY: Duration = Duration::from_millis(250);
 
 /// A member's state as logs and the API spell it.
 pub(crate) const fn state_name(state: State) -> &'static str {

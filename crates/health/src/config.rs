@@ -22,12 +22,12 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version};
 
-use crate::cluster::commits::Reply;
+use crate::cluster::commits::{Reply, Request};
 use crate::cluster::{LogEvent, Manifest};
 use crate::context::Context;
 use crate::definition::{Definition, ProbeKinds, Source};
-use crate::node::input::{Diff, Output, Request};
 use crate::targets::row::Row;
+use crate::view::staging::Diff;
 use file::OwnFile;
 use loads::Load;
 use publish::Publisher;
@@ -41,8 +41,10 @@ const RANK: Duration = Duration::from_millis(300);
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this output to the agent.
-    Output(Output),
+    /// Have the agent read the config file again.
+    ReadFile,
+    /// The content of the named section has changed.
+    Section(Arc<str>, Option<Arc<crate::section::Section>>),
     /// Log this event.
     Event(LogEvent),
     /// Set or remove a target's definition from this source (the config file or the API).
@@ -109,10 +111,6 @@ impl ConfigSync {
     /// The newest revision of every section.
     pub(crate) fn section_manifests(&self) -> impl Iterator<Item = (&str, &Manifest)> {
         self.sections.manifests()
-    }
-
-    fn output(&mut self, output: Output) {
-        self.effects.push(Effect::Output(output));
     }
 }
 

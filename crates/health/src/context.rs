@@ -6,7 +6,7 @@ use base::{Slot, Time, Wall};
 
 use crate::cluster::continuity::Continuity;
 use crate::cluster::view::Owned;
-use crate::cluster::{Cluster, Quorum};
+use crate::cluster::{Cluster, FreshnessTracker, Quorum};
 use crate::defect::Defect;
 use crate::definition::Zones;
 use crate::targets::Targets;
@@ -24,6 +24,7 @@ pub(crate) struct Shared {
     pub(crate) continuity: Continuity,
     pub(crate) clock: NodeClock,
     pub(crate) cluster: Cluster,
+    pub(crate) freshness: FreshnessTracker,
     pub(crate) active: ActiveChecks,
     pub(crate) targets: Targets,
     pub(crate) staging: Staging,
@@ -39,6 +40,7 @@ impl Shared {
             continuity: Continuity::default(),
             clock: NodeClock::default(),
             cluster,
+            freshness: FreshnessTracker::default(),
             active: ActiveChecks::default(),
             targets: Targets::default(),
             staging: Staging::new(),
@@ -54,6 +56,7 @@ impl Shared {
             continuity: &self.continuity,
             clock: &self.clock,
             cluster: &mut self.cluster,
+            freshness: &mut self.freshness,
             active: &mut self.active,
             targets: &self.targets,
             staging: &self.staging,
@@ -64,13 +67,14 @@ impl Shared {
     }
 }
 
-/// The shared state that a component borrows for one call. The component may change `cluster` and `active`,
-/// and returns every other change as an effect.
+/// The shared state that a component borrows for one call. The component may change `cluster`, `freshness`
+/// and `active`, and returns every other change as an effect.
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
     pub(crate) continuity: &'a Continuity,
     pub(crate) clock: &'a NodeClock,
     pub(crate) cluster: &'a mut Cluster,
+    pub(crate) freshness: &'a mut FreshnessTracker,
     pub(crate) active: &'a mut ActiveChecks,
     pub(crate) targets: &'a Targets,
     pub(crate) staging: &'a Staging,

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-pub(crate) use model::{Calendar, between};
+use model::Calendar;
 
 use crate::cluster::pending::PendingWrites;
 use crate::context::Context;
@@ -24,10 +24,7 @@ use crate::definition::{Definition, Push};
 use crate::status::Status;
 use job::{Job, Now};
 use record::Record;
-pub(crate) use waits::{AFTER_MAINTENANCE, Runs, is_waiting};
-
-/// Why a job that has never reported is `unknown`. Statuses store this text as their detail.
-pub const FIRST_HEARTBEAT: &str = "waiting for its first heartbeat";
+pub(crate) use waits::{Runs, is_waiting};
 
 /// The result of one run, as a job reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]

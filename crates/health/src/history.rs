@@ -35,9 +35,9 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
 
+pub use crate::view::LastRun;
 pub use accumulator::{Seen, Terms};
 pub use cell::{Cell, RANKS, Sum};
-pub use last_run::LastRun;
 pub use layout::Layout;
 pub use message::{Message, Record, Slice};
 pub use migrate::Format;

@@ -40,24 +40,29 @@ pub mod alerting {
 
     pub use crate::alerts::{AlertStatus, Failure, Standing};
 }
-pub use cluster::view::{Accusation, ClusterView, Freshness, MemberView, Vote, Votes};
-pub use cluster::{
-    ClusterConfig, ClusterError, Dropped, LogEvent, WIRE, WIRE_OLDEST, format_votes,
+pub use cluster::commits::{Answer, Batch, Request};
+pub use cluster::disk::{Key, Record, Write};
+pub use cluster::view::{
+    Accusation, ClusterView, Freshness, MemberView, Vote, Votes, format_votes,
 };
+pub use cluster::{ClusterConfig, ClusterError, Dropped, LogEvent, WIRE, WIRE_OLDEST};
 pub use config::items::{ApiItem, ItemId};
 pub use defect::{Defect, HAS_DEFECTS};
-pub use heartbeats::{FIRST_HEARTBEAT, Heartbeat};
+pub use explain::requests::StatsQuery;
+pub use heartbeats::Heartbeat;
 pub use history::journal;
 pub use model::*;
-pub use node::input::{
-    Answer, Batch, Diff, Input, Key, Output, Probed, Record, Request, StatsQuery, Write,
-};
+pub use node::input::{Input, Output};
 pub use node::recorder::Recorder;
-pub use node::{Config, ConfigError, Node, Totals};
+pub use node::{Config, ConfigError, Node};
+pub use outcome::Probed;
+pub use schedule::Totals;
 pub use targets::encoding::count_on_under;
 pub use targets::pause::{Pause, Pauses, Selector};
-pub use targets::row::{OpenRow, Row};
+pub use targets::row::{FIRST_HEARTBEAT, OpenRow, Row};
 pub use uplink::Finding;
-pub use view::notice;
 pub use view::reach::Reach;
-pub use view::{Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View};
+pub use view::staging::Diff;
+pub use view::{
+    Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View, notice,
+};

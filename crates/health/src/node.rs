@@ -11,6 +11,7 @@ pub(crate) mod cluster_tests;
 mod config;
 mod effects;
 pub(crate) mod input;
+mod keys;
 pub(crate) mod lifecycle;
 pub(crate) mod log_limiter;
 pub(crate) mod orphans;
@@ -27,18 +28,21 @@ use base::{Slot, Time};
 
 use crate::alerts::incidents::Incidents;
 use crate::alerts::{self, Key};
-use crate::cluster::commits::{Commits, Reply};
+use crate::cluster::commits::{Answer, Commits, Reply, Request};
 use crate::cluster::origins::{self, Origins};
 use crate::cluster::{Cluster, Dropped, Known, Responder, Section, status_key};
 use crate::config::ConfigSync;
 use crate::config::items::Items;
 use crate::context::Shared;
-use crate::explain::Explanation;
+use crate::definition::is_zone_check;
 use crate::explain::requests::{self, StatsRequests};
+use crate::explain::{Explanation, OwnerStats};
 use crate::heartbeats::Heartbeats;
 use crate::history::event_log::EventLog;
 use crate::history::journal::JournalWriter;
-use crate::schedule::{self, Scheduler};
+use crate::outcome::Probed;
+use crate::schedule::{self, Scheduler, Totals};
+use crate::status::Event;
 use crate::targets::active::Role;
 use crate::targets::pause::replication::PauseStore;
 use crate::targets::row::Row;
@@ -46,8 +50,8 @@ use crate::uplink::{self, Contact};
 use crate::verdicts::Verdicts;
 use crate::view::View;
 use crate::view::notice::Ledger;
-pub use config::{Config, ConfigError, Totals};
-use input::{Answer, Input, Output, Probed, Request};
+pub use config::{Config, ConfigError};
+use input::{Input, Output};
 use lifecycle::Lifecycle;
 use log_limiter::LogLimiter;
 use orphans::Orphans;
@@ -176,11 +180,11 @@ impl Node {
                 self.reply(request, reply);
             }
             Input::Pause(request, selectors, pause) => {
-                let reply = self.pauses.pause(cx, selectors, &pause);
+                let reply = self.pauses.pause(cx.cluster, now, selectors, &pause);
                 self.reply(request, reply);
             }
             Input::Resume(request, selectors) => {
-                let reply = self.pauses.resume(cx, &selectors);
+                let reply = self.pauses.resume(cx.cluster, now, cx.targets, &selectors);
                 self.reply(request, reply);
             }
             Input::Probed(probed) => self.probed(probed),
@@ -191,7 +195,7 @@ impl Node {
                 }
             }
             Input::Received(from, way, bytes) => {
-                cx.cluster.received(now, from, way, &bytes);
+                cx.cluster.received(now, cx.freshness, (from, way), &bytes);
                 self.apply_effects();
             }
             Input::Join(addresses) => cx.cluster.join(now, addresses),
@@ -210,18 +214,21 @@ impl Node {
                 self.lifecycle.leave(cx, within);
                 self.alert(alerts::Input::Stopping);
             }
-            Input::StatsRequest(request, name) => {
-                self.outputs.extend(self.stats.request(cx, request, name))
-            }
+            Input::StatsRequest(request, name) => self
+                .outputs
+                .extend(self.stats.request(cx, request, name).map(Output::from)),
             Input::RecentResults(query, results) => {
-                let stats = (*results, self.explain(query.slot));
+                let (slot, explanation) = (query.slot, self.explain(query.slot));
                 let cx = &mut self.shared.context();
-                self.outputs.extend(requests::complete(
-                    cx,
-                    (&self.verdicts, &self.heartbeats),
-                    query,
-                    stats,
-                ));
+                let stats = explanation.map(|explanation| OwnerStats {
+                    by: Arc::clone(&cx.cluster.name),
+                    explanation,
+                    results: *results,
+                    unable: (self.verdicts.yields().nodes(cx.row(slot).name()).cloned()).collect(),
+                    heartbeat_age: self.heartbeats.heartbeat_age(cx, cx.row(slot).name()),
+                    path: self.verdicts.path_report(cx, slot),
+                });
+                (self.outputs).extend(requests::complete(cx, query, stats).map(Output::from));
             }
             Input::Post(to, bytes) => {
                 if let Some(peer) = cx.cluster.living(&to) {
@@ -229,7 +236,9 @@ impl Node {
                 }
             }
             Input::ChangeNotice(request, change) => {
-                let reply = self.notices.write(cx, change);
+                let reply = self
+                    .notices
+                    .write(cx.cluster, (now, cx.clock.wall(now)), change);
                 self.reply(request, reply);
             }
             Input::Alerting(plan) => {
@@ -308,7 +317,7 @@ impl Node {
         ids.extend(self.incidents(|it, cx| it.forget_unseen(cx, name)));
         let is_known = self.incidents(|it, cx| it.end_absence(cx, name)) || !ids.is_empty();
         for id in ids {
-            origins::request_retirement(&mut self.shared.context(), id);
+            origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
         self.delete_entries_of(name);
         if !self.shared.cluster.knows(name) {
@@ -339,7 +348,21 @@ impl Node {
                 ..
             } = &mut self.shared;
             if self.snapshot.start_view(*now, staging, targets.rows()) {
-                staging.show(targets.rows(), &mut self.outputs);
+                let shown = staging.show(targets.rows());
+                let event = |it: Event| match is_zone_check(&it.target) {
+                    true => Output::ZoneEvent(it),
+                    false => Output::Event(it),
+                };
+                let outputs = (shown.view.into_iter().map(Output::View))
+                    .chain(shown.events.into_iter().map(event))
+                    .chain(shown.loaded.into_iter().map(Box::new).map(Output::Loaded))
+                    .chain(
+                        shown
+                            .answers
+                            .into_iter()
+                            .map(|it| Output::Answer(it.0, it.1)),
+                    );
+                self.outputs.extend(outputs);
             }
         }
         crate::context::pop(&mut self.outputs)
@@ -358,11 +381,9 @@ impl Node {
         open.notices = self.notices.take_changed();
         open.cluster_view = cluster_view;
         let version = self.shared.cluster.store.version().unwrap_or_default();
-        if let Some(persist) = self.shared.staging.seal(version) {
-            if let Output::Persist { batch, .. } = persist {
-                self.commits.sealed(batch);
-            }
-            self.outputs.push_back(persist);
+        if let Some((batch, writes)) = self.shared.staging.seal(version) {
+            self.commits.sealed(batch);
+            self.outputs.push_back(Output::Persist { batch, writes });
         }
     }
 
@@ -379,14 +400,14 @@ impl Node {
             staging,
             ..
         } = &self.shared;
-        let mut first = self.lifecycle.deadline().min(cluster.deadline());
+        let mut first = self.lifecycle.deadline().min(self.cluster_deadline());
         // This function runs after every input, so it uses a closure, which is faster than an iterator chain.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| first.min(due));
         or(self.scheduler.deadline(*now, clock));
         or(self.snapshot.deadline());
         or(self.snapshot.view_deadline(staging));
         or(self.verdicts.deadline(*now));
-        or(cluster.revisions.deadline());
+        or(cluster.files.revisions.deadline());
         or(self.config_sync.deadline());
         or(self.stats.deadline());
         or(self.incidents.deadline());
@@ -394,10 +415,20 @@ impl Node {
         Some(first)
     }
 
+    /// When the cluster, the relaying of watermarks or a vote round is due.
+    fn cluster_deadline(&self) -> Time {
+        let or = |first: Time, due: Option<Time>| due.map_or(first, |due| due.min(first));
+        let first = or(
+            self.shared.cluster.deadline(),
+            self.shared.freshness.deadline(),
+        );
+        or(first, self.verdicts.votes_deadline())
+    }
+
     /// Whether sliced work, such as a reload, is left for a later tick.
     fn has_bulk_work(&self) -> bool {
         self.shared.cluster.ownership.has_moves()
-            || self.shared.cluster.revisions.is_applying()
+            || self.shared.cluster.files.revisions.is_applying()
             || self.config_sync.has_bulk_work()
             || self.scheduler.is_reviewing()
             || self.shared.targets.is_reviewing_zones()
@@ -439,7 +470,7 @@ impl Node {
     /// Counters of the messages from other nodes that were dropped.
     #[must_use]
     pub const fn dropped(&self) -> Dropped {
-        self.shared.cluster.dropped()
+        self.shared.cluster.dropped(&self.shared.freshness)
     }
 
     /// Returns the targets whose status has siblings: concurrent versions that the owner has not merged yet.
@@ -480,7 +511,7 @@ impl Node {
     /// The hash of the config text that defined the cluster's targets; see [`crate::Targets::written`].
     #[must_use]
     pub fn targets_written(&self) -> Option<u64> {
-        let manifest = self.shared.cluster.revisions.manifest();
+        let manifest = self.shared.cluster.files.revisions.manifest();
         (!self.shared.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
     }
 

@@ -23,11 +23,11 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
-use crate::Totals;
+use crate::cluster::disk::Write;
 use crate::cluster::view::Owned;
 use crate::context::Context;
+use crate::definition::{Definition, Source};
 use crate::explain::Explanation;
-use crate::node::input::{Output, Write};
 use crate::status::State;
 use crate::targets::active::{ActiveCheck, Role};
 use crate::targets::row::Row;
@@ -58,8 +58,8 @@ type Timing = (Slot, Duration, u64);
 /// An action that the scheduler requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this output to the agent.
-    Output(Output),
+    /// Have the agent prepare the probe of this target.
+    Define(Slot, Arc<Definition>, Source),
     /// Add this write to the next batch for the disk.
     Write(Write),
     /// Store this [`Owned`] record for the target: its owner, its standbys and which watermarks cover it.
@@ -151,7 +151,7 @@ impl Scheduler {
         self.scan_hanging(cx);
         let progress = self.progress.advance(cx, self.scan_max);
         if !progress.is_empty() {
-            cx.cluster.publish_watermarks(cx.now, progress);
+            cx.freshness.publish(cx.cluster, cx.now, progress);
         }
     }
 
@@ -182,7 +182,7 @@ impl Scheduler {
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
-        let assignments = &mut cx.cluster.assignments;
+        let assignments = &mut cx.freshness.assignments;
         assignments.count(cx.now, slot, row.name(), None, 0);
         self.delete_streak(row.name());
         if role != Role::None {
@@ -244,4 +244,23 @@ pub(crate) fn explain(
         in_flight: active.in_flight,
         next_due: is_scheduled.then(|| clock.time(next)),
     }
+}
+
+/// Counters of a node's own work.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
+    /// Checks started.
+    pub started: u64,
+    /// Checks skipped because the process stalled, or the previous check was still queued or running.
+    pub skipped: u64,
+    /// Checks in flight.
+    pub in_flight: u32,
+    /// Checks that are due but held back by the rate or concurrency limit.
+    pub waiting: usize,
+    /// Outcomes of checks whose target is gone or was redefined meanwhile.
+    pub dropped: u64,
+    /// Stored records that could not be read. Their targets start without a status.
+    pub unreadable: u64,
+    /// Probes that this node ran in order to vote at another node's request.
+    pub confirmation_probes: u64,
 }

@@ -23,7 +23,6 @@ use base::Slot;
 
 use crate::cluster::{Cluster, definition_key};
 use crate::definition::{self, Definition, Source};
-use crate::view::staging::Staging;
 use catalogue::{Catalogue, Entry, Winner};
 use row::Row;
 use rows::Rows;
@@ -75,15 +74,13 @@ impl Targets {
         self.catalogue.set(name, source, definition, &self.rows)
     }
 
-    /// Sets a row. Readers see it once the current batch is on disk.
-    pub(crate) fn put(&mut self, staging: &mut Staging, row: Row) {
-        self.rows.set(row.slot, Some(row.clone()));
-        staging.change(row.slot, Some(row));
+    /// Sets a row. The caller must stage it, so that readers see it once it is on disk.
+    pub(crate) fn put(&mut self, row: Row) {
+        self.rows.set(row.slot, Some(row));
     }
 
     /// Removes a row, and returns it.
-    pub(crate) fn remove(&mut self, staging: &mut Staging, slot: Slot) -> Row {
-        staging.change(slot, None);
+    pub(crate) fn remove(&mut self, slot: Slot) -> Row {
         self.rows.set(slot, None).expect("a live slot has a row")
     }
 }

@@ -7,6 +7,7 @@
 //! when checks start or who is notified.
 
 mod amend;
+pub(crate) mod cause;
 mod coverage;
 mod evidence;
 mod lateness;
@@ -24,16 +25,18 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time};
 
-use crate::alerts::Warning;
+use crate::Dial;
 use crate::cluster::LogEvent;
 use crate::context::Context;
-use crate::node::input::{Check, Output, Probed};
-use crate::outcome::Reason;
+use crate::definition::{Definition, Source};
+use crate::outcome::{Check, CheckResult, Probed, Reason};
 use crate::status::Status;
 use crate::uplink::avoided::Avoided;
 use crate::uplink::{self, Attempt, Uplink};
 use amend::Amendments;
+use model::alerting::Warning;
 use overall::Overalls;
+use votes::rounds::VoteRounds;
 use votes::voter::ConfirmationProbes;
 use yields::Yields;
 
@@ -43,8 +46,18 @@ type Why = (Reason, Option<Arc<str>>);
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this output to the agent.
-    Output(Output),
+    /// Have the agent prepare the probe of a target that this node does not own.
+    Define(Slot, Arc<Definition>, Source),
+    /// That probe is no longer needed.
+    Undefine(Slot),
+    /// Open a connection that tests a path.
+    Connect(Box<Dial>),
+    /// How a check counts, after the evidence about its path.
+    Judged(Slot, CheckResult),
+    /// The result of evaluating the overall status of a target with `each`.
+    Overall(Slot, CheckResult),
+    /// The paths in use, each with whether it is lost.
+    Paths(Vec<(Arc<str>, bool)>),
     /// Log this event, subject to the rate limit.
     Event(LogEvent),
     /// Log this event regardless of the rate limit.
@@ -116,6 +129,8 @@ pub(crate) struct Verdicts {
     outvoted_at: Option<Time>,
     /// When a missing quorum was last logged.
     quorum_logged_at: Option<Time>,
+    vote_rounds: VoteRounds,
+    ping_at: Time,
     amendments: Amendments,
     /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
     reasons: BTreeMap<Slot, (Reason, u16)>,
@@ -170,7 +185,7 @@ impl Verdicts {
 
     /// Forgets a deleted target, whose slot will be reused.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.drop_vote_round(cx, slot);
+        self.drop_vote_round(slot);
         self.disown(slot);
         self.stop_checking(slot);
         self.yields.end_relay(slot);
@@ -198,3 +213,6 @@ impl Verdicts {
         &self.overalls
     }
 }
+
+/// The stored [`Warning`]s, by target name.
+pub(crate) type Warnings = BTreeMap<Arc<str>, Arc<[Warning]>>;

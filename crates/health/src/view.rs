@@ -27,7 +27,7 @@ use notice::Notice;
 
 pub use census::Census;
 pub use overview::{Flags, Group, Overview};
-pub use recency::{Observer, Recency};
+pub use recency::{LastRun, Observer, Recency};
 
 /// How many targets are in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -22,7 +22,6 @@ use base::{Slot, Time, Version, Wall};
 
 use super::{
     Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
-    Warnings,
 };
 use crate::alerts;
 use crate::cluster::continuity::Interruption;
@@ -31,10 +30,9 @@ use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
 use crate::heartbeats::Heartbeats;
-use crate::node::input::Output;
 use crate::status::State;
 use crate::targets::pause::Pauses;
-use crate::verdicts::Verdicts;
+use crate::verdicts::{Verdicts, Warnings};
 use findings::Findings;
 use gaps::{Gaps, zone_loss};
 use holds::{Holds, Sources};
@@ -44,12 +42,14 @@ use warnings::Thresholds;
 /// An action that the `incidents` component requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this output to the agent.
-    Output(Output),
+    /// Send this message to its sink.
+    Send(Box<alerts::Message>),
+    /// The state of alerting has changed.
+    Status(Arc<alerts::AlertStatus>),
+    /// These are now the warnings of the named target, which may no longer exist.
+    Warned(Arc<str>, Arc<[Warning]>),
     /// A delivery record for this subject (a target or node) has been stored.
     Notified(Arc<str>),
-    /// The warnings of the target with this name have changed. The target may no longer exist.
-    Warnings(Arc<str>),
     /// Check this target ahead of its schedule, because an alert is waiting for the result.
     CheckSoon(Slot),
 }
@@ -288,7 +288,8 @@ impl Incidents {
             return;
         }
         let wall = cx.wall();
-        self.core.await_targets(cx.cluster.revisions.is_pending());
+        self.core
+            .await_targets(cx.cluster.files.revisions.is_pending());
         self.core.needs_zones = cx.targets.has_zones();
         self.core.turn(cx.now, wall, &|| fails(cx));
         while let Some(output) = self.core.poll() {
@@ -298,12 +299,11 @@ impl Incidents {
                 }
                 alerts::Output::Send(mut message) => {
                     self.findings.date_gaps(cx, &mut message);
-                    self.effects
-                        .push_back(Effect::Output(Output::Alert(message)));
+                    self.effects.push_back(Effect::Send(message));
                 }
-                alerts::Output::AlertStatus(status) => self
-                    .effects
-                    .push_back(Effect::Output(Output::AlertStatus(status))),
+                alerts::Output::AlertStatus(status) => {
+                    self.effects.push_back(Effect::Status(status))
+                }
             }
         }
     }
@@ -408,14 +408,13 @@ impl Incidents {
             Key::Warnings(target) => {
                 let read = Warning::merge(&live);
                 let now = read.clone().unwrap_or_default();
-                self.effects
-                    .push_back(Effect::Output(Output::Warned(Arc::clone(target), now)));
                 match read {
                     Some(warnings) => self.warnings.insert(Arc::clone(target), warnings),
                     None => self.warnings.remove(target),
                 };
                 self.touch_named(cx, target);
-                self.effects.push_back(Effect::Warnings(Arc::clone(target)));
+                self.effects
+                    .push_back(Effect::Warned(Arc::clone(target), now));
             }
             Key::Isolation(node) => mirror(&mut self.isolated, node, &live),
             Key::Dropped(node) => mirror(&mut self.dropped, node, &live),

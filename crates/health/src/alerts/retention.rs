@@ -8,8 +8,8 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::{Alerts, Key, Silence, after};
+use crate::between;
 use crate::defect::Defect;
-use crate::heartbeats::between;
 
 /// How long an ended silence stays in the store.
 const KEPT: Duration = Duration::from_hours(5 * 24);

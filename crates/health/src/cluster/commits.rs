@@ -7,7 +7,7 @@ use base::{Duration, Time, Version};
 use store::FlushId;
 
 use super::Cluster;
-use crate::node::input::{Answer, Batch, Key, Request, Write};
+use super::disk::{Key, Write};
 
 /// How long a response waits for a peer to confirm the write before the local disk suffices.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -107,3 +107,32 @@ impl Commits {
         })
     }
 }
+
+/// Identifies an API request until its response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Request(pub u64);
+
+/// The result of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// The target is new.
+    Created(Version),
+    /// The target existed, and was replaced.
+    Replaced(Version),
+    /// The target is gone.
+    Deleted(Version),
+    /// There is no target of this name.
+    NotFound,
+    /// The target is defined in the config file, so the API can neither change nor delete it.
+    FromFile,
+    /// The maximum number of targets or of incident notices has been reached.
+    Full,
+    /// The request was accepted.
+    Accepted,
+    /// The node is standalone, so it cannot drain or forget a member.
+    NoCluster,
+}
+
+/// The number of a batch of writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Batch(pub u64);

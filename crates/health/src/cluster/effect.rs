@@ -7,7 +7,7 @@ use base::{Duration, NodeId, Version};
 use ownership::Change;
 
 use super::view::Vote;
-use super::{StatsRequest, StatsResponse, Streak, VoteRequest};
+use super::{StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest};
 use crate::outcome::CheckResult;
 
 /// Something that the node must act on.
@@ -46,6 +46,10 @@ pub(crate) enum Effect {
     Members,
     /// A newer watermark was accepted.
     Watermarks,
+    /// `membership` no longer knows this id.
+    Gone(NodeId),
+    /// A peer has voted.
+    VoteReply(NodeId, VoteReply),
     /// This node may own targets from now on.
     Ready,
     /// The member with this id and name was removed permanently.

@@ -4,12 +4,14 @@ pub(crate) mod checksums;
 pub(crate) mod choice;
 pub(crate) mod revision;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, NodeId};
 use membership::{Member, State};
 
-use super::Cluster;
+use super::first_sync::Sources;
+use super::{Cluster, Reading, RevisionTracker};
 use crate::file::TARGETS;
 use crate::timing::clock::micros;
 use checksums::PartChecksums;
@@ -18,6 +20,16 @@ use revision::Manifest;
 
 /// In a two-node cluster, a node may choose a config file alone once the other has been away this long.
 const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What this node knows of the members' config files, and of the revision in effect.
+#[derive(Debug, Default)]
+pub(crate) struct Files {
+    pub(crate) revisions: RevisionTracker,
+    /// The checksums of each node's config file.
+    pub(crate) readings: BTreeMap<NodeId, Reading>,
+    /// The sync progress with each peer. Used only while a node with a new data directory first syncs.
+    pub(super) sources: Sources,
+}
 
 const fn is_live(member: &Member) -> bool {
     matches!(member.state, State::Alive | State::Suspect)
@@ -34,7 +46,7 @@ impl Cluster {
     ) -> Option<PartChecksums> {
         let members = || self.membership.members().filter(|member| is_live(member));
         let living: Vec<FileState> = members().map(|it| self.file_state(it.id, part)).collect();
-        let files = members().filter_map(|member| self.readings.get(&member.id));
+        let files = members().filter_map(|member| self.files.readings.get(&member.id));
         let edited = files.filter(|file| !file.previous(part).is_empty());
         let edits: Vec<PartChecksums> = edited
             .filter_map(|it| it.parts.get(part).copied())
@@ -50,7 +62,7 @@ impl Cluster {
     }
 
     fn file_state(&self, id: NodeId, part: &str) -> FileState {
-        let reading = self.readings.get(&id);
+        let reading = self.files.readings.get(&id);
         reading.map_or(FileState::Unknown, |reading| {
             let checksums = reading.parts.get(part);
             checksums.map_or(FileState::Missing, |checksums| {
@@ -66,7 +78,7 @@ impl Cluster {
         let unseen = self.peers.unseen(&self.membership).into_iter();
         let away = gone.map(|member| member.id).chain(unseen);
         let absent = away.filter_map(|id| {
-            let checksums = *self.readings.get(&id)?.parts.get(part)?;
+            let checksums = *self.files.readings.get(&id)?.parts.get(part)?;
             let since = self.peers.away_since(id).unwrap_or_else(|| self.began());
             let since = now.saturating_sub(micros(self.now.since(since)) / 1_000);
             Some(Absent { checksums, since })
@@ -101,7 +113,7 @@ impl Cluster {
 
     /// The revisions of the targets that live peers are still writing.
     pub(crate) fn announced_revisions(&self) -> impl Iterator<Item = &Manifest> {
-        self.readings.iter().filter_map(|(&id, reading)| {
+        self.files.readings.iter().filter_map(|(&id, reading)| {
             let manifest = reading.publishing.as_ref().filter(|_| id != self.me)?;
             is_live(self.membership.member(id)?).then_some(manifest)
         })
@@ -136,7 +148,7 @@ impl Cluster {
         id: NodeId,
         sections: &[(&str, &Manifest)],
     ) -> Option<bool> {
-        let targets = (TARGETS, self.revisions.manifest());
+        let targets = (TARGETS, self.files.revisions.manifest());
         let parts = sections.iter().chain([&targets]);
         parts
             .filter_map(|(part, manifest)| self.agrees(id, part, manifest))

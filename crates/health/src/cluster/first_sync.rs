@@ -57,7 +57,7 @@ impl Cluster {
 
     /// Whether this node expects peers and has never had contact with one.
     pub(crate) fn awaits_contact(&self) -> bool {
-        self.expects_peers && self.first_sync() == FirstSync::NoContact
+        self.search.expects_peers && self.first_sync() == FirstSync::NoContact
     }
 
     /// Whether this node may publish a revision.
@@ -72,7 +72,7 @@ impl Cluster {
     }
 
     fn is_merging(&self) -> bool {
-        self.revisions.is_applying()
+        self.files.revisions.is_applying()
             || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
     }
 
@@ -86,13 +86,13 @@ impl Cluster {
     /// Whether this node may delete the store entries of targets that no longer exist. Only the live member
     /// whose name sorts first may do so, and only while it knows all targets.
     pub(crate) fn may_sweep(&self) -> bool {
-        self.is_first() && !self.is_store_partial() && !self.revisions.is_pending()
+        self.is_first() && !self.is_store_partial() && !self.files.revisions.is_pending()
     }
 
     fn set_first_sync(&mut self, next: FirstSync) {
         self.peers.first_sync = next;
         if next != FirstSync::Running {
-            self.sources.clear();
+            self.files.sources.clear();
         }
         self.effects.push_back(Effect::FirstSync);
     }
@@ -113,7 +113,11 @@ impl Cluster {
             } else {
                 Source::Serving
             };
-            let source = self.sources.entry(Arc::clone(&member.name)).or_insert(seen);
+            let source = self
+                .files
+                .sources
+                .entry(Arc::clone(&member.name))
+                .or_insert(seen);
             *source = seen.max(*source);
         }
     }
@@ -124,10 +128,10 @@ impl Cluster {
             return;
         }
         let peers = &self.peers;
-        self.sources.retain(|source, _| {
+        self.files.sources.retain(|source, _| {
             peers.living(source).is_some() || name.is_some_and(|name| **source != *name)
         });
-        if self.sources.is_empty() {
+        if self.files.sources.is_empty() {
             self.set_first_sync(FirstSync::NoContact);
         }
     }
@@ -138,7 +142,7 @@ impl Cluster {
             return;
         }
         let has_live_sources = self.sync_with_live_sources();
-        if self.revisions.is_pending() {
+        if self.files.revisions.is_pending() {
             return;
         }
         let is_alone = self.membership.living() == 1;
@@ -149,7 +153,10 @@ impl Cluster {
             // All peers went away before they sent a config, and this node has already published its own
             // config. Continue as if no peer had ever made contact.
             self.set_first_sync(FirstSync::NoContact);
-        } else if has_live_sources && self.has_waited() && self.revisions.manifest().revision > 0 {
+        } else if has_live_sources
+            && self.has_waited()
+            && self.files.revisions.manifest().revision > 0
+        {
             // Become ready before the sync ends, so that the targets received so far are checked.
             self.set_ready();
         }
@@ -163,9 +170,9 @@ impl Cluster {
     fn has_all_sources(&self) -> bool {
         // Two new nodes may find each other before the existing cluster responds. A node without a config
         // therefore waits until all join addresses have responded, or until a timeout.
-        let has_met_all = self.unmet.is_empty() || self.has_waited();
+        let has_met_all = self.search.unmet.is_empty() || self.has_waited();
         self.pending_source().is_none()
-            && self.sources.values().any(|it| *it == Source::Synced)
+            && self.files.sources.values().any(|it| *it == Source::Synced)
             && (self.has_config() || !self.lacks_source() && has_met_all)
     }
 
@@ -174,7 +181,7 @@ impl Cluster {
         let peers = self.living_members().filter(|member| member.id != self.me);
         let synced = peers.filter(|peer| self.store.has_synced(peer.id));
         let synced = Vec::from_iter(synced.map(|peer| (Arc::clone(&peer.name), Source::Synced)));
-        self.sources.extend(synced);
+        self.files.sources.extend(synced);
         let pending = self.pending_source();
         if let Some(peer) = pending.filter(|_| self.membership.living() > SOURCES_MAX + 1) {
             // In a large cluster, the next regular sync with this peer may be minutes away.
@@ -189,7 +196,8 @@ impl Cluster {
         // Prefer peers that accept targets. Among those, prefer the peer that has run longest, which has the
         // lowest incarnation number because that number starts as the boot time.
         peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
-        let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
+        let is_pending =
+            |peer: &&Member| self.files.sources.get(&peer.name) != Some(&Source::Synced);
         let pending = peers.into_iter().take(SOURCES_MAX).find(is_pending);
         pending.map(|peer| peer.id)
     }
@@ -197,9 +205,9 @@ impl Cluster {
     /// Whether a peer that is still needed went away before this node had synced with it. A peer is needed if
     /// it may have a config, or may have entries that are missing from the current revision.
     fn lacks_source(&self) -> bool {
-        self.sources.iter().any(|(name, source)| {
+        self.files.sources.iter().any(|(name, source)| {
             let is_needed = match source {
-                Source::Starting => !self.revisions.is_complete(),
+                Source::Starting => !self.files.revisions.is_complete(),
                 Source::Serving => true,
                 Source::Synced => false,
             };
@@ -209,10 +217,10 @@ impl Cluster {
 
     /// Whether the store has a complete revision, and the checksums of some node's file that matches it.
     fn has_config(&self) -> bool {
-        let manifest = self.revisions.manifest();
-        let mut files = self.readings.values();
+        let manifest = self.files.revisions.manifest();
+        let mut files = self.files.readings.values();
         let has_no_targets = manifest.revision == 0 && manifest.root.id != 0;
-        self.revisions.is_complete()
+        self.files.revisions.is_complete()
             && (has_no_targets
                 || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
@@ -222,21 +230,21 @@ impl Cluster {
     fn has_established_config(&self) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable
-                && self.sources.get(&peer.name) == Some(&Source::Synced)
+                && self.files.sources.get(&peer.name) == Some(&Source::Synced)
         };
-        self.revisions.manifest().root.size > 1
+        self.files.revisions.manifest().root.size > 1
             && self.has_config()
             && self.living_members().any(has_delivered)
     }
 
     /// Whether the store has exactly the targets that this node published from its present file.
     fn has_own_config(&self) -> bool {
-        let manifest = self.revisions.manifest();
-        let file = self.readings.get(&self.me);
+        let manifest = self.files.revisions.manifest();
+        let file = self.files.readings.get(&self.me);
         let is_own = match file.and_then(|file| file.parts.get(TARGETS)) {
             Some(targets) => manifest.by == self.name && targets.is_in(manifest),
             None => manifest.revision == 0 && self.is_ready,
         };
-        is_own && self.revisions.is_complete()
+        is_own && self.files.revisions.is_complete()
     }
 }

@@ -6,11 +6,14 @@ pub(crate) mod assignments;
 pub(crate) mod rounds;
 pub(crate) mod watermarks;
 
+use std::collections::BTreeMap;
+
 use base::{Duration, NodeId, Origin, Rng, Time, Version};
 
 use super::view::{Basis, Dated};
-use super::{Cluster, DIRECT_MAX, Effect, Watermark, packet};
+use super::{Assignments, Cluster, Effect, Rounds, Watermark, Watermarks, packet};
 use crate::defect::Defect;
+use crate::timing::TICK;
 use watermarks::Scan;
 
 /// In a large cluster, each node relays a watermark `COPIES` times, each time to `FAN_OUT` random peers.
@@ -18,7 +21,15 @@ const FAN_OUT: usize = 2;
 const COPIES: u8 = 3;
 /// In a large cluster, the most watermarks to send to a peer at once. They fill two or three datagrams.
 const WATERMARKS_AT_ONCE: usize = 64;
-/// The fields of a [`Watermark`] that the scheduler computes. [`Cluster::publish_watermarks`] adds the rest.
+/// With up to this many peers, an owner sends its watermarks directly to each. Larger clusters relay them.
+pub(super) const DIRECT_MAX: usize = 12;
+/// The minimum time between two transmissions of watermarks. It is short because every node that forwards a
+/// watermark may delay it by this much.
+const RELAY_EVERY: Duration = Duration::from_millis(250);
+/// If the periodic work starts this late, the process was stalled or overloaded.
+const STALL_MIN: Duration = Duration::from_millis(100);
+
+/// The fields of a [`Watermark`] that the scheduler computes. [`FreshnessTracker::publish`] adds the rest.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnWatermark {
     pub(crate) interval: Duration,
@@ -31,12 +42,62 @@ pub(crate) struct OwnWatermark {
     pub(crate) except: Vec<u64>,
 }
 
-impl Cluster {
-    pub(super) fn accept_watermarks(&mut self, scan: Scan) {
-        let (store, assignments, membership) = (&self.store, &self.assignments, &self.membership);
+/// The watermarks of all owners, and what is needed to compute and to accept them.
+#[derive(Debug, Default)]
+pub(crate) struct FreshnessTracker {
+    pub(crate) watermarks: Watermarks,
+    pub(crate) rounds: Rounds,
+    pub(crate) assignments: Assignments,
+    /// For each member, the last status write that it made before each of its restarts. This node accepts the
+    /// member's watermarks only after it has received these writes. See `NodeOrigins`.
+    pub(crate) found: BTreeMap<NodeId, Vec<Version>>,
+    /// The time of the last tick or packet.
+    last_active: Time,
+    /// The last stall of this process, as `(until, length)`. A packet that is read before `until` is assumed
+    /// to have waited in the socket for `length`.
+    last_stall: (Time, Duration),
+    relay_at: Time,
+}
+
+impl FreshnessTracker {
+    /// Detects a stall of this process. Packets read afterwards may have waited in the socket for all of it.
+    pub(super) fn detect_stall(&mut self, cluster: &Cluster, now: Time) {
+        let idle = now.since(std::mem::replace(&mut self.last_active, now));
+        let is_late = cluster.began.is_some() && now > cluster.housekeeping_at + STALL_MIN;
+        if is_late && idle > STALL_MIN {
+            self.last_stall = (now + TICK, idle);
+        }
+    }
+
+    /// When new watermarks must be relayed.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.watermarks.has_news().then_some(self.relay_at)
+    }
+
+    pub(super) fn tick(&mut self, cluster: &mut Cluster) {
+        if self.deadline().is_some_and(|due| due <= cluster.now) {
+            self.relay_at = cluster.now + RELAY_EVERY;
+            self.relay(cluster);
+        }
+    }
+
+    pub(super) fn received(&mut self, cluster: &mut Cluster, watermarks: Vec<Watermark>) {
+        // Add a stall of this process to each age, so that no watermark looks more recent than it is.
+        let (until, span) = self.last_stall;
+        let waited = span * u32::from(cluster.now < until);
+        for mut watermark in watermarks.into_iter().filter(|it| it.owner != cluster.me) {
+            watermark.age += waited;
+            self.watermarks.record(cluster.now, watermark);
+        }
+        self.accept(cluster, Scan::New);
+    }
+
+    pub(super) fn accept(&mut self, cluster: &mut Cluster, scan: Scan) {
+        let (store, assignments, membership) =
+            (&cluster.store, &self.assignments, &cluster.membership);
         // A watermark is accepted only once this node has the owner's writes up to its `version`. The writes
         // must be on disk, because the API and the web UI do not show them before that.
-        let defect = Defect::of(self.defect);
+        let defect = Defect::of(cluster.defect);
         let is_here = |version: Version| match defect {
             _ if version.seq == 0 => true,
             Some(Defect::WatermarkSkipsGaps) => {
@@ -58,13 +119,13 @@ impl Cluster {
             _ => assignments.epoch(&membership.member(owner)?.name, interval, sum),
         };
         if self.watermarks.settle(scan, is_seen, epoch_of) {
-            self.effects.push_back(Effect::Watermarks);
+            cluster.effects.push_back(Effect::Watermarks);
         }
     }
 
     /// Sends new watermarks to all peers in a small cluster, or to a few random peers in a large one.
-    pub(super) fn send_watermarks(&mut self) {
-        let living = self.membership.others();
+    fn relay(&mut self, cluster: &mut Cluster) {
+        let living = cluster.membership.others();
         if living.is_empty() || !self.watermarks.has_news() {
             return;
         }
@@ -72,43 +133,48 @@ impl Cluster {
         let chosen = if is_small {
             living.to_vec()
         } else {
-            sample(living, FAN_OUT, &mut self.rng)
+            sample(living, FAN_OUT, &mut cluster.rng)
         };
         let (times, limit) = if is_small {
             (1, usize::MAX)
         } else {
             (COPIES, WATERMARKS_AT_ONCE)
         };
-        let mut outgoing = self.watermarks.news(self.now, times, limit);
+        let mut outgoing = self.watermarks.news(cluster.now, times, limit);
         if is_small {
             // No relaying is needed: every owner reaches all peers itself.
-            outgoing.retain(|watermark| watermark.owner == self.me);
+            outgoing.retain(|watermark| watermark.owner == cluster.me);
         }
         for section in packet::watermarks_in_sections(outgoing) {
             for &to in &chosen {
-                self.send_section(to, &section);
+                cluster.send_section(to, &section);
             }
         }
     }
 
     /// Sends this node's watermarks at once to a member that may have lost them in a restart. This saves the
     /// member from waiting for the periodic resend, which takes a few seconds if a watermark is unchanged.
-    pub(super) fn repeat_watermarks(&mut self, to: NodeId) {
-        for section in packet::watermarks_in_sections(self.watermarks.of(self.now, self.me)) {
-            self.send_section(to, &section);
+    pub(crate) fn repeat(&self, cluster: &mut Cluster, to: NodeId) {
+        for section in packet::watermarks_in_sections(self.watermarks.of(cluster.now, cluster.me)) {
+            cluster.send_section(to, &section);
         }
     }
 
     /// The minimum time between two watermarks that an owner sends.
-    pub(crate) fn spacing(&self) -> Duration {
-        let others = self.membership.living().saturating_sub(1);
+    pub(crate) fn spacing(&self, cluster: &Cluster) -> Duration {
+        let others = cluster.membership.living().saturating_sub(1);
         self.watermarks
             .spacing((others <= DIRECT_MAX).then_some(others))
     }
 
-    pub(crate) fn publish_watermarks(&mut self, now: Time, watermarks: Vec<OwnWatermark>) {
-        let version = self.store.version().unwrap_or_default();
-        let spacing = self.spacing();
+    pub(crate) fn publish(
+        &mut self,
+        cluster: &mut Cluster,
+        now: Time,
+        watermarks: Vec<OwnWatermark>,
+    ) {
+        let version = cluster.store.version().unwrap_or_default();
+        let spacing = self.spacing(cluster);
         for OwnWatermark {
             interval,
             basis,
@@ -117,14 +183,14 @@ impl Cluster {
             except,
         } in watermarks
         {
-            let (count, sum) = self.assignments.of(&self.name, interval);
+            let (count, sum) = self.assignments.of(&cluster.name, interval);
             if count != total {
                 // While targets change owners, the scheduler's `total` can differ from the `count` of targets
                 // in the checksum `sum`. Skip this watermark, because `sum` would describe the wrong targets.
                 continue;
             }
             let watermark = Watermark {
-                owner: self.me,
+                owner: cluster.me,
                 interval,
                 basis,
                 age: at.age(now),
@@ -134,15 +200,15 @@ impl Cluster {
             };
             self.watermarks.offer(now, watermark, spacing);
         }
-        self.accept_watermarks(Scan::All);
+        self.accept(cluster, Scan::All);
     }
 
     /// Whether the named node currently writes to the store as `origin`, judging by its watermarks.
-    pub(crate) fn writes_as(&self, name: &str, origin: Origin) -> bool {
-        if *name == *self.name {
-            return self.store.origin() == Some(origin);
+    pub(crate) fn writes_as(&self, cluster: &Cluster, name: &str, origin: Origin) -> bool {
+        if *name == *cluster.name {
+            return cluster.store.origin() == Some(origin);
         }
-        let id = self.peers.living(name);
+        let id = cluster.peers.living(name);
         id.is_some_and(|id| self.watermarks.writes_as(id, origin))
     }
 }

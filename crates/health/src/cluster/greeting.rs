@@ -24,7 +24,7 @@ const OWN_MAX: usize = 16;
 impl Cluster {
     /// The cluster's id; 0 until one is assigned.
     const fn root(&self) -> u64 {
-        self.revisions.manifest().root.id
+        self.files.revisions.manifest().root.id
     }
 
     /// The section that tells the node at `to` this cluster's id; `None` if a live member is known at `to`.
@@ -39,10 +39,10 @@ impl Cluster {
 
     fn is_open_to(&self, address: SocketAddr) -> bool {
         let is_alone = self.membership.living() == 1;
-        let has_nothing = self.revisions.manifest().root.size == 0;
+        let has_nothing = self.files.revisions.manifest().root.size == 0;
         let is_long_alone = self.now.since(self.began()) >= LONG_ALONE;
         let has_lost_all = self.peers.has_had_peers() && is_long_alone;
-        is_alone && (has_nothing || has_lost_all) || self.unmet.contains(&address)
+        is_alone && (has_nothing || has_lost_all) || self.search.unmet.contains(&address)
     }
 
     /// Whether to process a packet, or drop it as coming from another cluster.
@@ -72,7 +72,9 @@ impl Cluster {
         if self.is_open_to(from) {
             return true;
         }
-        if self.foreign_addresses.len() < FOREIGN_MAX && self.foreign_addresses.insert(from) {
+        if self.search.foreign_addresses.len() < FOREIGN_MAX
+            && self.search.foreign_addresses.insert(from)
+        {
             let log_event = LogEvent::Apart { at: from };
             self.effects.push_back(Effect::Log(log_event));
         }
@@ -81,8 +83,8 @@ impl Cluster {
 
     /// Sends a join request to `from`, which belongs to this cluster but is not a known member.
     fn rejoin_through(&mut self, from: SocketAddr) {
-        if self.now.since(self.greeted_at) >= GREETED_EVERY && !self.is_leaving {
-            self.greeted_at = self.now;
+        if self.now.since(self.search.greeted_at) >= GREETED_EVERY && !self.is_leaving {
+            self.search.greeted_at = self.now;
             let join = membership::Input::Join(vec![from]);
             self.membership.handle(self.now, join);
         }
@@ -92,13 +94,13 @@ impl Cluster {
     pub(super) fn handle_own_packet(&mut self, sections: &[Section]) {
         for section in sections {
             if let Section::Greeting(greeting) = section {
-                self.join.retain(|address| *address != greeting.to);
-                self.needs_recount |= self.unmet.remove(&greeting.to);
-                if !self.own_addresses.contains(&greeting.to) {
-                    if self.own_addresses.len() == OWN_MAX {
-                        self.own_addresses.remove(0);
+                self.search.join.retain(|address| *address != greeting.to);
+                self.needs_recount |= self.search.unmet.remove(&greeting.to);
+                if !self.search.own_addresses.contains(&greeting.to) {
+                    if self.search.own_addresses.len() == OWN_MAX {
+                        self.search.own_addresses.remove(0);
                     }
-                    self.own_addresses.push(greeting.to);
+                    self.search.own_addresses.push(greeting.to);
                     self.effects.push_back(Effect::Members);
                 }
             }
@@ -112,7 +114,7 @@ impl Cluster {
         }
         if is_live {
             self.live_addresses.insert(member.address, member.id);
-            if self.unmet.remove(&member.address) {
+            if self.search.unmet.remove(&member.address) {
                 self.peers.met_at(member.address);
             }
         } else if self.live_addresses.get(&member.address) == Some(&member.id) {

@@ -28,33 +28,8 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base::{NodeId, Origin, Version};
 
-use crate::config::items::ItemId;
 use crate::definition::Source;
 use crate::file::TARGETS;
-use crate::history::journal::RecordId;
-use crate::targets::pause::Selector;
-use crate::view::notice::Update;
-
-/// A parsed store key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Definition(Source, Arc<str>),
-    Status(Arc<str>),
-    /// The manifest of this part of the config file.
-    Manifest(Arc<str>),
-    /// A piece of an encoded config section: the hash of the whole section, and the piece's index.
-    Chunk(u64, u16),
-    /// An update of a status page notice: (notice id, update id).
-    Update(Arc<str>, u64),
-    Reading(NodeId),
-    Pause(Selector),
-    Unable(Arc<str>, Arc<str>),
-    Origins(NodeId),
-    Gone(NodeId),
-    Alerts(alerts::Key),
-    Item(ItemId),
-    Journal(RecordId),
-}
 
 pub(crate) fn definition_key(source: Source, name: &str) -> Vec<u8> {
     let kind = match source {
@@ -69,7 +44,7 @@ pub(crate) fn status_key(name: &str) -> Vec<u8> {
 }
 
 /// The key of the targets' manifest is `m` followed by this name, for compatibility with the first release.
-const TARGETS_KEY: &str = "file";
+pub(crate) const TARGETS_KEY: &str = "file";
 
 pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
     let name = if part == TARGETS { TARGETS_KEY } else { part };
@@ -78,15 +53,6 @@ pub(crate) fn manifest_key(part: &str) -> Vec<u8> {
 
 pub(crate) fn chunk_key(sum: u64, index: u16) -> Vec<u8> {
     [&b"d"[..], &sum.to_be_bytes(), &index.to_be_bytes()].concat()
-}
-
-pub(crate) fn update_key(notice: &str, update: &Update) -> Vec<u8> {
-    let kind = if update.pages.is_empty() { b'i' } else { b'I' };
-    [&[kind][..], &update.id.to_be_bytes(), notice.as_bytes()].concat()
-}
-
-pub(crate) fn item_key(id: &ItemId) -> Vec<u8> {
-    [b"e", id.section.as_bytes(), &[0], id.name.as_bytes()].concat()
 }
 
 pub(crate) fn reading_key(node: NodeId) -> Vec<u8> {
@@ -171,84 +137,9 @@ impl NodeOrigins {
     }
 }
 
-/// Parses a store key; `None` for a key from a newer release.
-pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
-    let (kind, rest) = key.split_first()?;
-    let name = || std::str::from_utf8(rest).ok().map(Arc::from);
-    match kind {
-        b'f' => Some(Kind::Definition(Source::File, name()?)),
-        b'a' => Some(Kind::Definition(Source::Api, name()?)),
-        b's' => Some(Kind::Status(name()?)),
-        b'p' => Some(Kind::Pause(Selector::from_key(key)?)),
-        b'o' => Some(Kind::Origins(node_of(rest)?)),
-        b'x' => Some(Kind::Gone(node_of(rest)?)),
-        b'c' => Some(Kind::Reading(node_of(rest)?)),
-        b'i' | b'I' => {
-            let (update, id) = rest.split_first_chunk()?;
-            let id = std::str::from_utf8(id).ok()?;
-            Some(Kind::Update(id.into(), u64::from_be_bytes(*update)))
-        }
-        b'd' => {
-            let (sum, index) = rest.split_first_chunk()?;
-            let index = u16::from_be_bytes(index.try_into().ok()?);
-            Some(Kind::Chunk(u64::from_be_bytes(*sum), index))
-        }
-        b'm' if rest == TARGETS_KEY.as_bytes() => Some(Kind::Manifest(TARGETS.into())),
-        b'm' => Some(Kind::Manifest(name()?)),
-        b'n' => Some(Kind::Alerts(alerts::Key::of(key)?)),
-        b'j' => Some(Kind::Journal(RecordId::from_bytes(rest)?)),
-        b'e' => {
-            let (section, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
-            let (section, name) = (section.into(), name.into());
-            Some(Kind::Item(ItemId { section, name }))
-        }
-        b'u' => {
-            let text = std::str::from_utf8(rest).ok()?;
-            let (node, target) = text.split_once('\0')?;
-            Some(Kind::Unable(node.into(), target.into()))
-        }
-        _ => None,
-    }
-}
-
-fn node_of(bytes: &[u8]) -> Option<NodeId> {
-    Some(NodeId(u64::from_be_bytes(bytes.try_into().ok()?)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn every_key_round_trips() {
-        let table = [
-            (
-                definition_key(Source::File, "a b"),
-                Kind::Definition(Source::File, "a b".into()),
-            ),
-            (
-                definition_key(Source::Api, "x"),
-                Kind::Definition(Source::Api, "x".into()),
-            ),
-            (status_key("é"), Kind::Status("é".into())),
-            (manifest_key("targets"), Kind::Manifest("targets".into())),
-            (manifest_key("alerts"), Kind::Manifest("alerts".into())),
-            (
-                unable_key("n1", "web"),
-                Kind::Unable("n1".into(), "web".into()),
-            ),
-        ];
-        let node = NodeId(0x0102_0304_0506_0708);
-        assert_eq!(kind_of(&origins_key(node)), Some(Kind::Origins(node)));
-        assert_eq!(kind_of(&gone_key(node)), Some(Kind::Gone(node)));
-        assert_eq!(kind_of(&reading_key(node)), Some(Kind::Reading(node)));
-        assert_eq!(kind_of(b"oshort"), None);
-        for (key, kind) in table {
-            assert_eq!(kind_of(&key), Some(kind));
-        }
-        assert_eq!(kind_of(b"zfuture"), None);
-        assert_eq!(kind_of(b""), None);
-    }
 
     #[test]
     fn encoding_node_origins_drops_the_origins_beyond_the_limit() {

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Way};
 use membership::{Member, Standing, State};
 
+use super::freshness::DIRECT_MAX;
+use super::roster::Roster;
 use super::view::Accusation;
-use super::{Cluster, DIRECT_MAX, Effect, LogEvent, Section, state_name};
+use super::{Cluster, Effect, LogEvent, Section, state_name, status_key};
 use crate::defect::Defect;
 
 /// A joining node proceeds alone if no peer responds within this time.
@@ -29,19 +31,40 @@ const JOIN_MAX: usize = 1_024;
 const ACCUSATIONS_MAX: usize = 64;
 /// How long a dead member delays the store's garbage collection.
 const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
-/// How often unresponsive members are pinged while a vote round waits for a quorum.
-const PING_EVERY: Duration = Duration::from_millis(200);
 /// In a new cluster, ready members wait for the others before they take targets, so that targets need not
 /// move later. The wait is at most `START_PER_ENTRY` times the number of store entries. A wait shorter than
 /// `START_WAIT_MIN` is skipped, because moving so few targets is cheap.
 const START_PER_ENTRY: Duration = Duration::from_micros(200);
 const START_WAIT_MIN: Duration = Duration::from_secs(1);
 
+/// The search for peers at the addresses of the join list, and the start of a new cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Search {
+    pub(super) expects_peers: bool,
+    /// Addresses to join, contacted from the first tick on.
+    pub(super) join: Vec<SocketAddr>,
+    /// The latest result of resolving the join list, and when to try its addresses again.
+    pub(super) resolved: BTreeSet<SocketAddr>,
+    pub(super) rejoin_at: Time,
+    /// Join addresses at which no member has ever responded.
+    pub(super) unmet: BTreeSet<SocketAddr>,
+    /// Join addresses that lead back to this node, as through NAT, most recent last.
+    pub(crate) own_addresses: Vec<SocketAddr>,
+    pub(super) roster: Roster,
+    /// Addresses at which a different cluster has responded, so that each is logged only once.
+    pub(super) foreign_addresses: BTreeSet<SocketAddr>,
+    pub(super) greeted_at: Time,
+    pub(super) seek_at: Time,
+    /// The deadline until which a new cluster waits for all members to be ready, so that the first ready
+    /// member does not take all targets. `None` if the cluster is not waiting.
+    pub(super) start_together: Option<Time>,
+}
+
 impl Cluster {
     /// Contacts the members that are remembered on disk but have not been seen since boot. While this node is
     /// alone, also contacts the join addresses.
     pub(super) fn seek(&mut self) {
-        if self.now < self.seek_at || self.is_leaving {
+        if self.now < self.search.seek_at || self.is_leaving {
             return;
         }
         if self.now.since(self.began()) >= DEPARTED_FOR && self.peers.forget_departed() {
@@ -50,10 +73,10 @@ impl Cluster {
         }
         let living = self.membership.living();
         let is_small = living <= DIRECT_MAX;
-        self.seek_at = self.now + if is_small { SEEK_EVERY } else { SEEK_SLOWLY };
+        self.search.seek_at = self.now + if is_small { SEEK_EVERY } else { SEEK_SLOWLY };
         let mut addresses = self.peers.unseen_at(&self.membership);
         if living == 1 {
-            addresses.extend(&self.join);
+            addresses.extend(&self.search.join);
         }
         if !addresses.is_empty() {
             let join = membership::Input::Join(addresses);
@@ -64,22 +87,25 @@ impl Cluster {
 
     /// Replaces the addresses that the join list resolves to, and contacts those without a live member.
     pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
-        let before = std::mem::replace(&mut self.resolved, addresses.iter().copied().collect());
+        let before = std::mem::replace(
+            &mut self.search.resolved,
+            addresses.iter().copied().collect(),
+        );
         // A join address that never responded may count towards the quorum size. Forget such an address once
         // the join list no longer resolves to it.
-        for gone in before.difference(&self.resolved) {
-            self.join.retain(|address| address != gone);
-            self.needs_recount |= self.unmet.remove(gone);
+        for gone in before.difference(&self.search.resolved) {
+            self.search.join.retain(|address| address != gone);
+            self.needs_recount |= self.search.unmet.remove(gone);
         }
         let mine = self.membership.me().address;
         addresses.retain(|address| *address != mine && !self.live_addresses.contains_key(address));
         // `join` is called after every DNS lookup. Contact unchanged addresses again only at `rejoin_at`.
-        let is_due = before != self.resolved || now >= self.rejoin_at;
+        let is_due = before != self.search.resolved || now >= self.search.rejoin_at;
         if addresses.is_empty() || self.is_leaving || !is_due {
             return;
         }
-        self.rejoin_at = now + SEEK_SLOWLY;
-        self.expects_peers = true;
+        self.search.rejoin_at = now + SEEK_SLOWLY;
+        self.search.expects_peers = true;
         for &address in &addresses {
             self.add_join_address(address);
         }
@@ -92,8 +118,8 @@ impl Cluster {
     /// Announces a new address of this node.
     pub(crate) fn move_to(&mut self, now: Time, address: SocketAddr) {
         self.now = now;
-        self.join.retain(|other| *other != address);
-        self.needs_recount |= self.unmet.remove(&address);
+        self.search.join.retain(|other| *other != address);
+        self.needs_recount |= self.search.unmet.remove(&address);
         self.membership
             .handle(now, membership::Input::Moved(address));
         self.drain();
@@ -101,10 +127,10 @@ impl Cluster {
 
     /// Adds an address to retry while this node is alone.
     pub(super) fn add_join_address(&mut self, address: SocketAddr) {
-        if self.join.len() < JOIN_MAX && !self.join.contains(&address) {
-            self.join.push(address);
-            if !self.own_addresses.contains(&address) {
-                self.unmet.insert(address);
+        if self.search.join.len() < JOIN_MAX && !self.search.join.contains(&address) {
+            self.search.join.push(address);
+            if !self.search.own_addresses.contains(&address) {
+                self.search.unmet.insert(address);
             }
             self.needs_recount = true;
         }
@@ -208,7 +234,10 @@ impl Cluster {
         };
         let is_alone = self.now.since(began) >= ALONE_AFTER && self.membership.living() == 1;
         // Peers hand over targets once this node is ready, so wait until it has the targets' definitions.
-        if has_met && !self.revisions.lacks_targets() || is_alone || !self.expects_peers {
+        if has_met && !self.files.revisions.lacks_targets()
+            || is_alone
+            || !self.search.expects_peers
+        {
             self.set_ready();
         }
     }
@@ -225,7 +254,7 @@ impl Cluster {
         use membership::Output;
         match output {
             Output::Send(to, way, bytes) => {
-                let to = match self.rewritten {
+                let to = match self.outgoing.rewritten {
                     Some((source, advertised)) if way == Way::Stream && to == source => advertised,
                     _ => to,
                 };
@@ -242,7 +271,7 @@ impl Cluster {
                 if let Some((name, holder)) = self.peers.gone(id) {
                     self.update_holder(name, holder);
                 }
-                self.watermarks.forget(id);
+                self.effects.push_back(Effect::Gone(id));
                 self.live_addresses.retain(|_, holder| *holder != id);
                 self.needs_recount = true;
                 self.effects.push_back(Effect::Members);
@@ -281,7 +310,7 @@ impl Cluster {
     pub(super) fn member_changed(&mut self, member: &Member) {
         let state = member.state;
         if Defect::FormerAddress.is_in(self.defect) {
-            let former = self.former.entry(Arc::clone(&member.name));
+            let former = self.outgoing.former.entry(Arc::clone(&member.name));
             former.or_insert(member.address);
         }
         self.note_source(member);
@@ -311,7 +340,6 @@ impl Cluster {
         }
         if state == State::Alive && member.meta.standing == Standing::Usable && member.id != self.me
         {
-            self.repeat_watermarks(member.id);
             self.effects.push_back(Effect::Usable(member.id));
         }
         self.needs_recount = true;
@@ -331,15 +359,15 @@ impl Cluster {
     /// otherwise take all targets and soon hand most of them over, which is slow and needs much memory.
     pub(super) fn review_joint_start(&mut self) {
         let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
-        let is_first = self.revisions.manifest().revision == 0
-            && (self.revisions.announced()).is_some_and(|it| it.past.is_empty())
+        let is_first = self.files.revisions.manifest().revision == 0
+            && (self.files.revisions.announced()).is_some_and(|it| it.past.is_empty())
             // Do not wait if any target has a status. A node already checks targets, and would have to stop.
-            && self.names_with_status().next().is_none();
+            && self.names_under(status_key("")).next().is_none();
         let until = (is_first && wait >= START_WAIT_MIN).then(|| self.now + wait);
         let is_starting = |it: &Member| it.meta.standing == Standing::Draining;
         let lasts = |until: &Time| *until > self.now && self.living_members().any(is_starting);
-        let until = until.or(self.start_together).filter(lasts);
-        if std::mem::replace(&mut self.start_together, until).is_some() == until.is_some() {
+        let until = until.or(self.search.start_together).filter(lasts);
+        if std::mem::replace(&mut self.search.start_together, until).is_some() == until.is_some() {
             return;
         }
         let names = self.ownership.members().map(|it| Arc::clone(&it.name));
@@ -380,7 +408,9 @@ impl Cluster {
             weight: u32::from(member.meta.weight),
             supports_zones: super::zones::zone_of(member).is_some(),
             standing: match member.meta.standing {
-                Standing::Usable if self.start_together.is_none() => ownership::Standing::Usable,
+                Standing::Usable if self.search.start_together.is_none() => {
+                    ownership::Standing::Usable
+                }
                 Standing::Usable | Standing::Draining => ownership::Standing::Draining,
             },
         }
@@ -461,7 +491,7 @@ impl Cluster {
         // A node that has never had peers must not form a quorum by itself, so it counts each join address
         // that has not responded as a member.
         let unmet = if self.peers.has_never_had_peers(is_alone) {
-            self.unmet.len()
+            self.search.unmet.len()
         } else {
             0
         };
@@ -473,27 +503,6 @@ impl Cluster {
         if self.peers.have_store_peers_changed(&live, &frontier) {
             let input = store::Input::Peers { live, frontier };
             self.store.handle(self.now, input);
-        }
-    }
-
-    /// Pings the members that have sent no recent packet, while a vote round waits for a quorum.
-    pub(super) fn ping_silent_members(&mut self) {
-        let Some(since) = self.vote_rounds.quorum_needed_since() else {
-            return;
-        };
-        if self.now < self.ping_at {
-            return;
-        }
-        self.ping_at = self.now + PING_EVERY;
-        let mut silent = BTreeSet::new();
-        for zones in self.vote_rounds.electorates().chain([None]) {
-            let quorum = self.quorum_in(zones);
-            if !quorum.is_met(since, 0) {
-                silent.extend(quorum.silent(since));
-            }
-        }
-        for id in silent {
-            self.send_section(id, &Section::Ping);
         }
     }
 }

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Origin, Version};
 
-use super::{Cluster, NodeOrigins, gone_key, origins_key, reading_key};
-use crate::context::Context;
+use super::{Cluster, FreshnessTracker, NodeOrigins, gone_key, origins_key, reading_key};
+use base::Time;
 
 /// Each run of a node writes under a new origin. At most this many origins of earlier runs stay in use. Any
 /// others, those with the fewest entries, are *retired*: their entries move to the current origin.
@@ -76,19 +76,21 @@ impl Origins {
     /// Writes this node's list of origins to the store, but not before this process has written something
     /// else. After the node has caught up with its peers, the list includes the last status write of each
     /// earlier origin. Call this before publishing watermarks, so that peers get the list first.
-    pub(crate) fn publish(&mut self, cx: &mut Context<'_>, release: &str) {
-        let now = cx.now;
-        let store = &cx.cluster.store;
+    pub(crate) fn publish(&mut self, cluster: &mut Cluster, now: Time, release: &str) {
+        let store = &cluster.store;
         let origin = store.origin();
         let due = self.due(store);
         let is_published = !self.is_lost && due.is_empty();
-        if self.origin == origin && (is_published || !cx.cluster.is_ready()) {
+        if self.origin == origin && (is_published || !cluster.is_ready()) {
             return;
         }
         let found = self.mark_published(due);
         (self.origin, self.is_lost) = (origin, false);
-        let origins = origin.into_iter().chain(earlier_origins(cx)).collect();
-        let former = cx.cluster.former_ids().copied().collect();
+        let origins = origin
+            .into_iter()
+            .chain(earlier_origins(cluster, now))
+            .collect();
+        let former = cluster.former_ids().copied().collect();
         let written = NodeOrigins {
             origins,
             found,
@@ -96,61 +98,71 @@ impl Origins {
             release: release.into(),
         };
         let written = written.encode();
-        let key = origins_key(cx.cluster.me);
+        let key = origins_key(cluster.me);
         self.written = Some(written.clone());
-        if cx.cluster.store.get(&key) != Some(&written) {
-            cx.cluster.write(now, key, Some(written));
+        if cluster.store.get(&key) != Some(&written) {
+            cluster.write(now, key, Some(written));
         }
     }
 
     /// On a node that never had peers, retires the origins of earlier runs that exceed [`EARLIER_MAX`]. On a
     /// node with peers, `publish` retires those origins.
-    pub(crate) fn retire_earlier(&mut self, cx: &mut Context<'_>) {
-        let origin = cx.cluster.store.origin();
-        if cx.cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
-            earlier_origins(cx);
+    pub(crate) fn retire_earlier(&mut self, cluster: &mut Cluster, now: Time) {
+        let origin = cluster.store.origin();
+        if cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
+            earlier_origins(cluster, now);
         }
     }
 
     /// Applies a node's stored list of origins. If this node's own list differs from what it wrote, as after
     /// the node was forgotten by mistake or restored from an old disk, the list is rewritten.
-    pub(crate) fn list_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
-        let held = cx.cluster.store.get(key).map(NodeOrigins::decode);
+    pub(crate) fn list_stored(
+        &mut self,
+        cluster: &mut Cluster,
+        freshness: &mut FreshnessTracker,
+        node: NodeId,
+        key: &[u8],
+    ) {
+        let held = cluster.store.get(key).map(NodeOrigins::decode);
         match held.and_then(Result::ok) {
             Some(NodeOrigins { found, former, .. }) => {
-                cx.cluster.found.insert(node, found);
-                cx.cluster.gives_up(node, former);
+                freshness.found.insert(node, found);
+                cluster.gives_up(node, former);
             }
-            None => drop(cx.cluster.found.remove(&node)),
+            None => drop(freshness.found.remove(&node)),
         }
-        if node == cx.cluster.me {
-            let written = cx.cluster.store.get(key);
+        if node == cluster.me {
+            let written = cluster.store.get(key);
             self.is_lost |= written != self.written.as_deref();
         }
     }
 
     /// Handles a request from [`request_retirement`] to clean up the origins of a permanently removed node.
-    pub(crate) fn retirement_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
-        let now = cx.now;
-        let held = cx.cluster.store.get(key).map(NodeOrigins::decode);
+    pub(crate) fn retirement_stored(
+        &mut self,
+        cluster: &mut Cluster,
+        now: Time,
+        node: NodeId,
+        key: &[u8],
+    ) {
+        let held = cluster.store.get(key).map(NodeOrigins::decode);
         let Some(Ok(NodeOrigins { origins, .. })) = held else {
             self.gone.remove(&node);
             return;
         };
         self.gone.insert(node);
-        cx.cluster.forget_remembered(node);
+        cluster.forget_remembered(node);
         for origin in origins {
-            cx.cluster.retire(now, origin);
+            cluster.retire(now, origin);
         }
     }
 
     /// Deletes each request from [`request_retirement`] once its origins have no writer and no entries.
-    pub(crate) fn finish_retirements(&mut self, cx: &mut Context<'_>) {
-        let now = cx.now;
-        if self.gone.is_empty() || !cx.cluster.is_first() {
+    pub(crate) fn finish_retirements(&mut self, cluster: &mut Cluster, now: Time) {
+        if self.gone.is_empty() || !cluster.is_first() {
             return;
         }
-        let store = &cx.cluster.store;
+        let store = &cluster.store;
         let is_done = |node: &NodeId| {
             let held = store.get(&gone_key(*node)).map(NodeOrigins::decode);
             let closed = |held: NodeOrigins| held.origins.iter().all(|o| store.is_closed(*o));
@@ -159,52 +171,50 @@ impl Origins {
         let done: Vec<NodeId> = self.gone.iter().copied().filter(is_done).collect();
         for node in done {
             self.gone.remove(&node);
-            cx.cluster.write(now, gone_key(node), None);
+            cluster.write(now, gone_key(node), None);
         }
     }
 }
 
 /// Returns the origins of this node's earlier runs, and takes any beyond [`EARLIER_MAX`] out of use.
-fn earlier_origins(cx: &mut Context<'_>) -> Vec<Origin> {
-    let store = &cx.cluster.store;
+fn earlier_origins(cluster: &mut Cluster, now: Time) -> Vec<Origin> {
+    let store = &cluster.store;
     let mut earlier = store.own_origins();
     earlier.retain(|(other, _)| Some(*other) != store.origin());
     // Retiring an origin rewrites all its entries, so keep the origins that have the most.
     earlier.sort_by_key(|(other, entries)| (std::cmp::Reverse(*entries), *other));
     for (surplus, _) in earlier.iter().skip(EARLIER_MAX) {
-        cx.cluster.retire(cx.now, *surplus);
+        cluster.retire(now, *surplus);
     }
     earlier.into_iter().map(|(other, _)| other).collect()
 }
 
 /// Deletes the store entries of this node's former IDs. If this node's name sorts first among the live nodes,
 /// also removes the old ID of each member that now runs under a new ID.
-pub(crate) fn delete_former_identities(cx: &mut Context<'_>) {
-    let now = cx.now;
-    if !cx.cluster.is_ready() {
+pub(crate) fn delete_former_identities(cluster: &mut Cluster, now: Time) {
+    if !cluster.is_ready() {
         return;
     }
-    let former: Vec<NodeId> = cx.cluster.former_ids().copied().collect();
+    let former: Vec<NodeId> = cluster.former_ids().copied().collect();
     let keys = former
         .into_iter()
         .flat_map(|id| [origins_key(id), reading_key(id)]);
-    let held = keys.filter(|key| cx.cluster.store.get(key).is_some());
+    let held = keys.filter(|key| cluster.store.get(key).is_some());
     for key in held.collect::<Vec<_>>() {
-        cx.cluster.write(now, key, None);
+        cluster.write(now, key, None);
     }
-    if cx.cluster.is_first() {
-        cx.cluster.forget_the_succeeded(now);
+    if cluster.is_first() {
+        cluster.forget_the_succeeded(now);
     }
 }
 
 /// Asks all nodes, through the store, to retire the origins of `node`, which is permanently gone.
-pub(crate) fn request_retirement(cx: &mut Context<'_>, node: NodeId) {
-    let now = cx.now;
+pub(crate) fn request_retirement(cluster: &mut Cluster, now: Time, node: NodeId) {
     let key = origins_key(node);
-    let Some(origins) = cx.cluster.store.get(&key).map(<[u8]>::to_vec) else {
+    let Some(origins) = cluster.store.get(&key).map(<[u8]>::to_vec) else {
         return;
     };
-    cx.cluster.write(now, gone_key(node), Some(origins));
-    cx.cluster.write(now, key, None);
-    cx.cluster.write(now, reading_key(node), None);
+    cluster.write(now, gone_key(node), Some(origins));
+    cluster.write(now, key, None);
+    cluster.write(now, reading_key(node), None);
 }

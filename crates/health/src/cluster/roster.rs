@@ -45,36 +45,37 @@ impl Cluster {
     /// the lookup was incomplete.
     pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
         self.now = now;
-        let before = std::mem::take(&mut self.roster.unlisted_since);
-        let (Some(after), Some(listed)) = (self.roster.after, listed) else {
+        let before = std::mem::take(&mut self.search.roster.unlisted_since);
+        let (Some(after), Some(listed)) = (self.search.roster.after, listed) else {
             return;
         };
         let mut vacant: BTreeSet<SocketAddr> = listed.into_iter().collect();
         vacant.remove(&self.membership.me().address);
         let counted = self.counted();
         let ids: BTreeSet<NodeId> = counted.iter().map(|member| member.id).collect();
-        self.roster.external.retain(|id| ids.contains(id));
+        self.search.roster.external.retain(|id| ids.contains(id));
         let mut listed_once = BTreeSet::new();
         let mut gone = Vec::new();
         for member in counted {
             if vacant.remove(&member.address) {
-                self.roster.external.remove(&member.id);
+                self.search.roster.external.remove(&member.id);
                 listed_once.insert(member.address);
                 continue;
             }
             let since = before.get(&member.id).copied().unwrap_or(now);
-            self.roster.unlisted_since.insert(member.id, since);
+            self.search.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
             // Only a member that was once in the join list may be forgotten. If a member died before this
             // node started, its past is unknown. Assume that such a member was listed if it is in this node's
             // zone.
-            let is_sibling = member.is_in_own_zone && !self.roster.external.contains(&member.id);
+            let is_sibling =
+                member.is_in_own_zone && !self.search.roster.external.contains(&member.id);
             if self.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);
                 gone.extend(is_dead.then_some((member, is_due)));
             } else if is_due && member.state == State::Alive {
-                self.roster.external.insert(member.id);
+                self.search.roster.external.insert(member.id);
             }
         }
         if self.peers.replace_met(listed_once) {
@@ -133,8 +134,8 @@ impl Cluster {
             self.effects
                 .push_back(Effect::Forgotten(id, Arc::clone(&name)));
         }
-        if !self.resolved.contains(&address) {
-            self.join.retain(|other| *other != address);
+        if !self.search.resolved.contains(&address) {
+            self.search.join.retain(|other| *other != address);
         }
         let log_event = LogEvent::Unlisted { name, address };
         self.effects.push_back(Effect::Log(log_event));

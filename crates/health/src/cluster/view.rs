@@ -375,6 +375,20 @@ pub(crate) fn recent_for((interval, timeout): (Duration, Duration)) -> Duration 
     interval * 2 + timeout + STALE_MARGIN
 }
 
+/// Formats votes for a log line: `n1 failed, n2 passed, n3 did not respond`.
+#[must_use]
+pub fn format_votes(votes: &[Vote]) -> String {
+    let words = votes.iter().map(|vote| {
+        let result = match vote.passed {
+            Some(true) => "passed",
+            Some(false) => "failed",
+            None => "did not respond",
+        };
+        format!("{} {result}", vote.node)
+    });
+    words.collect::<Vec<_>>().join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use super::{ConfigSync, Effect};
-use crate::cluster::commits::Reply;
+use crate::cluster::commits::{Answer, Reply, Request};
 use crate::cluster::{definition_key, status_key};
 use crate::context::Context;
 use crate::definition::{self, Definition, Source};
-use crate::node::input::{Answer, Request};
 
 impl ConfigSync {
     pub(crate) fn put(&mut self, cx: &mut Context<'_>, request: Request, definition: &Definition) {

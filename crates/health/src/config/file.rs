@@ -44,7 +44,7 @@ impl ConfigSync {
     pub(crate) fn restore_checksums(&mut self, cx: &mut Context<'_>, past: Option<Wall>) {
         let cluster = &cx.cluster;
         let ids = std::iter::once(&cluster.me).chain(cluster.former_ids());
-        let mut readings = ids.filter_map(|id| cluster.readings.get(id));
+        let mut readings = ids.filter_map(|id| cluster.files.readings.get(id));
         self.own_file.reading = readings.next().cloned().unwrap_or_default();
         self.own_file.past = past;
     }
@@ -132,7 +132,7 @@ impl ConfigSync {
         let mut changed = self.record_checksums(cx, checksums);
         changed.retain(|part| !behind.contains(part));
         if changed.contains(TARGETS) && !cx.is_booting {
-            let announced = cx.cluster.revisions.announced().cloned();
+            let announced = cx.cluster.files.revisions.announced().cloned();
             self.publisher.awaited = announced.filter(|_| self.is_in_effect(cx, TARGETS));
         }
         let was_alone = self.own_file.past.is_some();
@@ -155,7 +155,8 @@ impl ConfigSync {
         let wall = wall_ms(cx);
         let mut changed = BTreeSet::new();
         let old = &self.own_file.reading;
-        let is_upgrade = !old.shares_sections && cx.cluster.readings.contains_key(&cx.cluster.me);
+        let is_upgrade =
+            !old.shares_sections && cx.cluster.files.readings.contains_key(&cx.cluster.me);
         let mut reading = Reading {
             shares_sections: true,
             unusable: old.unusable.clone(),
@@ -201,9 +202,9 @@ impl ConfigSync {
         let now = cx.now;
         self.own_file.reading.publishing = self.publishing().cloned();
         let (me, reading) = (cx.cluster.me, &self.own_file.reading);
-        if cx.cluster.readings.get(&me) != Some(reading) {
+        if cx.cluster.files.readings.get(&me) != Some(reading) {
             let content = reading.encode();
-            cx.cluster.readings.insert(me, reading.clone());
+            cx.cluster.files.readings.insert(me, reading.clone());
             cx.cluster.write(now, reading_key(me), Some(content));
         }
     }
@@ -212,8 +213,8 @@ impl ConfigSync {
     pub(crate) fn checksums_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
         let held = cx.cluster.store.get(key).map(Reading::decode);
         match held.and_then(Result::ok) {
-            Some(reading) => drop(cx.cluster.readings.insert(node, reading)),
-            None => drop(cx.cluster.readings.remove(&node)),
+            Some(reading) => drop(cx.cluster.files.readings.insert(node, reading)),
+            None => drop(cx.cluster.files.readings.remove(&node)),
         }
         self.files_changed(cx);
     }

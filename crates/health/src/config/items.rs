@@ -9,10 +9,8 @@ use std::sync::Arc;
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-use crate::cluster::commits::Reply;
-use crate::cluster::item_key;
+use crate::cluster::commits::{Answer, Reply};
 use crate::context::Context;
-use crate::node::input::{Answer, Output};
 
 /// Identifies an item.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -92,13 +90,13 @@ impl Items {
     }
 
     /// Reads an item that has changed in the store.
-    pub(crate) fn item_stored(&mut self, cx: &Context<'_>, id: ItemId) -> Output {
-        let held = cx.cluster.store.entries(&item_key(&id));
+    pub(crate) fn item_stored(&mut self, cx: &Context<'_>, id: &ItemId) -> Option<Arc<ApiItem>> {
+        let held = cx.cluster.store.entries(&item_key(id));
         let items = held.iter().filter_map(|it| ApiItem::decode(it.value?).ok());
         // The store's versions do not order concurrent writes in time, and change when an entry is copied.
         let item = items.max_by(|a, b| (a.at, &a.content, &a.by).cmp(&(b.at, &b.content, &b.by)));
-        self.set_exists(&id, item.is_some());
-        Output::Item(id, item.map(Arc::new))
+        self.set_exists(id, item.is_some());
+        item.map(Arc::new)
     }
 
     fn set_exists(&mut self, id: &ItemId, exists: bool) {
@@ -108,4 +106,8 @@ impl Items {
             false => names.remove(&id.name),
         };
     }
+}
+
+pub(crate) fn item_key(id: &ItemId) -> Vec<u8> {
+    [b"e", id.section.as_bytes(), &[0], id.name.as_bytes()].concat()
 }

@@ -11,7 +11,7 @@ use base::Version;
 use super::{ConfigSync, Effect, file_row, is_durable};
 use crate::context::Context;
 use crate::file::{Order, Targets};
-use crate::node::input::Diff;
+use crate::view::staging::Diff;
 
 /// A load of the config file whose changes have not been reported yet.
 #[derive(Debug)]
@@ -118,7 +118,7 @@ impl ConfigSync {
     pub(crate) fn report_loads(&mut self, cx: &mut Context<'_>) {
         let is_changing = self.update.is_some()
             || self.publisher.awaited.is_some()
-            || cx.cluster.revisions.is_pending();
+            || cx.cluster.files.revisions.is_pending();
         let is_done = |load: &mut Load| {
             if load.is_comparing() || load.awaits_targets && is_changing {
                 return false;

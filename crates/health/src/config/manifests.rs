@@ -19,7 +19,7 @@ impl ConfigSync {
     /// The newest known manifest for this part of the config file. Its entries may not all be written yet.
     pub(super) fn manifest(&self, cx: &Context<'_>, part: &str) -> Manifest {
         if part == TARGETS {
-            let revisions = &cx.cluster.revisions;
+            let revisions = &cx.cluster.files.revisions;
             return revisions
                 .announced()
                 .unwrap_or(revisions.manifest())
@@ -83,7 +83,7 @@ impl ConfigSync {
             return;
         };
         if part == TARGETS {
-            cx.cluster.revisions.record(now, manifest);
+            cx.cluster.files.revisions.record(now, manifest);
         } else {
             self.sections.receive(now, part, manifest);
         }
@@ -95,7 +95,7 @@ impl ConfigSync {
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
         let (now, wall) = (cx.now, wall_ms(cx));
         // Skip the update while a revision is being written, because its manifest would overwrite the update.
-        if !cx.cluster.is_first() || cx.cluster.revisions.announced().is_some() {
+        if !cx.cluster.is_first() || cx.cluster.files.revisions.announced().is_some() {
             self.identity = None;
             return;
         }
@@ -106,7 +106,7 @@ impl ConfigSync {
             .filter_map(|held| Manifest::decode(held.value?).ok());
         let last = revisions.map(|one| one.revision).max().unwrap_or(0);
         let siblings = held.len();
-        let manifest = cx.cluster.revisions.manifest();
+        let manifest = cx.cluster.files.revisions.manifest();
         let mut next = manifest.clone();
         // Keep the highest revision number, because older releases ignore the cluster id and pick by number.
         next.revision = next.revision.max(last);
@@ -140,12 +140,12 @@ impl ConfigSync {
         // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         let described = manifest.clone();
         self.manifest_stored(cx, TARGETS, &key);
-        let newest = cx.cluster.revisions.manifest();
+        let newest = cx.cluster.files.revisions.manifest();
         if newest.outranks(&described) {
             return;
         }
         cx.cluster.write(now, key, Some(next.encode()));
-        cx.cluster.revisions.record(now, next);
+        cx.cluster.files.revisions.record(now, next);
     }
 
     /// Copies the cluster's size and age into the manifests of the sections. When two clusters merge, the

@@ -11,7 +11,6 @@ use super::{ConfigSync, Effect, RANK, wall_ms};
 use crate::cluster::{LogEvent, Manifest};
 use crate::context::Context;
 use crate::file::{Cause, TARGETS};
-use crate::node::input::Output;
 
 /// Nodes that have the same file wait in name order before they write it. A large file takes longer to write
 /// and a duplicate write costs more, so each wait grows by this much per byte, up to [`RANK_MAX`].
@@ -21,7 +20,7 @@ const RANK_MAX: Duration = Duration::from_secs(30);
 const COMPARE_EVERY: Duration = Duration::from_secs(1);
 /// How long this node's file must differ from the revision to be logged. Files differ briefly in a rollout.
 const LOG_AFTER: Duration = Duration::from_secs(5);
-/// How soon an unanswered [`Output::ReadFile`] is repeated.
+/// How soon an unanswered [`Effect::ReadFile`] is repeated.
 const REQUEST_AGAIN: Duration = Duration::from_secs(5);
 
 /// The state that decides when this node publishes its config file.
@@ -84,7 +83,7 @@ impl ConfigSync {
             return;
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
-        if self.update.is_none() && cx.cluster.readings.contains_key(&cx.cluster.me) {
+        if self.update.is_none() && cx.cluster.files.readings.contains_key(&cx.cluster.me) {
             // Before a restart, this node may have published checksums that a full disk failed to save. Peers
             // can send those outdated checksums back, so publish the current ones again.
             self.publish_checksums(cx);
@@ -93,7 +92,7 @@ impl ConfigSync {
             if awaited.outranks(&self.manifest(cx, TARGETS)) {
                 // The peer that was writing the same targets has died, so this node must publish them itself.
                 self.publisher.defer(TARGETS.into(), Cause::Requested);
-            } else if cx.cluster.revisions.announced().is_some() {
+            } else if cx.cluster.files.revisions.announced().is_some() {
                 self.publisher.awaited = Some(awaited);
             }
         }
@@ -160,7 +159,7 @@ impl ConfigSync {
                 .is_some_and(|at| now.since(at) < REQUEST_AGAIN);
             if !is_requested {
                 self.publisher.requested = Some(now);
-                self.output(Output::ReadFile);
+                self.effects.push(Effect::ReadFile);
             }
             return;
         }

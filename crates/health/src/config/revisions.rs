@@ -95,10 +95,10 @@ impl ConfigSync {
     pub(crate) fn apply_revision(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let cluster = &mut cx.cluster;
-        let is_vouched = cluster.revisions.has_news()
-            && cluster.is_vouched(TARGETS, cluster.revisions.manifest());
-        let was_applying = cluster.revisions.is_applying();
-        let effective = cluster.revisions.take(now, is_vouched);
+        let is_vouched = cluster.files.revisions.has_news()
+            && cluster.is_vouched(TARGETS, cluster.files.revisions.manifest());
+        let was_applying = cluster.files.revisions.is_applying();
+        let effective = cluster.files.revisions.take(now, is_vouched);
         let has_work = was_applying || effective.is_some();
         if let Some(effective) = effective {
             let manifest = effective.manifest;
@@ -116,8 +116,13 @@ impl ConfigSync {
             return;
         }
         let mut names = Vec::new();
-        while cx.cluster.revisions.is_applying() && cx.cluster.slice.take() {
-            let name = cx.cluster.revisions.next_entry().expect("one is left");
+        while cx.cluster.files.revisions.is_applying() && cx.cluster.slice.take() {
+            let name = cx
+                .cluster
+                .files
+                .revisions
+                .next_entry()
+                .expect("one is left");
             self.apply(cx, Source::File, &name);
             names.push(name);
         }
@@ -129,9 +134,9 @@ impl ConfigSync {
         if let Some(names) = self.revisions.slice.take() {
             for name in names {
                 let row = self.row_hash(cx, &name);
-                cx.cluster.revisions.settle(&name, row);
+                cx.cluster.files.revisions.settle(&name, row);
             }
-            let revisions = &cx.cluster.revisions;
+            let revisions = &cx.cluster.files.revisions;
             if revisions.is_in_effect() {
                 self.revisions
                     .hold(Held::Stored(revisions.manifest().sum, Overwritten::new()));
@@ -164,7 +169,7 @@ impl ConfigSync {
         interrupted: Option<Manifest>,
         targets: &Targets,
     ) {
-        let newest = cx.cluster.revisions.manifest();
+        let newest = cx.cluster.files.revisions.manifest();
         if let Some(own) = interrupted.filter(|it| it.sum == targets.sum() && it.outranks(newest)) {
             self.update = Some(Update::new(Goal::Publish(Box::new(own)), targets.clone()));
             self.update_announced(cx);
@@ -181,19 +186,19 @@ impl ConfigSync {
         let key = manifest_key(TARGETS);
         // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         self.manifest_stored(cx, TARGETS, &key);
-        if cx.cluster.revisions.manifest().outranks(&manifest) {
+        if cx.cluster.files.revisions.manifest().outranks(&manifest) {
             return;
         }
         cx.cluster.write(cx.now, key, Some(manifest.encode()));
         // Record the manifest before it is on disk, so that the next revision gets a higher number.
-        cx.cluster.revisions.record(cx.now, manifest);
+        cx.cluster.files.revisions.record(cx.now, manifest);
         self.revisions.hold(Held::Whole(targets));
     }
 
     /// Keeps a copy of `targets` if they match a revision that is not yet in effect, so that this node can
     /// rewrite any entries of it that go missing.
     pub(super) fn hold_for_repair(&mut self, cx: &Context<'_>, targets: &Targets) {
-        let revisions = &cx.cluster.revisions;
+        let revisions = &cx.cluster.files.revisions;
         if revisions.manifest().sum == targets.sum() && !revisions.is_in_effect() {
             self.revisions.hold(Held::Whole(targets.clone()));
         }
@@ -201,7 +206,7 @@ impl ConfigSync {
 
     /// Restores the newest revision's entries if another revision overwrote them and this node holds a copy.
     fn repair_revision(&mut self, cx: &Context<'_>) {
-        let revisions = &cx.cluster.revisions;
+        let revisions = &cx.cluster.files.revisions;
         let manifest = revisions.manifest();
         let is_damaged = !revisions.is_complete() && manifest.revision > 0;
         // Do not repair while a member is writing a newer revision. The unexpected entries may belong to that
@@ -257,7 +262,7 @@ impl ConfigSync {
                 let row = row.map(|row| hash64(row.packed()));
                 let cluster = &mut cx.cluster;
                 let content = cluster.store.get(key);
-                cluster.revisions.entry(now, name, content, row);
+                cluster.files.revisions.entry(now, name, content, row);
             }
             Source::Api => self.apply(cx, Source::Api, name),
         }

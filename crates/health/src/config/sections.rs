@@ -10,11 +10,10 @@ use std::sync::Arc;
 
 use base::{Duration, Time, hash64};
 
-use super::{ConfigSync, RANK};
+use super::{ConfigSync, Effect, RANK};
 use crate::cluster::{Manifest, Reading, chunk_key, manifest_key};
 use crate::context::Context;
 use crate::file::Cause;
-use crate::node::input::Output;
 use crate::section::{self, Item, MAINTENANCE, Section};
 
 /// An encoded section is stored in chunks of this size, each of which must fit one entry of the store.
@@ -108,7 +107,7 @@ impl ConfigSync {
         };
         let mut next = self.next_revision(cx, part, sum, (sum, 1), reload.is_some());
         let last = self.sections.manifest(part);
-        let readings = cx.cluster.readings.values();
+        let readings = cx.cluster.files.readings.values();
         let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
         // By default, the revision replaces only earlier versions from this node's file, because other nodes'
         // files may differ on purpose.
@@ -132,7 +131,7 @@ impl ConfigSync {
                     .iter()
                     .any(|old| next.latest(*old) == sum)
             };
-            let edits = cx.cluster.readings.values().filter(is_edit);
+            let edits = cx.cluster.files.readings.values().filter(is_edit);
             let edits: Vec<u64> = edits.filter_map(|file| file.sum(part)).collect();
             next.replace(&edits, sum);
         }
@@ -150,6 +149,7 @@ impl ConfigSync {
             let mut peers = cx.cluster.peers_with_files().into_iter();
             peers.all(|(id, is_live)| {
                 cx.cluster
+                    .files
                     .readings
                     .get(&id)
                     .map_or(!is_live, |file| file.sum(name).is_none())
@@ -257,7 +257,8 @@ impl ConfigSync {
                 .map(Arc::new);
             if part.shown != section {
                 part.shown.clone_from(&section);
-                self.output(Output::Section(Arc::clone(&name), section));
+                self.effects
+                    .push(Effect::Section(Arc::clone(&name), section));
             }
             self.sections.parts.insert(name, part);
         }
@@ -291,7 +292,7 @@ impl ConfigSync {
         };
         let mut newer = BTreeSet::from_iter(changed_since(&self.own_file.reading));
         for (id, is_live) in cx.cluster.peers_with_files() {
-            match cx.cluster.readings.get(&id) {
+            match cx.cluster.files.readings.get(&id) {
                 Some(file) if file.shares_sections => {
                     files.extend(file.sum(part));
                     newer.extend(changed_since(file));
@@ -372,6 +373,7 @@ impl ConfigSync {
         self.sections.repair_at.retain(|sum, _| used.contains(sum));
         let files = cx
             .cluster
+            .files
             .readings
             .values()
             .flat_map(|file| file.parts.values());

@@ -79,7 +79,7 @@ impl Update {
 
     /// Advances the cursor by one target, and returns the change that this target needs, if any.
     fn step(&mut self, cx: &Context<'_>, overwritten: Option<&Overwritten>) -> Option<Change> {
-        let revisions = &cx.cluster.revisions;
+        let revisions = &cx.cluster.files.revisions;
         let removal =
             |name: &str| (!self.targets.contains(name)).then(|| change(cx, name, None))?;
         let (next, change) = match &self.cursor {
@@ -159,7 +159,7 @@ impl ConfigSync {
     /// compare with the targets as they were before the update.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         self.in_flight.retain(|last| !is_durable(cx, *last));
-        let newest = cx.cluster.revisions.manifest();
+        let newest = cx.cluster.files.revisions.manifest();
         if self.publishing().is_some_and(|own| newest.outranks(own)) {
             // A newer revision has won over the one that this node is writing, so stop writing. The nodes
             // that have the newer revision restore any of its entries that this node overwrote.
@@ -227,6 +227,6 @@ impl ConfigSync {
         let newest = all
             .reduce(|a, b| if b.outranks(a) { b } else { a })
             .cloned();
-        cx.cluster.revisions.set_announced(newest);
+        cx.cluster.files.revisions.set_announced(newest);
     }
 }

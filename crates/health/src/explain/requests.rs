@@ -1,8 +1,8 @@
 //! The component that fetches a target's recent results and counters from its owner, for a reader on any
 //! node.
 //!
-//! The agent holds the recent results: the owner requests them with [`Output::RecentResultsWanted`] and
-//! receives them as [`crate::Input::RecentResults`]. Requests to peers are bounded in number and retried for
+//! The agent holds the recent results: the owner requests them with [`Effect::Wanted`] and
+//! receives them as `Input::RecentResults`. Requests to peers are bounded in number and retried for
 //! half a second. The owner keeps no state per request, and the statistics influence no decision.
 
 use std::collections::BTreeMap;
@@ -10,12 +10,10 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time};
 
-use super::{Explanation, Missing, OwnerStats, RecentResults};
+use super::{Missing, OwnerStats};
+use crate::cluster::commits::Request;
 use crate::cluster::{Cluster, Section, StatsRequest, StatsResponse};
 use crate::context::Context;
-use crate::heartbeats::Heartbeats;
-use crate::node::input::{Output, Request, Requester, StatsQuery};
-use crate::verdicts::Verdicts;
 
 /// How long the owner has to respond.
 const TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,7 +24,16 @@ const WAITING_MAX: usize = 1_024;
 /// The most requests from peers that are served in a second.
 const SERVED_MAX: u32 = 2_000;
 
-/// The pending requests for owner statistics. The methods return the outputs to pass to the agent.
+/// What the agent must do.
+#[derive(Debug)]
+pub(crate) enum Effect {
+    /// Supply a target's recent results.
+    Wanted(StatsQuery),
+    /// Respond to a reader.
+    Response(Request, Result<Box<OwnerStats>, Missing>),
+}
+
+/// The pending requests for owner statistics.
 #[derive(Debug, Default)]
 pub(crate) struct StatsRequests {
     waiting: BTreeMap<u64, Waiting>,
@@ -75,19 +82,16 @@ impl StatsRequests {
         cx: &mut Context<'_>,
         request: Request,
         target: Arc<str>,
-    ) -> Option<Output> {
+    ) -> Option<Effect> {
         let missing = match cx.known(&target).map(|entry| entry.slot) {
             None => Missing::NoTarget,
             Some(slot) if cx.owns(slot) => {
                 let requester = Requester::Here(request);
-                return Some(Output::RecentResultsWanted(
-                    StatsQuery { slot, requester },
-                    slot,
-                ));
+                return Some(Effect::Wanted(StatsQuery { slot, requester }));
             }
             Some(slot) => self.forward(cx, request, slot, target).err()?,
         };
-        Some(Output::StatsResponse(request, Err(missing)))
+        Some(Effect::Response(request, Err(missing)))
     }
 
     fn forward(
@@ -130,12 +134,12 @@ impl StatsRequests {
     }
 
     /// Repeats the requests without a response, and fails those that have timed out.
-    pub(crate) fn retry(&mut self, cx: &mut Context<'_>) -> Vec<Output> {
+    pub(crate) fn retry(&mut self, cx: &mut Context<'_>) -> Vec<Effect> {
         let now = cx.now;
         let late = self.waiting.extract_if(.., |_, it| it.until <= now);
         let silent = |it: &Waiting| Missing::Silent(cx.cluster.name_of(it.owner));
         let failed =
-            Vec::from_iter(late.map(|(_, it)| Output::StatsResponse(it.request, Err(silent(&it)))));
+            Vec::from_iter(late.map(|(_, it)| Effect::Response(it.request, Err(silent(&it)))));
         for (number, waiting) in self.waiting.iter_mut().filter(|(_, it)| it.retry_at <= now) {
             waiting.retry_at = now + RETRY_AFTER;
             waiting.send(*number, cx.cluster);
@@ -149,7 +153,7 @@ impl StatsRequests {
         cx: &mut Context<'_>,
         from: NodeId,
         request: &StatsRequest,
-    ) -> Option<Output> {
+    ) -> Option<Effect> {
         if cx.now.since(self.served.1) >= Duration::from_secs(1) {
             self.served = (0, cx.now);
         }
@@ -164,10 +168,7 @@ impl StatsRequests {
             return None;
         };
         let requester = Requester::There(from, request.number);
-        Some(Output::RecentResultsWanted(
-            StatsQuery { slot, requester },
-            slot,
-        ))
+        Some(Effect::Wanted(StatsQuery { slot, requester }))
     }
 
     /// Handles a peer's response, which is empty if the peer does not own the target.
@@ -176,7 +177,7 @@ impl StatsRequests {
         cx: &mut Context<'_>,
         from: NodeId,
         response: &StatsResponse,
-    ) -> Option<Output> {
+    ) -> Option<Effect> {
         let waiting = self
             .waiting
             .get(&response.number)
@@ -191,35 +192,21 @@ impl StatsRequests {
         };
         self.waiting.remove(&response.number);
         let disowned = || Missing::Disowned(cx.cluster.name_of(from));
-        Some(Output::StatsResponse(
+        Some(Effect::Response(
             request,
             stats.map(Box::new).ok_or_else(disowned),
         ))
     }
 }
 
-/// Responds to a request with the agent's recent results and the target's counters. `explanation` holds the
-/// counters, and is `None` if the target is gone.
+/// Responds to a request with a target's statistics, which are `None` if the target is gone.
 pub(crate) fn complete(
     cx: &mut Context<'_>,
-    (verdicts, jobs): (&Verdicts, &Heartbeats),
     query: StatsQuery,
-    (results, explanation): (RecentResults, Option<Explanation>),
-) -> Option<Output> {
-    let stats = explanation.map(|explanation| OwnerStats {
-        by: Arc::clone(&cx.cluster.name),
-        explanation,
-        results,
-        unable: verdicts
-            .yields()
-            .nodes(cx.row(query.slot).name())
-            .cloned()
-            .collect(),
-        heartbeat_age: jobs.heartbeat_age(cx, cx.row(query.slot).name()),
-        path: verdicts.path_report(cx, query.slot),
-    });
+    stats: Option<OwnerStats>,
+) -> Option<Effect> {
     match query.requester {
-        Requester::Here(request) => Some(Output::StatsResponse(
+        Requester::Here(request) => Some(Effect::Response(
             request,
             stats.map(Box::new).ok_or(Missing::NoTarget),
         )),
@@ -239,4 +226,20 @@ fn respond(cx: &mut Context<'_>, to: NodeId, number: u64, stats: Option<OwnerSta
             owner_stats,
         }),
     );
+}
+
+/// A request for a target's statistics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StatsQuery {
+    pub(crate) slot: Slot,
+    pub(crate) requester: Requester,
+}
+
+/// The source of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Requester {
+    /// An API client of this node.
+    Here(Request),
+    /// Another node, with its request number.
+    There(NodeId, u64),
 }

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
 
-use super::{AFTER_MAINTENANCE, Effect, FIRST_HEARTBEAT, Heartbeats, Record};
+use super::{Effect, Heartbeats, Record};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::Push;
 use crate::outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use crate::status::{State, Status};
 use crate::targets::active::Role;
+use crate::targets::row::{AFTER_MAINTENANCE, FIRST_HEARTBEAT};
 use crate::timing::{DUE_TEST_EVERY, OVERDUE, REJOIN, SETTLE, SPREAD, TICK};
 use crate::uplink::{self, Proof};
 use crate::verdicts::Verdicts;

@@ -7,11 +7,13 @@
 use base::{Duration, Time, Wall};
 
 use super::record::STAMPS_MAX;
-use super::{Calendar, FIRST_HEARTBEAT, Heartbeat, Record, between};
+use super::{Heartbeat, Record};
 use crate::definition::Push;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::{State, Status};
+use crate::targets::row::FIRST_HEARTBEAT;
 use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, JITTER, STEP_MIN};
+use crate::{Calendar, between};
 
 /// The current time on both clocks, and the calendar.
 #[derive(Clone, Copy, Debug)]

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use base::{Version, hash64};
 
 use super::{Effect, Heartbeat, Heartbeats, Job, Record};
-use crate::alerts::Key;
-use crate::cluster::commits::Reply;
+use crate::cluster::commits::{Answer, Reply};
+use crate::cluster::keys::alerts::Key;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::node::input::Answer;
 use crate::timing::{REJOIN, WRITTEN_EVERY};
 
 fn key_of(target: &Arc<str>) -> Vec<u8> {

@@ -4,15 +4,13 @@
 
 use base::{Slot, Wall};
 
-use super::{Heartbeats, between};
-use crate::alerts::after;
+use super::Heartbeats;
+use crate::between;
 use crate::context::Context;
 use crate::outcome::CheckResult;
 use crate::status::{State, Status};
 use crate::timing::EXTENSION_MAX;
-
-/// Why a job is `unknown` after a maintenance window.
-pub(crate) const AFTER_MAINTENANCE: &str = "no run has been due since the maintenance ended";
+use model::alerting::after;
 
 /// A job's last run and its next.
 #[derive(Clone, Copy, Debug)]

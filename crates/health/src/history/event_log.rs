@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use base::{Origin, Version, Wall};
 
+use crate::cluster::disk::{Key, Write};
+use crate::cluster::status_key;
 use crate::context::Context;
 use crate::definition::is_zone_check;
-use crate::node::input::{Event, Key, Output, Write};
-use crate::node::saved::Saved;
 use crate::outcome::Reason;
-use crate::status::{State, Status, Transition};
+use crate::status::{Event, State, Status, Transition};
 use crate::targets::encoding;
 use crate::targets::row::Row;
 use crate::targets::status_entry::StatusEntry;
@@ -46,8 +46,8 @@ fn recent(name: &Arc<str>, status: &Status) -> Vec<Event> {
 /// What the rest of the node must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Pass this output to the agent.
-    Output(Output),
+    /// These events were read from the disk. The log is complete after the given version.
+    Restored(Version, Vec<Event>),
     /// Add this write to the next disk batch.
     Write(Write),
     /// Publish this event once the next disk batch is committed.
@@ -110,18 +110,19 @@ impl EventLog {
     pub(crate) fn restore(
         &mut self,
         cx: &Context<'_>,
-        saved: &mut Saved,
+        saved: SavedEvents,
+        statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
         is_first_boot: bool,
     ) -> Vec<Event> {
-        let (origin, events) = (self.version.origin, std::mem::take(&mut saved.events));
-        if let Some(version) = saved.event_counter {
+        let (origin, events) = (self.version.origin, saved.events);
+        if let Some(version) = saved.counter {
             (self.version, self.written) = (version, version);
         }
         if saved.is_ring_whole {
             return events;
         }
         if is_first_boot {
-            return self.start_ring(cx, events, &saved.statuses);
+            return self.start_ring(cx, events, statuses);
         }
         // Early releases with clustering stored a counter that does not match their events. Drop the events.
         let removals = events
@@ -235,8 +236,8 @@ impl EventLog {
             origin: self.version.origin,
             seq: first - 1,
         };
-        let restored = Output::RestoredEvents(complete_after, past);
-        self.effects.push_back(Effect::Output(restored));
+        self.effects
+            .push_back(Effect::Restored(complete_after, past));
         for event in lost {
             self.emit_event(event);
         }
@@ -274,7 +275,7 @@ impl EventLog {
 }
 
 fn targets_with_status(cx: &Context<'_>) -> impl Iterator<Item = Arc<str>> {
-    let names = cx.cluster.names_with_status();
+    let names = cx.cluster.names_under(status_key(""));
     names.filter(|name| !is_zone_check(name))
 }
 
@@ -311,4 +312,13 @@ fn older_transitions<'a>(
         }
     }
     past.into_values().collect()
+}
+
+/// What the disk holds of the log.
+#[derive(Debug, Default)]
+pub(crate) struct SavedEvents {
+    pub(crate) counter: Option<Version>,
+    pub(crate) events: Vec<Event>,
+    /// Whether the disk's ring buffer of events is complete. Older releases kept some only in the statuses.
+    pub(crate) is_ring_whole: bool,
 }

@@ -14,7 +14,6 @@ mod sightings;
 mod tests;
 mod writer;
 
-pub(crate) use entry::is_outage;
 pub use entry::{Acknowledgement, Entry, Fact, Notification, Observation, RecordId};
 pub use incident::{Ending, Incident};
 pub use model::alerting::IncidentKind;

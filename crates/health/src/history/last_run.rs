@@ -9,18 +9,10 @@ use base::Wall;
 use super::block::Key;
 use super::cell_store::CellStore;
 use super::{Cell, Ring};
+use crate::view::LastRun;
 
 /// The reserved name hash under which the time is stored.
 pub(super) const NAME: u64 = u64::MAX;
-
-/// What a history file records about the end of the previous process that used it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LastRun {
-    /// The process was running until at least this time.
-    pub until: Wall,
-    /// At the time `until`, every target that was up had a recent result.
-    pub was_current: bool,
-}
 
 impl LastRun {
     pub(super) fn read(cell_store: &mut CellStore, now: Wall) -> Option<Self> {

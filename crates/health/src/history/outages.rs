@@ -7,9 +7,9 @@ use base::{Duration, Wall};
 
 use super::clock::TOLERANCE;
 use super::{Slice, TargetHistory};
-use crate::alerts::after;
 use crate::outcome::Reason;
 use crate::status::{State, Transition};
+use model::alerting::after;
 
 /// History may lack this many milliseconds of an outage, as after a restart, without being marked partial.
 const SLACK: i64 = 5_000;

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::Node;
-use super::input::{Key, Record, Write};
+use super::keys::{Kind, kind_of};
 use super::saved::Saved;
 use crate::alerts;
-use crate::cluster::{Kind, definition_key, kind_of, status_key};
-use crate::definition::{self, Definition, Source};
+use crate::cluster::disk::{Key, Record, Write};
+use crate::cluster::{definition_key, status_key};
+use crate::definition::{self, Definition, Source, phase};
 use crate::file::File;
-use crate::schedule::phase;
 use crate::status::Status;
 use crate::targets::status_entry::StatusEntry;
 use crate::targets::streak::Counters;
@@ -32,8 +32,10 @@ impl Node {
             .then(|| saved.oldest_status(&cluster))
             .flatten();
         self.shared.cluster = cluster;
+        self.verdicts.seed(self.config.cluster.seed);
         event.into_iter().for_each(|event| self.log(event));
-        let events = self.events(|it, cx| it.restore(cx, &mut saved, is_first_boot));
+        let events =
+            self.events(|it, cx| it.restore(cx, saved.log, &saved.statuses, is_first_boot));
         for (name, (status, counters, at)) in saved.statuses {
             self.restore_status(name, status, (counters, at));
         }

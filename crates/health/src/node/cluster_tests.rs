@@ -46,14 +46,14 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Origin, Ticket, Version, Wall, Way};
 
-use super::input::{Key, Probed, Write};
 use super::*;
+use crate::cluster::disk::{Key, Write};
 use crate::cluster::{ClusterConfig, LogEvent, WIRE};
 use crate::defect::Defect;
 use crate::definition::{Definition, Source};
 use crate::explain::{CheckRecord, Missing, OwnerStats, RecentResults};
 use crate::file::Cause;
-use crate::outcome::{CheckResult, InconclusiveReason, Phase, Reason};
+use crate::outcome::{CheckResult, InconclusiveReason, Phase, Probed, Reason};
 use crate::status::State;
 use crate::targets::testing::definition;
 use crate::view::reach::Reach;

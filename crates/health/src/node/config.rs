@@ -3,11 +3,11 @@
 use base::{Duration, Origin};
 use thiserror::Error;
 
+use crate::Calendar;
 use crate::alerts::Patterns;
 use crate::cluster::{ClusterConfig, ClusterError};
 use crate::defect::Defect;
 use crate::definition::ProbeKinds;
-use crate::heartbeats::Calendar;
 
 /// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,23 +66,4 @@ pub enum ConfigError {
     /// The cluster settings are invalid.
     #[error("{0}")]
     Cluster(#[from] ClusterError),
-}
-
-/// Counters of a node's own work.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Totals {
-    /// Checks started.
-    pub started: u64,
-    /// Checks skipped because the process stalled, or the previous check was still queued or running.
-    pub skipped: u64,
-    /// Checks in flight.
-    pub in_flight: u32,
-    /// Checks that are due but held back by the rate or concurrency limit.
-    pub waiting: usize,
-    /// Outcomes of checks whose target is gone or was redefined meanwhile.
-    pub dropped: u64,
-    /// Stored records that could not be read. Their targets start without a status.
-    pub unreadable: u64,
-    /// Probes that this node ran in order to vote at another node's request.
-    pub confirmation_probes: u64,
 }

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use base::{Duration, Slot, Version};
 
 use super::Node;
-use super::input::{Check, Output, Request};
+use super::input::Output;
 use crate::alerts::incidents::{self, Incidents};
 use crate::alerts::{self, Key};
 use crate::cluster::LogEvent;
-use crate::cluster::commits::Reply;
+use crate::cluster::commits::{Reply, Request};
 use crate::config::{self, ConfigSync};
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::explain::requests;
 use crate::heartbeats::{self, Heartbeats};
 use crate::history::event_log::{self, EventLog};
-use crate::outcome::Reason;
+use crate::outcome::{Check, Reason};
 use crate::schedule::{self, Scheduler};
 use crate::status::State;
 use crate::uplink;
@@ -56,7 +57,14 @@ impl Node {
     fn apply_verdict_effect(&mut self, effect: verdicts::Effect) {
         use verdicts::Effect;
         match effect {
-            Effect::Output(output) => self.outputs.push_back(output),
+            Effect::Define(slot, definition, source) => self
+                .outputs
+                .push_back(Output::Define(slot, definition, source)),
+            Effect::Undefine(slot) => self.outputs.push_back(Output::Undefine(slot)),
+            Effect::Connect(dial) => self.outputs.push_back(Output::Connect(dial)),
+            Effect::Judged(slot, result) => self.outputs.push_back(Output::Judged(slot, result)),
+            Effect::Overall(slot, result) => self.outputs.push_back(Output::Overall(slot, result)),
+            Effect::Paths(paths) => self.outputs.push_back(Output::Paths(paths)),
             Effect::PathChanged(at, path, is_lost) => {
                 self.journal.path_changed(at, Arc::clone(&path), is_lost);
                 let event = Box::new(LogEvent::Uplink { path, is_lost });
@@ -97,16 +105,17 @@ impl Node {
     fn apply_incident_effect(&mut self, effect: incidents::Effect) {
         use incidents::Effect;
         match effect {
-            Effect::Output(mut output) => {
-                if let Output::Alert(message) = &mut output {
-                    self.journal.date_gaps(&self.shared.context(), message);
-                    self.journal.sending(message);
-                }
-                self.outputs.push_back(output);
+            Effect::Send(mut message) => {
+                self.journal.date_gaps(&self.shared.context(), &mut message);
+                self.journal.sending(&message);
+                self.outputs.push_back(Output::Alert(message));
             }
+            Effect::Status(status) => self.outputs.push_back(Output::AlertStatus(status)),
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
             Effect::Notified(subject) => self.heartbeats.notified(&subject),
-            Effect::Warnings(target) => {
+            Effect::Warned(target, warnings) => {
+                self.outputs
+                    .push_back(Output::Warned(Arc::clone(&target), warnings));
                 if let Some(entry) = self.shared.targets.get(&target) {
                     self.verdicts(|it, cx| it.touch_overall_of(cx, entry.slot));
                 }
@@ -141,7 +150,10 @@ impl Node {
         // Take all effects at once, because defining a target calls `config_sync` again.
         for effect in self.config_sync.take_effects() {
             match effect {
-                Effect::Output(output) => self.outputs.push_back(output),
+                Effect::ReadFile => self.outputs.push_back(Output::ReadFile),
+                Effect::Section(name, section) => {
+                    self.outputs.push_back(Output::Section(name, section))
+                }
                 Effect::Event(event) => self.log(event),
                 Effect::Define(name, source, definition) => {
                     self.define(&name, source, definition);
@@ -172,15 +184,16 @@ impl Node {
         use schedule::Effect;
         while let Some(effect) = self.scheduler.poll() {
             match effect {
-                Effect::Output(output) => self.outputs.push_back(output),
+                Effect::Define(slot, definition, source) => self
+                    .outputs
+                    .push_back(Output::Define(slot, definition, source)),
                 Effect::Write(write) => self.shared.staging.open.writes.push(write),
                 Effect::Owners(slot, owned) => self.shared.staging.own(slot, owned),
                 Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
                 Effect::Acquired(slot) => self.acquired(slot),
                 Effect::Disowned(slot) => self.verdicts.disown(slot),
                 Effect::Stopped(slot) => {
-                    self.verdicts
-                        .drop_vote_round(&mut self.shared.context(), slot);
+                    self.verdicts.drop_vote_round(slot);
                     self.verdicts.stop_checking(slot);
                     self.journal.forget(slot);
                     // This node no longer checks the target, so tell the agent to drop the prepared probe. If
@@ -232,7 +245,9 @@ impl Node {
         use event_log::Effect;
         while let Some(effect) = self.events.poll() {
             match effect {
-                Effect::Output(output) => self.outputs.push_back(output),
+                Effect::Restored(after, events) => self
+                    .outputs
+                    .push_back(Output::RestoredEvents(after, events)),
                 Effect::Write(write) => self.shared.staging.open.writes.push(write),
                 Effect::Publish(event) => self.shared.staging.open.events.push(event),
             }
@@ -299,6 +314,15 @@ impl Node {
     fn log_limited(&mut self, event: LogEvent) {
         if self.log_limiter.admit() {
             self.outputs.push_back(Output::Log(Box::new(event)));
+        }
+    }
+}
+
+impl From<requests::Effect> for Output {
+    fn from(effect: requests::Effect) -> Self {
+        match effect {
+            requests::Effect::Wanted(query) => Self::RecentResultsWanted(query, query.slot),
+            requests::Effect::Response(request, stats) => Self::StatsResponse(request, stats),
         }
     }
 }

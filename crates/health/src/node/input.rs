@@ -3,30 +3,30 @@
 //! A recorded list of `(Time, Input)` is enough to replay a node. Views, events and responses that depend on
 //! a disk write are emitted only after [`Input::Persisted`] has confirmed that write.
 
-pub use crate::cluster::disk::{Key, Record, Write};
-
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Version, Wall, Way};
+use base::{Duration, Slot, Version, Wall, Way};
 use model::{Connection, Dial, Subnet};
 
 use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
 use crate::cluster::LogEvent;
+use crate::cluster::commits::{Answer, Batch, Request};
+use crate::cluster::disk::{Record, Write};
 use crate::config::items::{ApiItem, ItemId};
 use crate::definition::{Definition, Source};
+use crate::explain::requests::StatsQuery;
 use crate::explain::{Missing, OwnerStats, RecentResults};
 use crate::file::File;
 use crate::heartbeats::Heartbeat;
 use crate::history::journal::RecordId;
-pub(crate) use crate::outcome::Check;
-pub use crate::outcome::Probed;
-use crate::outcome::{CheckResult, Outcome};
-use crate::section::{Changes, Section};
-pub(crate) use crate::status::Event;
+use crate::outcome::{Check, CheckResult, Outcome, Probed};
+use crate::section::Section;
+use crate::status::Event;
 use crate::targets::pause::{Pause, Selector};
 use crate::view::View;
+use crate::view::staging::Diff;
 
 /// An event that a node handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -199,64 +199,4 @@ pub enum Output {
     },
     /// The node has left the cluster, and the process may exit.
     Left,
-}
-
-/// Identifies an API request until its response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Request(pub u64);
-
-/// A request for a target's statistics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StatsQuery {
-    pub(crate) slot: Slot,
-    pub(crate) requester: Requester,
-}
-
-/// The source of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Requester {
-    /// An API client of this node.
-    Here(Request),
-    /// Another node, with its request number.
-    There(NodeId, u64),
-}
-
-/// The result of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
-    /// The target is new.
-    Created(Version),
-    /// The target existed, and was replaced.
-    Replaced(Version),
-    /// The target is gone.
-    Deleted(Version),
-    /// There is no target of this name.
-    NotFound,
-    /// The target is defined in the config file, so the API can neither change nor delete it.
-    FromFile,
-    /// The maximum number of targets or of incident notices has been reached.
-    Full,
-    /// The request was accepted.
-    Accepted,
-    /// The node is standalone, so it cannot drain or forget a member.
-    NoCluster,
-}
-
-/// The number of a batch of writes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Batch(pub u64);
-
-/// The changes made by a config reload. Names are in the order of the file.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Diff {
-    /// New targets.
-    pub added: Vec<Arc<str>>,
-    /// Targets whose definition has changed.
-    pub changed: Vec<Arc<str>>,
-    /// Targets that are gone.
-    pub removed: Vec<Arc<str>>,
-    /// The number of unchanged targets, which keep their counters.
-    pub unchanged: usize,
-    /// Changes of the other sections, which the agent derives from [`Output::Section`].
-    pub sections: BTreeMap<Arc<str>, Changes>,
 }

@@ -58,7 +58,7 @@ impl Orphans {
     fn undefined(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
         let names = cx
             .cluster
-            .names_with_status()
+            .names_under(status_key(""))
             .chain(self.migrated.keys().cloned());
         names.filter(|name| cx.known(name).is_none()).collect()
     }

@@ -6,12 +6,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{Version, Wall};
+use base::Wall;
 
-use super::input::{Event, Key, Record};
-use crate::cluster::{Cluster, ClusterConfig, Known, LogEvent};
+use crate::cluster::disk::{Key, Record};
+use crate::cluster::{Cluster, ClusterConfig, Known, LogEvent, status_key};
 use crate::config::ConfigSync;
 use crate::definition::{self, Definition};
+use crate::history::event_log::SavedEvents;
 use crate::status::Status;
 use crate::targets::encoding;
 use crate::targets::streak::Counters;
@@ -21,10 +22,7 @@ use crate::targets::streak::Counters;
 pub(crate) struct Saved {
     pub(crate) members: Option<Known>,
     store: Vec<store::Record>,
-    pub(crate) event_counter: Option<Version>,
-    pub(crate) events: Vec<Event>,
-    /// Whether the disk's ring buffer of events is complete. Older releases kept some only in the statuses.
-    pub(crate) is_ring_whole: bool,
+    pub(crate) log: SavedEvents,
     /// Each target's status and streak counters, and when they were saved. Older releases kept no other copy
     /// of the status.
     pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
@@ -55,9 +53,9 @@ impl Saved {
             Key::Alert(key) => self.alerts.push((key, value)),
             Key::Origin => {
                 let (version, is_ring_whole) = encoding::decode_version(&value).ok()?;
-                (self.event_counter, self.is_ring_whole) = (Some(version), is_ring_whole);
+                (self.log.counter, self.log.is_ring_whole) = (Some(version), is_ring_whole);
             }
-            Key::Event(_) => self.events.push(encoding::decode_event(&value).ok()?),
+            Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
                 let (status, counters) = encoding::decode_status(&value).ok()?;
                 let saved = (status, counters, encoding::saved_at(&value));
@@ -106,7 +104,7 @@ impl Saved {
     /// The oldest `since` of any status, which estimates when this node began to check targets.
     pub(crate) fn oldest_status(&self, cluster: &Cluster) -> Option<Wall> {
         let stored = cluster
-            .names_with_status()
+            .names_under(status_key(""))
             .filter_map(|name| cluster.held_status(&name).0);
         let older = self.statuses.values().map(|(status, ..)| status);
         let older = older.filter(|it| it.transition > 0).map(|it| it.since);

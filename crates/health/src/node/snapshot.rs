@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Time, Version};
 
-use crate::cluster::Cluster;
 use crate::cluster::view::{AcceptedWatermark, Basis, ClusterView, MemberView};
 use crate::config::ConfigSync;
 use crate::context::Context;
@@ -91,21 +90,22 @@ impl Snapshot {
     }
 
     /// Adds the watermarks accepted since the last call.
-    fn take_watermarks(&mut self, cluster: &mut Cluster, config: &ConfigSync) {
+    fn take_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
+        let (cluster, freshness) = (&*cx.cluster, &mut *cx.freshness);
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
                 .member_views(&Vec::from_iter(config.section_manifests()))
                 .into();
             self.watermarks.clear();
-            let held = cluster.watermarks.held();
+            let held = freshness.watermarks.held();
             updates.extend(held.map(|(place, held)| (*place, held.clone())));
         }
-        let fresh = cluster.watermarks.fresh();
+        let fresh = freshness.watermarks.fresh();
         updates.extend(fresh.map(|(place, held)| (place, held.clone())));
         for ((owner, interval, basis), held) in updates {
             let name = cluster.name_of(owner);
-            let place = cluster.assignments.place(&name);
+            let place = freshness.assignments.place(&name);
             let watermark = AcceptedWatermark {
                 at: held.at,
                 epoch: held.epoch,
@@ -147,7 +147,7 @@ impl Snapshot {
             return None;
         }
         (self.is_old, self.due) = (false, now + EVERY);
-        self.take_watermarks(cx.cluster, config);
+        self.take_watermarks(cx, config);
         let accepted = self.watermarks.iter();
         let cluster_view = ClusterView {
             me: Arc::clone(&cx.cluster.name),
@@ -155,10 +155,10 @@ impl Snapshot {
             members: Arc::clone(&self.members),
             is_ready: cx.cluster.is_ready(),
             accusations: cx.cluster.accusations.iter().cloned().collect(),
-            own_addresses: cx.cluster.own_addresses.clone(),
-            names: Arc::clone(cx.cluster.assignments.names()),
+            own_addresses: cx.cluster.search.own_addresses.clone(),
+            names: Arc::clone(cx.freshness.assignments.names()),
             watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),
-            spacing: cx.cluster.spacing(),
+            spacing: cx.freshness.spacing(cx.cluster),
             seen: self.seen(&cx.cluster.store, Defect::of(cx.defect)),
             version: cx.cluster.store.version().unwrap_or_default(),
             own,

@@ -91,7 +91,8 @@ impl Node {
     fn put(&mut self, row: Row) {
         let slot = row.slot;
         self.incidents.holds.row_changed(&row);
-        self.shared.targets.put(&mut self.shared.staging, row);
+        self.shared.targets.put(row.clone());
+        self.shared.staging.change(slot, Some(row));
         self.incidents.touch(slot);
         self.verdicts(|it, cx| it.touch_overall_of(cx, slot));
     }
@@ -161,7 +162,7 @@ impl Node {
             self.scheduler(|it, cx| it.disown(cx, slot));
         }
         // Discard any votes being collected, because they are about the old definition.
-        self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
+        self.verdicts(|it, _| it.drop_vote_round(slot));
         let bytes = targets::encode(&mut self.shared.cluster, &after);
         let row = self.pauses.apply(
             self.row(slot)
@@ -201,7 +202,8 @@ impl Node {
             self.is_prepared(slot),
             self.shared.active[slot.index()].role,
         );
-        let row = self.shared.targets.remove(&mut self.shared.staging, slot);
+        self.shared.staging.change(slot, None);
+        let row = self.shared.targets.remove(slot);
         let (name, status) = (row.title(), row.status());
         self.events(|it, cx| it.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
@@ -323,7 +325,7 @@ impl Node {
         if self.owns(slot) {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, name, &row.status(), cx.now);
-            self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
+            self.verdicts(|it, _| it.drop_vote_round(slot));
             self.pause_or_resume(slot);
         }
     }
@@ -338,10 +340,9 @@ impl Node {
         if !self.pauses.is_due() {
             return;
         }
-        for slot in self
-            .pauses
-            .take_affected(&self.shared.context(), &self.verdicts)
-        {
+        for slot in self.pauses.take_affected(&self.shared.targets, |slot| {
+            self.verdicts.overalls().zone_checks(slot)
+        }) {
             if self.pauses.is_applied(self.row(slot)) {
                 continue;
             }
@@ -384,7 +385,7 @@ impl Node {
         if !self.shared.cluster.is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
             self.scheduler(|it, cx| it.stop_checking(cx, slot));
         }
-        self.verdicts(|it, cx| it.drop_vote_round(cx, slot));
+        self.verdicts(|it, _| it.drop_vote_round(slot));
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));

@@ -9,13 +9,15 @@ use std::collections::BTreeMap;
 
 use base::{Duration, Origin, Version, Wall};
 
-use super::input::{Batch, Check, Diff, Key, Probed, Record, Write};
 use super::*;
 use crate::cluster::ClusterConfig;
+use crate::cluster::commits::Batch;
+use crate::cluster::disk::{Key, Record, Write};
 use crate::definition::{Definition, Rule, Source};
-use crate::outcome::{CheckResult, Phase, Reason};
+use crate::outcome::{Check, CheckResult, Phase, Probed, Reason};
 use crate::status::State;
 use crate::targets::testing::definition;
+use crate::view::staging::Diff;
 
 const SECOND: Duration = Duration::from_secs(1);
 const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);

@@ -10,11 +10,12 @@ use ownership::Change;
 
 use super::Node;
 use super::input::Output;
+use super::keys::{Kind, kind_of};
 use crate::alerts::incidents::{Attendance, Incidents};
 use crate::alerts::{self, Fault, Key};
 use crate::cluster::commits::Reply;
 use crate::cluster::continuity::Interruption;
-use crate::cluster::{Effect, Kind, kind_of, origins};
+use crate::cluster::{Effect, origins};
 use crate::config::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -31,8 +32,10 @@ impl Node {
         if has_slept && !self.shared.is_booting {
             self.heartbeats(Heartbeats::requests_refused);
         }
-        if self.shared.cluster.deadline() <= now {
-            self.shared.cluster.tick(now);
+        if self.cluster_deadline() <= now {
+            self.shared.cluster.tick(now, &mut self.shared.freshness);
+            self.verdicts
+                .ping_silent_members(&mut self.shared.cluster, now);
         }
         self.apply_cluster_effects();
         self.review_roles();
@@ -53,8 +56,12 @@ impl Node {
             self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate, spare));
         }
         if self.stats.deadline().is_some_and(|due| due <= now) {
-            self.outputs
-                .extend(self.stats.retry(&mut self.shared.context()));
+            self.outputs.extend(
+                self.stats
+                    .retry(&mut self.shared.context())
+                    .into_iter()
+                    .map(Output::from),
+            );
         }
         self.end_handovers();
         let is_housekeeping_due = self.lifecycle.start_housekeeping(now);
@@ -107,10 +114,12 @@ impl Node {
         self.incidents.review(cx, &self.verdicts);
         self.apply_effects();
         self.scheduler(Scheduler::except_hanging);
-        self.origins.retire_earlier(&mut self.shared.context());
+        self.origins
+            .retire_earlier(&mut self.shared.cluster, self.shared.now);
         self.scheduler(Scheduler::expire_streaks);
         self.scheduler.forget_stopped(now);
-        self.notices.delete_expired(&mut self.shared.context());
+        self.notices
+            .delete_expired(&mut self.shared.cluster, (now, self.shared.clock.wall(now)));
         self.review_journal();
         for (name, status, since) in self.orphans.sweep_statuses(&mut self.shared.context()) {
             let cx = &mut self.shared.context();
@@ -120,7 +129,8 @@ impl Node {
             self.delete_orphans(&name);
         }
         self.heartbeats(Heartbeats::add_timestamps);
-        self.pauses.expire(&mut self.shared.context());
+        self.pauses
+            .expire(&mut self.shared.cluster, (now, self.shared.clock.wall(now)));
         if let Some(warning) = self.scheduler.review_overload(now) {
             self.incidents(|it, cx| it.report_fault(cx, Fault::Overload, warning.as_deref()));
         }
@@ -158,8 +168,11 @@ impl Node {
         self.verdicts(Verdicts::decide_alone);
         // Publish the list of this node's origins before the watermarks. A peer that receives a watermark
         // then waits for the list before it trusts that watermark.
-        self.origins
-            .publish(&mut self.shared.context(), self.config.release);
+        self.origins.publish(
+            &mut self.shared.cluster,
+            self.shared.now,
+            self.config.release,
+        );
         self.incidents
             .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
@@ -173,8 +186,9 @@ impl Node {
             .extend(events.map(|it| Output::Log(Box::new(it))));
         self.verdicts(Verdicts::expire_yields);
         self.verdicts(Verdicts::yield_for_older);
-        self.origins.finish_retirements(&mut self.shared.context());
-        origins::delete_former_identities(&mut self.shared.context());
+        self.origins
+            .finish_retirements(&mut self.shared.cluster, self.shared.now);
+        origins::delete_former_identities(&mut self.shared.cluster, self.shared.now);
         self.config_sync(ConfigSync::update_cluster_identity);
         self.save_members();
     }
@@ -209,7 +223,12 @@ impl Node {
             Effect::VoteRequest(from, request) => {
                 self.verdicts(|it, cx| it.vote_requested(cx, from, request))
             }
-            Effect::Usable(member) => self.scheduler.repeat_streaks(member),
+            Effect::VoteReply(from, reply) => self.verdicts.vote_received(cx.now, from, reply),
+            Effect::Usable(member) => {
+                cx.freshness.repeat(cx.cluster, member);
+                self.scheduler.repeat_streaks(member);
+            }
+            Effect::Gone(member) => cx.freshness.watermarks.forget(member),
             Effect::Pong(from) => {
                 let (peer, result) = (
                     crate::uplink::Contact::Peer(from),
@@ -221,12 +240,12 @@ impl Node {
                 self.verdicts.streak_received(cx, &streak);
                 self.scheduler.receive_streak(cx, streak);
             }
-            Effect::StatsRequest(from, request) => {
-                self.outputs.extend(self.stats.serve(cx, from, &request))
-            }
-            Effect::StatsResponse(from, response) => {
-                self.outputs.extend(self.stats.receive(cx, from, &response))
-            }
+            Effect::StatsRequest(from, request) => self
+                .outputs
+                .extend(self.stats.serve(cx, from, &request).map(Output::from)),
+            Effect::StatsResponse(from, response) => self
+                .outputs
+                .extend(self.stats.receive(cx, from, &response).map(Output::from)),
             Effect::History(from, bytes) => self
                 .outputs
                 .push_back(Output::Posted(cx.cluster.name_of(from), bytes)),
@@ -264,7 +283,7 @@ impl Node {
             }
             // An operator or a timeout has removed a member. Only the node whose name sorts first cleans up.
             Effect::Forgotten(id, name) if cx.cluster.is_first() => {
-                origins::request_retirement(cx, id);
+                origins::request_retirement(cx.cluster, cx.now, id);
                 self.delete_entries_of(&name);
             }
             Effect::Forgotten(..) => {}
@@ -289,19 +308,29 @@ impl Node {
             Kind::Status(name) => self.status_stored(&name),
             Kind::Manifest(part) => self.config_sync(|it, cx| it.manifest_stored(cx, &part, key)),
             Kind::Chunk(sum, index) => self.config_sync(|it, cx| it.chunk_stored(cx, sum, index)),
-            Kind::Update(id, update) => self.notices.update_stored(cx, &id, update, key),
+            Kind::Update(id, update) => self
+                .notices
+                .update_stored(cx.cluster, cx.now, &id, update, key),
             Kind::Reading(node) => self.config_sync(|it, cx| it.checksums_stored(cx, node, key)),
             Kind::Unable(node, target) => {
                 self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
             }
-            Kind::Pause(selector) => self.pauses.pause_stored(cx, selector),
-            Kind::Item(id) => self.outputs.push_back(self.items.item_stored(cx, id)),
-            Kind::Journal(id) => self.outputs.push_back(self.journal.record_stored(cx, id)),
+            Kind::Pause(selector) => self.pauses.pause_stored(cx.cluster, cx.now, selector),
+            Kind::Item(id) => {
+                let item = self.items.item_stored(cx, &id);
+                self.outputs.push_back(Output::Item(id, item));
+            }
+            Kind::Journal(id) => self
+                .outputs
+                .push_back(Output::Journal(id, self.journal.record_stored(cx, id))),
             Kind::Origins(node) => {
-                self.origins.list_stored(cx, node, key);
+                self.origins
+                    .list_stored(cx.cluster, cx.freshness, node, key);
                 self.snapshot.invalidate_members();
             }
-            Kind::Gone(node) => self.origins.retirement_stored(cx, node, key),
+            Kind::Gone(node) => self
+                .origins
+                .retirement_stored(cx.cluster, cx.now, node, key),
             Kind::Alerts(Key::Heartbeat(target)) => {
                 self.heartbeats(|it, cx| it.record_stored(cx, &target))
             }

@@ -89,9 +89,9 @@ impl Scheduler {
     ) -> bool {
         let mut owned = cx.owned(slot);
         let epoch = recount(cx, slot, owned);
-        let is_this_boot = cx.cluster.writes_as(&entry.by, origin);
+        let is_this_boot = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
         let is_owners =
-            owned.three[0] == cx.cluster.assignments.place(&entry.by) && !entry.is_chosen;
+            owned.three[0] == cx.freshness.assignments.place(&entry.by) && !entry.is_chosen;
         if is_owners && is_this_boot || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
             return false;
         }

@@ -9,7 +9,7 @@ use super::due_times::{Next, next_due, phase};
 use super::{Scheduler, Timing};
 use crate::context::Context;
 use crate::definition::Definition;
-use crate::node::input::{Check, Probed};
+use crate::outcome::{Check, Probed};
 use crate::status::State;
 use crate::targets::active::{ActiveCheck, ActiveChecks, Role};
 use crate::timing::clock::{NodeClock, NodeTime};

@@ -41,7 +41,11 @@ impl Progress {
         }
         let (now, renewals) = (cx.now, &mut self.renewals);
         renewals.retain(|_, at| *at > now);
-        let lagging = cx.cluster.rounds.lagging(now).map(|(interval, _)| interval);
+        let lagging = cx
+            .freshness
+            .rounds
+            .lagging(now)
+            .map(|(interval, _)| interval);
         let due = lagging.filter(|interval| !renewals.contains_key(interval));
         let due: BTreeMap<_, _> = due.map(|interval| (interval, Oldest::new())).collect();
         renewals.extend(due.keys().map(|it| (*it, now + *it / RENEWALS)));
@@ -57,7 +61,7 @@ impl Progress {
             return Vec::new();
         }
         let each = cx
-            .cluster
+            .freshness
             .rounds
             .lagging(now)
             .filter_map(|(interval, total)| {

@@ -12,7 +12,6 @@ use ownership::Change;
 use super::{Effect, Lapse, Scheduler};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::node::input::Output;
 use crate::targets::active::{ActiveCheck, Role};
 use crate::timing::clock::NodeTime;
 use crate::timing::{PEER_TIMEOUT, SILENT_MAX, TICK};
@@ -28,7 +27,7 @@ pub(super) struct Review {
 }
 
 fn my_place(cx: &mut Context<'_>) -> u16 {
-    cx.cluster.assignments.place(&cx.cluster.name)
+    cx.freshness.assignments.place(&cx.cluster.name)
 }
 
 impl Scheduler {
@@ -80,7 +79,7 @@ impl Scheduler {
         lapse: Option<Lapse>,
     ) {
         let (me, [first, second, _]) = (my_place(cx), cx.owned(slot).three);
-        let is_owner = |name: &Arc<str>| cx.cluster.assignments.place(name) == first;
+        let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == first;
         let is_active_standby =
             second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
         let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
@@ -150,8 +149,8 @@ impl Scheduler {
         self.schedule(slot, &definition);
         let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, reported));
         self.missed.extend(missed.map(|at| (at, slot)));
-        let define = Output::Define(slot, definition, row.source);
-        self.effects.push_back(Effect::Output(define));
+        self.effects
+            .push_back(Effect::Define(slot, definition, row.source));
     }
 
     /// Ends this node's role for a target, if it has one.
@@ -231,7 +230,9 @@ impl Scheduler {
             && let Some(Review { suspect, next }) = self.reviews.front_mut()
         {
             let me = my_place(cx);
-            let owner = suspect.as_ref().map(|it| cx.cluster.assignments.place(it));
+            let owner = suspect
+                .as_ref()
+                .map(|it| cx.freshness.assignments.place(it));
             while next.index() < cx.targets.rows().capacity() {
                 let (slot, is_live) = (*next, cx.is_live(*next));
                 if is_live && !cx.cluster.slice.take() {

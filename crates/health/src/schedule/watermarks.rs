@@ -33,7 +33,7 @@ pub(super) struct Hanging {
 impl Hanging {
     /// Creates a search for each interval whose watermark is late and has room for more exceptions.
     fn rounds(cx: &Context<'_>) -> BTreeMap<Duration, Self> {
-        let rounds = &cx.cluster.rounds;
+        let rounds = &cx.freshness.rounds;
         // When a watermark is about to become stale (`expiring`), exclude the targets with a pending verdict
         // from it. This keeps one failing target from making all other targets stale.
         let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
@@ -59,7 +59,7 @@ impl Hanging {
         active.stamp != self.round
             && (self.is_overdue || !active.counters.is_at_rest())
             && active.counters.state != State::Paused
-            && !cx.cluster.rounds.behind(active.interval).contains(&slot)
+            && !cx.freshness.rounds.behind(active.interval).contains(&slot)
             && is_watermarked(cx.row(slot), cx.owned(slot))
     }
 }
@@ -93,9 +93,13 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
     let shown = cx.view().cluster();
     let shown =
         shown.and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
-    let owner = cluster.assignments.names().get(usize::from(owned.three[0]));
+    let owner = cx
+        .freshness
+        .assignments
+        .names()
+        .get(usize::from(owned.three[0]));
     let owner = owner.and_then(|name| cluster.living(name));
-    let held = owner.and_then(|id| cluster.watermarks.get((id, interval, basis)));
+    let held = owner.and_then(|id| cx.freshness.watermarks.get((id, interval, basis)));
     let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
     shown.max(held.map(|it| it.at))
 }
@@ -105,7 +109,7 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
-    let assignments = &mut cx.cluster.assignments;
+    let assignments = &mut cx.freshness.assignments;
     let owner = assignments.names().get(usize::from(place));
     let owner = owner.filter(|_| !Defect::WatermarkHoldsAtOnce.is_in(cx.defect));
     let foreign = owner.map_or(0, |owner| row.foreign_to(owner));
@@ -119,7 +123,7 @@ impl Scheduler {
         let mut three = [NOBODY; 3];
         if !(change.is_fallback && Defect::EveryNodeYields.is_in(cx.defect)) {
             for (place, name) in three.iter_mut().zip(&change.after) {
-                *place = cx.cluster.assignments.place(name);
+                *place = cx.freshness.assignments.place(name);
             }
         }
         let mut owned = match cx.owned(slot) {
@@ -164,7 +168,7 @@ impl Scheduler {
         let active = &mut cx.active[slot.index()];
         active.stamp = Stamp::default();
         if is_watermarked {
-            cx.cluster.rounds.join(cx.now, slot, active.interval);
+            cx.freshness.rounds.join(cx.now, slot, active.interval);
         }
     }
 
@@ -172,7 +176,7 @@ impl Scheduler {
         let (slot, active) = (row.slot, &cx.active[row.slot.index()]);
         self.streaks.failing.remove(&slot);
         if is_watermarked(row, cx.owned(slot)) {
-            let rounds = &mut cx.cluster.rounds;
+            let rounds = &mut cx.freshness.rounds;
             rounds.leave(cx.now, slot, active.interval, active.stamp);
         }
     }
@@ -187,7 +191,7 @@ impl Scheduler {
 
     /// Lets late watermarks advance by excluding the targets that hold them back. Call this once a second.
     pub(crate) fn except_hanging(&mut self, cx: &mut Context<'_>) {
-        cx.cluster.rounds.advance_idle(cx.now);
+        cx.freshness.rounds.advance_idle(cx.now);
         if !self.hanging.is_running() {
             self.hanging.begin(Hanging::rounds(cx));
             self.scan_hanging(cx);
@@ -214,7 +218,7 @@ impl Scheduler {
                     && round.is_some_and(|it| it.includes(cx, slot, active))
             });
             if !slots.is_empty() {
-                cx.cluster.rounds.leave_behind(cx.now, interval, &slots);
+                cx.freshness.rounds.leave_behind(cx.now, interval, &slots);
             }
         }
     }
@@ -226,7 +230,7 @@ impl Scheduler {
         self.progress.begin(cx);
         let progress = self.progress.advance(cx, self.scan_max);
         let hash = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
-        let watermarks = cx.cluster.rounds.watermarks();
+        let watermarks = cx.freshness.rounds.watermarks();
         let settled = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
             interval,
             basis: Basis::Settled,
@@ -235,6 +239,6 @@ impl Scheduler {
             except: behind.iter().map(hash).collect(),
         });
         let own = settled.chain(progress).collect();
-        cx.cluster.publish_watermarks(cx.now, own);
+        cx.freshness.publish(cx.cluster, cx.now, own);
     }
 }

@@ -11,12 +11,11 @@ use base::{Duration, Slot, Wall, hash64};
 use super::encoding;
 use super::status_entry::StatusEntry;
 use crate::ProbeKinds;
-use crate::alerts::Subject;
 use crate::cluster::view::Votes;
 use crate::definition::{self, Definition, Locations, Source};
-use crate::heartbeats::FIRST_HEARTBEAT;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
+use model::alerting::Subject;
 
 /// One target in encoded form; [`Row::open`] decodes it into an [`OpenRow`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -356,6 +355,11 @@ impl Row {
         }
     }
 }
+
+/// Why a job that has never reported is `unknown`. Statuses store this text as their detail.
+pub const FIRST_HEARTBEAT: &str = "waiting for its first heartbeat";
+/// Why a job is `unknown` after a maintenance window.
+pub(crate) const AFTER_MAINTENANCE: &str = "no run has been due since the maintenance ended";
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,8 @@ use base::wire::{DecodeError, Reader, Writer};
 
 use super::encoding;
 use crate::cluster::view::{Vote, Votes};
-use crate::status::Status;
+use crate::outcome::Reason;
+use crate::status::{State, Status, Transition};
 
 /// The maximum number of votes decoded for one status, which is the most that can be requested.
 const VOTES_MAX: usize = 256;
@@ -100,6 +101,10 @@ impl StatusEntry {
             &self.by,
         )
     }
+}
+
+pub(crate) fn is_outage(transition: &Transition) -> bool {
+    transition.to == State::Down || transition.reason == Reason::Unconfirmed
 }
 
 #[cfg(test)]

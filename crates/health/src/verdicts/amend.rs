@@ -9,14 +9,15 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Wall};
 
 use super::status::age_of;
+use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
 use crate::cluster::view::{Vote, Votes};
-use crate::cluster::{VoteReply, VoteRound, status_key};
+use crate::cluster::{VoteReply, status_key};
 use crate::context::Context;
-use crate::heartbeats::AFTER_MAINTENANCE;
 use crate::outcome::{CheckResult, Reason};
 use crate::status::{State, Status};
 use crate::targets::active::Role;
+use crate::targets::row::AFTER_MAINTENANCE;
 use crate::targets::status_entry::StatusEntry;
 use crate::targets::streak::Counters;
 
@@ -95,7 +96,7 @@ impl Verdicts {
 
     /// Makes a job `unknown` until its first run after the maintenance window that closed at `end`.
     pub(crate) fn excuse_job(&mut self, cx: &mut Context<'_>, slot: Slot, end: Wall) {
-        self.drop_vote_round(cx, slot);
+        self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
         let (mut status, detail) = (self.newest(cx, slot), Some(AFTER_MAINTENANCE.into()));
@@ -126,8 +127,8 @@ impl Verdicts {
     /// Stores the votes that have arrived after their round was decided.
     pub(super) fn add_late_votes(&mut self, cx: &mut Context<'_>) {
         let unparked = &mut self.amendments.unparked;
-        cx.cluster.vote_rounds.received.append(unparked);
-        while let Some((from, reply)) = cx.cluster.vote_rounds.received.pop() {
+        self.vote_rounds.received.append(unparked);
+        while let Some((from, reply)) = self.vote_rounds.received.pop() {
             self.add_late_vote(cx, from, &reply);
         }
     }

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
 
+use super::cause::{Cause, NO_PEER};
 use super::{Effect, Verdicts};
-use crate::alerts::incidents::gaps::{Cause, NO_PEER};
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;

@@ -6,14 +6,13 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 use model::{Connection, Dial, PROMPT};
 
+use super::cause::Cause;
 use super::{Effect, Verdicts};
-use crate::alerts::incidents::gaps::Cause;
 use crate::cluster::Section;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::explain::{Consulted, PathReport};
-use crate::node::input::{Check, Output, Probed};
-use crate::outcome::{CheckResult, InconclusiveReason, Reason};
+use crate::outcome::{Check, CheckResult, InconclusiveReason, Probed, Reason};
 use crate::status::State;
 use crate::targets::active::Role;
 use crate::targets::streak;
@@ -128,8 +127,7 @@ impl Verdicts {
             Proof::Given | Proof::Pending => result,
             _ => CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
         };
-        self.effects
-            .push_back(Effect::Output(Output::Judged(slot, judged)));
+        self.effects.push_back(Effect::Judged(slot, judged));
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
             self.apply_proof(cx, slot, proof, (result, probed.detail));
@@ -382,7 +380,7 @@ impl Verdicts {
                         is_ipv6,
                         address,
                     });
-                    (self.effects).push_back(Effect::Output(Output::Connect(dial)));
+                    (self.effects).push_back(Effect::Connect(dial));
                 }
                 uplink::Output::Contact(Contact::Peer(peer), _) => {
                     cx.cluster.send_section(peer, &Section::Ping);
@@ -422,7 +420,7 @@ impl Verdicts {
             self.effects.push_back(change);
         }
         let states = paths.into_iter().map(|(name, at)| (name, at.is_some()));
-        (self.effects).push_back(Effect::Output(Output::Paths(states.collect())));
+        (self.effects).push_back(Effect::Paths(states.collect()));
     }
 
     /// Decides the failures that have waited too long for a test. Call it once a second.

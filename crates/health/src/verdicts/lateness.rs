@@ -25,10 +25,10 @@ impl Verdicts {
         is_out: impl Fn(&str) -> bool,
     ) -> Vec<LogEvent> {
         let now = cx.now;
-        let spacing = cx.cluster.spacing();
+        let spacing = cx.freshness.spacing(cx.cluster);
         let mut events = Vec::new();
         let mut late = std::mem::take(&mut self.late_watermarks);
-        let watermarks = &cx.cluster.watermarks;
+        let watermarks = &cx.freshness.watermarks;
         let excused = std::mem::take(&mut self.excused_watermarks);
         let has_slept =
             std::mem::replace(&mut self.watermarks_reviewed, now) < cx.continuity.woke();
@@ -46,7 +46,7 @@ impl Verdicts {
             }
             let place = (owner, interval);
             let name = cx.cluster.name_of(owner);
-            let (count, _) = cx.cluster.assignments.of(&name, interval);
+            let (count, _) = cx.freshness.assignments.of(&name, interval);
             // Restart the lateness timer if the owner has no targets with this check interval, or if the
             // owner is this node and has just woken from sleep. Either owner needs time to send a watermark.
             let excused = match count == 0 || has_slept && owner == cx.cluster.me {

@@ -11,15 +11,16 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
 
-use super::{Effect, Verdicts};
-use crate::alerts::{Condition, Kind, Warning, Warnings};
+use super::{Effect, Verdicts, Warnings};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition::{Definition, DownIf, Locations, split_zone};
-use crate::node::input::Output;
 use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 use crate::status::{State, Status};
 use crate::timing::{GATHER, RESTART, SPREAD};
+use model::alerting::Condition;
+use model::alerting::Kind;
+use model::alerting::Warning;
 use rules::{Data, ZoneState, by_fresh, decide, describe, lasts};
 
 /// The state of all targets that are checked separately from each zone (`each`).
@@ -243,8 +244,7 @@ impl Verdicts {
         if is_calm {
             self.overalls.falling.remove(&slot);
         }
-        self.effects
-            .push_back(Effect::Output(Output::Overall(slot, result)));
+        self.effects.push_back(Effect::Overall(slot, result));
         // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh only when a
         // watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
         let active = &mut cx.active[slot.index()];

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use base::Slot;
 
+use super::cause::Cause;
 use super::yields::is_in_contact;
 use super::{Effect, Verdicts, Why};
-use crate::alerts::incidents::gaps::Cause;
 use crate::cluster::view::Dated;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -98,7 +98,7 @@ impl Verdicts {
             if cx.cluster.others() > 0 && !is_in_contact(cx) {
                 return;
             }
-            self.drop_vote_round(cx, slot);
+            self.drop_vote_round(slot);
             // This is the status of a target that has no result yet. With a reason, it would cause an alert.
             self.declare(cx, slot, State::Unknown, Reason::None, detail);
         }
@@ -139,12 +139,12 @@ impl Verdicts {
                 self.request_votes(cx, slot, why);
             }
             (Role::Owner | Role::HandingOver, Some(state)) => {
-                self.drop_vote_round(cx, slot);
+                self.drop_vote_round(slot);
                 self.declare(cx, slot, state, why.0, why.1);
             }
             (Role::Owner | Role::HandingOver, None) => {
                 if cx.active[slot.index()].counters.failures == 0 {
-                    self.drop_vote_round(cx, slot);
+                    self.drop_vote_round(slot);
                     self.clear_contested(cx, slot);
                 }
                 if cx.active[slot.index()].counters != before {
@@ -179,7 +179,10 @@ impl Verdicts {
             return;
         }
         let active = &mut cx.active[slot.index()];
-        active.stamp = cx.cluster.rounds.rested(now, slot, interval, began, stamp);
+        active.stamp = cx
+            .freshness
+            .rounds
+            .rested(now, slot, interval, began, stamp);
         active.passed.raise(Dated::of(began));
     }
 }

@@ -9,12 +9,11 @@ use crate::cluster::view::Votes;
 use crate::cluster::{Cluster, LogEvent, status_key};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::history::journal::is_outage;
 use crate::outcome::Reason;
 use crate::status::{State, Status, Transition};
 use crate::targets::active::Role;
 use crate::targets::row::Row;
-use crate::targets::status_entry::StatusEntry;
+use crate::targets::status_entry::{StatusEntry, is_outage};
 use crate::targets::streak::Counters;
 
 /// A sort key for the statuses of one target. The newer status has the greater key.

@@ -6,6 +6,7 @@
 pub(crate) mod rounds;
 pub(crate) mod voter;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
@@ -13,7 +14,7 @@ use base::{Duration, NodeId, Slot, Time, hash64};
 use super::yields::Unable;
 use super::{Effect, Verdicts, Why};
 use crate::cluster::view::{Vote, Votes};
-use crate::cluster::{Decision, LogEvent, Section, Stage, VoteRequest, VoteRound, vote_timeout};
+use crate::cluster::{Cluster, LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::definition;
@@ -21,9 +22,13 @@ use crate::outcome::{CheckResult, Reason};
 use crate::status::State;
 use crate::targets::streak::Counters;
 use crate::timing::{HEARTBEAT_VOTE, RETRY_AFTER};
+use base::Rng;
+use rounds::{Decision, Stage, VoteRound, VoteRounds, vote_timeout};
 
 /// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
+/// How often unresponsive members are pinged while a vote round waits for a quorum.
+const PING_EVERY: Duration = Duration::from_millis(200);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
 
@@ -34,8 +39,8 @@ impl Verdicts {
             && !Defect::VotesIgnored.is_in(cx.defect)
     }
 
-    pub(crate) fn drop_vote_round(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        cx.cluster.vote_rounds.drop(slot);
+    pub(crate) fn drop_vote_round(&mut self, slot: Slot) {
+        self.vote_rounds.drop(slot);
         self.outvoted.remove(&slot);
         self.unproven.remove(&slot);
     }
@@ -69,7 +74,7 @@ impl Verdicts {
             .as_ref()
             .filter(|_| !Defect::OtherZonesVote.is_in(cx.defect));
         let cluster = &mut *cx.cluster;
-        let open = cluster.vote_rounds.of(slot);
+        let open = self.vote_rounds.of(slot);
         if open.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
             return;
         }
@@ -87,7 +92,7 @@ impl Verdicts {
             .filter_map(|member| cluster.living(&member.name))
             .collect();
         // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
-        voters.sort_by_key(|id| !cluster.may_answer(*id, open));
+        voters.sort_by_key(|id| !may_answer(cluster, *id, open));
         voters.truncate(voters_wanted);
         // The time of the streak's first failure is not stored, so estimate it from the `fall` rule.
         let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
@@ -114,7 +119,7 @@ impl Verdicts {
             is_minority,
             stage: Stage::Requested,
         };
-        let Some(id) = cluster.vote_rounds.open(vote_round) else {
+        let Some(id) = self.vote_rounds.open(vote_round) else {
             return;
         };
         let request = VoteRequest {
@@ -122,7 +127,7 @@ impl Verdicts {
             target: Arc::clone(&definition.name),
             sum: hash64(&definition::encode(&definition)),
         };
-        let vote_round = cluster.vote_rounds.of(slot).expect("it was opened above");
+        let vote_round = self.vote_rounds.of(slot).expect("it was opened above");
         // A reopened round keeps its recent votes, so only the missing ones are requested.
         let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
@@ -137,6 +142,44 @@ impl Verdicts {
             }));
     }
 
+    /// When a round must be decided or its request repeated, or silent members must be pinged.
+    pub(crate) fn votes_deadline(&self) -> Option<Time> {
+        let pings = (!self.vote_rounds.is_empty()).then_some(self.ping_at)?;
+        Some(
+            self.vote_rounds
+                .deadline()
+                .map_or(pings, |at| at.min(pings)),
+        )
+    }
+
+    /// Pings the members whose packets a round still needs for its quorum.
+    pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
+        let since = self.vote_rounds.quorum_needed_since();
+        let Some(since) = since.filter(|_| now >= self.ping_at) else {
+            return;
+        };
+        self.ping_at = now + PING_EVERY;
+        let mut silent = BTreeSet::new();
+        for zones in self.vote_rounds.electorates().chain([None]) {
+            let quorum = cluster.quorum_in(zones);
+            if !quorum.is_met(since, 0) {
+                silent.extend(quorum.silent(since));
+            }
+        }
+        for id in silent {
+            cluster.send_section(id, &Section::Ping);
+        }
+    }
+
+    /// Numbers the rounds from a random start, so that a vote from before a restart matches none.
+    pub(crate) fn seed(&mut self, seed: u64) {
+        self.vote_rounds = VoteRounds::beginning_at(Rng::new(seed ^ 0xca5e).word() >> 32);
+    }
+
+    pub(crate) fn vote_received(&mut self, now: Time, from: NodeId, reply: VoteReply) {
+        self.vote_rounds.record(now, from, reply);
+    }
+
     /// Acts on new votes and expired vote rounds.
     pub(crate) fn decide_votes(&mut self, cx: &mut Context<'_>) {
         self.decide_open_rounds(cx);
@@ -147,15 +190,13 @@ impl Verdicts {
     fn decide_open_rounds(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         let cluster = &mut *cx.cluster;
-        if cluster.vote_rounds.is_empty() && !cluster.vote_rounds.has_new_votes() {
+        if self.vote_rounds.is_empty() && !self.vote_rounds.has_new_votes() {
             return;
         }
-        let mut vote_rounds = std::mem::take(&mut cluster.vote_rounds);
-        let decided = vote_rounds.decide(now, |zones, since, members| {
+        let decided = self.vote_rounds.decide(now, |zones, since, members| {
             cluster.quorum_in(zones).is_met(since, members)
         });
-        cluster.vote_rounds = vote_rounds;
-        let reminded = cluster.vote_rounds.remind(now);
+        let reminded = self.vote_rounds.remind(now);
         for vote_round in reminded {
             self.repeat_request(cx, &vote_round);
         }
@@ -189,14 +230,14 @@ impl Verdicts {
     /// Writes `down` without a vote for each open round if this node's only peer is gone.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
         let cluster = &mut *cx.cluster;
-        let (rounds, stalled) = (cluster.vote_rounds.all(), cx.continuity.stalled());
+        let (rounds, stalled) = (self.vote_rounds.all(), cx.continuity.stalled());
         let alone = rounds.filter(|round| {
             cluster
                 .lost_partner(round.zones.as_ref(), stalled)
                 .is_some()
         });
         for slot in alone.map(|round| round.slot).collect::<Vec<_>>() {
-            let Some(vote_round) = cx.cluster.vote_rounds.drop(slot) else {
+            let Some(vote_round) = self.vote_rounds.drop(slot) else {
                 continue;
             };
             self.end_vote_round(cx, &vote_round, Decision::Alone);
@@ -209,7 +250,7 @@ impl Verdicts {
             cx.row(slot).state() == State::Down && !self.is_down_on_one_vote(cx, slot);
         if decision == Decision::Unconfirmed && is_confirmed && !self.ahead.contains_key(&slot) {
             // Another owner has confirmed the outage during this round.
-            return self.drop_vote_round(cx, slot);
+            return self.drop_vote_round(slot);
         }
         let decision = self.adjusted(cx, vote_round, decision);
         let is_timeout = vote_round.reason.is_timeout();
@@ -226,7 +267,7 @@ impl Verdicts {
             // During this vote round, peers reached another target that timed out on this node. This node's
             // route is probably broken, and its many vote requests have overloaded the voters. Yield the
             // target instead of writing a status.
-            cx.cluster.vote_rounds.drop(slot);
+            self.vote_rounds.drop(slot);
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
         let votes = self.votes_of(cx, vote_round, decision);
@@ -280,7 +321,7 @@ impl Verdicts {
             // More voters saw a pass than a failure. A pass proves that the target works, whereas the timeout
             // here proves only that one network path is broken.
             Decision::Unconfirmed if !is_down && is_timeout && vote_round.rather_passes() => {
-                cx.cluster.vote_rounds.drop(slot);
+                self.vote_rounds.drop(slot);
                 Decision::Outvoted
             }
             // A peer has received the push target's heartbeat, which has not been replicated here yet. The
@@ -290,7 +331,7 @@ impl Verdicts {
                     && vote_round.reason == Reason::Missed
                     && vote_round.passes_elsewhere() =>
             {
-                cx.cluster.vote_rounds.drop(slot);
+                self.vote_rounds.drop(slot);
                 Decision::Outvoted
             }
             other => other,
@@ -299,7 +340,7 @@ impl Verdicts {
 
     /// Writes `down`, or only updates the votes if one node has already declared the target down alone.
     fn declare_down(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why, votes: Votes) {
-        cx.cluster.vote_rounds.drop(slot);
+        self.vote_rounds.drop(slot);
         self.outvoted.remove(&slot);
         let newest = self.newest(cx, slot);
         if newest.state != State::Down || !self.is_down_on_one_vote(cx, slot) {
@@ -368,4 +409,13 @@ impl Verdicts {
             self.yield_target(cx, slot, Unable::Outvoted);
         }
     }
+}
+
+/// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it
+/// did not answer in the previous round (`last`), it must also have sent a packet since `last` began.
+fn may_answer(cluster: &Cluster, id: NodeId, last: Option<&VoteRound>) -> bool {
+    let member = cluster.membership.member(id);
+    let silent = last.filter(|it| matches!(it.voters.get(&id), Some(None)));
+    member.is_some_and(|member| member.state == membership::State::Alive)
+        && silent.is_none_or(|it| cluster.last_packet_from(id) > Some(it.opened))
 }

@@ -12,8 +12,8 @@ use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time};
 use ownership::Standing;
 
+use super::cause::Cause;
 use super::{Effect, Verdicts};
-use crate::alerts::incidents::gaps::Cause;
 use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -291,7 +291,7 @@ impl Verdicts {
             // standbys keep their copy, and the next owner's check shows whether the failures were real.
             active.counters = Counters::new(active.counters.state);
             self.effects.push_back(Effect::CountersReset(slot));
-            cx.cluster.vote_rounds.drop(slot);
+            self.vote_rounds.drop(slot);
         }
         if cause.is_no_uplink() {
             let path = cx.active[slot.index()].path;

@@ -7,7 +7,6 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::View;
 use crate::cluster::view::{Basis, Dated};
-use crate::history::LastRun;
 use crate::{Locations, Reason, Row, State, Status};
 
 /// The node's state that is needed to judge staleness but is not in a [`View`], such as its check times.
@@ -185,4 +184,13 @@ impl View {
             .max(covered(Basis::Progress))
             .max(owned.carried.get())
     }
+}
+
+/// What a history file records about the end of the previous process that used it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastRun {
+    /// The process was running until at least this time.
+    pub until: Wall,
+    /// At the time `until`, every target that was up had a recent result.
+    pub was_current: bool,
 }

@@ -11,8 +11,11 @@ use base::{Slot, Version};
 
 use super::View;
 use super::notice::Notice;
+use crate::cluster::commits::{Answer, Batch, Request};
+use crate::cluster::disk::Write;
 use crate::cluster::view::{ClusterView, Owned};
-use crate::node::input::{Answer, Batch, Diff, Event, Output, Request, Write};
+use crate::section::Changes;
+use crate::status::Event;
 use crate::targets::pause::Pauses;
 use crate::targets::row::Row;
 use crate::targets::rows::{Rows, place};
@@ -148,7 +151,7 @@ impl Staging {
     }
 
     /// Closes the batch of changes made since the last call, and returns its disk writes, if it has any.
-    pub(crate) fn seal(&mut self, version: Version) -> Option<Output> {
+    pub(crate) fn seal(&mut self, version: Version) -> Option<(Batch, Vec<Write>)> {
         if self.open.is_empty() {
             return None;
         }
@@ -164,7 +167,7 @@ impl Staging {
         self.last_batch.0 += 1;
         let (batch, writes) = (self.last_batch, std::mem::take(&mut stage.writes));
         self.unpersisted.push_back((batch, version, stage));
-        Some(Output::Persist { batch, writes })
+        Some((batch, writes))
     }
 
     /// Reports that `batch` and all earlier ones are on disk.
@@ -193,7 +196,7 @@ impl Staging {
     }
 
     /// Publishes the changes that are on disk. `rows` are the node's rows, whose chunks the view may share.
-    pub(crate) fn show(&mut self, rows: &Rows, outputs: &mut VecDeque<Output>) {
+    pub(crate) fn show(&mut self, rows: &Rows) -> Shown {
         let ready = std::mem::take(&mut self.ready);
         self.is_ready = false;
         let has_changed = !ready.changes.is_empty()
@@ -225,26 +228,13 @@ impl Staging {
                 Some(cluster_view) => view.with_cluster(cluster_view),
                 None => view,
             });
-            outputs.push_back(Output::View(Arc::clone(&self.view)));
         }
-        outputs.extend(ready.events.into_iter().map(
-            |event| match crate::definition::is_zone_check(&event.target) {
-                true => Output::ZoneEvent(event),
-                false => Output::Event(event),
-            },
-        ));
-        outputs.extend(
-            ready
-                .loaded
-                .into_iter()
-                .map(|diff| Output::Loaded(Box::new(diff))),
-        );
-        outputs.extend(
-            ready
-                .answers
-                .into_iter()
-                .map(|(request, answer)| Output::Answer(request, answer)),
-        );
+        Shown {
+            view: has_changed.then(|| Arc::clone(&self.view)),
+            events: ready.events,
+            loaded: ready.loaded,
+            answers: ready.answers,
+        }
     }
 
     pub(crate) const fn view(&self) -> &Arc<View> {
@@ -252,11 +242,35 @@ impl Staging {
     }
 }
 
+/// The changes made by a config reload. Names are in the order of the file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Diff {
+    /// New targets.
+    pub added: Vec<Arc<str>>,
+    /// Targets whose definition has changed.
+    pub changed: Vec<Arc<str>>,
+    /// Targets that are gone.
+    pub removed: Vec<Arc<str>>,
+    /// The number of unchanged targets, which keep their counters.
+    pub unchanged: usize,
+    /// Changes of the other sections, which the agent derives from [`Output::Section`].
+    pub sections: BTreeMap<Arc<str>, Changes>,
+}
+
+/// What readers may see now, in this order.
+#[derive(Debug)]
+pub(crate) struct Shown {
+    pub(crate) view: Option<Arc<View>>,
+    pub(crate) events: Vec<Event>,
+    pub(crate) loaded: Vec<Diff>,
+    pub(crate) answers: Vec<(Request, Answer)>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::disk::Key;
     use crate::definition::Source;
-    use crate::node::input::Key;
     use crate::status::Status;
     use crate::targets::row::OpenRow;
     use crate::targets::testing::definition;
@@ -278,10 +292,8 @@ mod tests {
             .push((Request(n), Answer::Deleted(version(n))));
     }
 
-    fn shown(staging: &mut Staging) -> Vec<Output> {
-        let mut outputs = VecDeque::new();
-        staging.show(&Rows::default(), &mut outputs);
-        outputs.into()
+    fn shown(staging: &mut Staging) -> Shown {
+        staging.show(&Rows::default())
     }
 
     #[test]
@@ -292,22 +304,13 @@ mod tests {
             .writes
             .push(Write::Remove(Key::Status("web".into())));
         answer(&mut staging, 1);
-        assert!(matches!(
-            staging.seal(version(1)),
-            Some(Output::Persist {
-                batch: Batch(1),
-                ..
-            })
-        ));
+        assert!(matches!(staging.seal(version(1)), Some((Batch(1), _))));
         assert!(!staging.is_ready());
         staging.persisted(Batch(1));
         assert!(staging.is_awaited());
-        let outputs = shown(&mut staging);
-        assert!(matches!(outputs[0], Output::View(_)));
-        assert_eq!(
-            outputs[1],
-            Output::Answer(REQUEST, Answer::Deleted(version(1)))
-        );
+        let shown = shown(&mut staging);
+        assert!(shown.view.is_some());
+        assert_eq!(shown.answers, [(REQUEST, Answer::Deleted(version(1)))]);
     }
 
     #[test]
@@ -366,8 +369,7 @@ mod tests {
         change(&mut staging, Slot(40), "b");
         let second = change(&mut staging, Slot(1), "c");
         staging.persisted(Batch(2));
-        let mut outputs = VecDeque::new();
-        staging.show(&second, &mut outputs);
+        staging.show(&second);
         // "a" and "c" are in one chunk, which the view cannot share until "c" is on disk.
         let names = |staging: &Staging| {
             let rows = staging.view().rows(None).map(|row| row.title());
@@ -376,7 +378,7 @@ mod tests {
         assert_eq!(names(&staging), "a b");
         assert_eq!(staging.view().shared_with(&second), 1);
         staging.persisted(Batch(3));
-        staging.show(&second, &mut outputs);
+        staging.show(&second);
         assert_eq!(names(&staging), "a b c");
         assert_eq!(staging.view().shared_with(&second), 2);
         assert!(staging.pending_by_chunk.is_empty());
@@ -403,7 +405,8 @@ mod tests {
             staging.seal(version(seq));
         }
         staging.persisted(Batch(2));
-        assert_eq!(shown(&mut staging).len(), 3, "a view and two answers");
+        let shown = shown(&mut staging);
+        assert_eq!((shown.view.is_some(), shown.answers.len()), (true, 2));
         assert_eq!(staging.view().version, version(2));
         staging.persisted(Batch(3));
         assert_eq!(staging.unpersisted.len(), 0);

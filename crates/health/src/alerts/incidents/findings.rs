@@ -6,13 +6,13 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 
 use super::Incidents;
-use super::gaps::NO_PEER;
 use super::nodes::is_remembered;
 use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
 use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
 use crate::verdicts::Verdicts;
+use crate::verdicts::cause::NO_PEER;
 
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
@@ -168,8 +168,9 @@ impl Incidents {
         name: &str,
     ) -> Option<(Wall, Ending)> {
         let Some(slot) = cx.known(name).map(|it| it.slot) else {
-            let may_be_defined =
-                cx.is_booting || cx.cluster.revisions.is_pending() || cx.cluster.is_store_partial();
+            let may_be_defined = cx.is_booting
+                || cx.cluster.files.revisions.is_pending()
+                || cx.cluster.is_store_partial();
             return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
         };
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));

@@ -70,7 +70,7 @@ impl Incidents {
             let is_recent = |at| now.since(at) < RESTART;
             let has_just_started = is_recent(cx.cluster.began());
             let is_judged =
-                |id| cx.cluster.watermarks.holds_any(id) && verdicts.is_lateness_current(now);
+                |id| cx.freshness.watermarks.holds_any(id) && verdicts.is_lateness_current(now);
             let lacks_watermark = |id| id != cx.cluster.me && !is_judged(id);
             let subject = match is_back {
                 true if cx.continuity.stalled().is_some_and(is_recent) => continue,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base::{Slot, Time, Wall};
 
 use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
-use super::gaps::{Cause, unseen_member, zone_loss};
+use super::gaps::{unseen_member, zone_loss};
 use super::{Effect, Incidents};
 use crate::alerts::{self, Absences, Key, Subject, after};
 use crate::context::Context;
@@ -20,11 +20,13 @@ use crate::targets::pause::Pauses;
 use crate::targets::row::OpenRow;
 use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
 use crate::verdicts::Verdicts;
+use crate::verdicts::cause::Cause;
 
 impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.core.await_targets(cx.cluster.revisions.is_pending());
+        self.core
+            .await_targets(cx.cluster.files.revisions.is_pending());
         self.touched.extend(self.gaps.poll(cx.now));
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
         // majority. In a majority, the other live nodes remember those times while this node restarts.

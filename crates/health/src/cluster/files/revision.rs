@@ -14,8 +14,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, hash64};
 
 use super::choice::NEW_CLUSTER_AGE;
-use crate::definition::{self, Definition};
-use crate::schedule::phase;
+use crate::definition::{self, Definition, phase};
 
 /// How many checksums of earlier revisions a manifest keeps.
 const PAST: usize = 100;

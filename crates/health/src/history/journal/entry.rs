@@ -11,6 +11,7 @@ use crate::definition::split_zone;
 use crate::outcome::Reason;
 use crate::status::{State, Status, Transition};
 use crate::targets::encoding::{get_state, state_number};
+use crate::targets::status_entry::is_outage;
 
 /// Longer texts are cut, and further votes are omitted, so that a record always fits the store.
 const TEXT_MAX: usize = 8 << 10;
@@ -125,10 +126,6 @@ pub struct Acknowledgement {
     pub by: Arc<str>,
     /// The operator's comment, which may be empty.
     pub comment: Arc<str>,
-}
-
-pub(crate) fn is_outage(transition: &Transition) -> bool {
-    transition.to == State::Down || transition.reason == Reason::Unconfirmed
 }
 
 impl Entry {

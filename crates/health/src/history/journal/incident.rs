@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use base::Wall;
 
-use super::entry::is_outage;
 use super::{Acknowledgement, Entry, Fact, IncidentKind, Notification, Observation};
 use crate::Private;
 use crate::definition::split_zone;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
+use crate::targets::status_entry::is_outage;
 
 /// One outage of a target, or an incident of another [`IncidentKind`].
 #[derive(Clone, Debug, PartialEq, Eq)]

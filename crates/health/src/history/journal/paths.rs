@@ -8,8 +8,8 @@ use base::{Duration, Time, Wall};
 use super::sighting::{Cause, SightingFact, SightingId, Topic};
 use super::sightings::Sightings;
 use super::{Ending, IncidentKind};
-use crate::alerts::after;
 use crate::context::Context;
+use model::alerting::after;
 
 /// A shorter loss is not an incident.
 const LOSS_MIN: Duration = Duration::from_secs(10);

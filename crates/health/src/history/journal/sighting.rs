@@ -9,8 +9,8 @@ use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::{Ending, Incident, IncidentKind, Notification, Observation};
-use crate::alerts::Subject;
 use crate::outcome::Reason;
+use model::alerting::Subject;
 
 const CAUSE_MAX: usize = 512;
 /// The position of an ending is its stored number.

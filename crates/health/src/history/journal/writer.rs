@@ -13,12 +13,17 @@ use super::retention::Retention;
 use super::sighting::{SightingEntry, Topic};
 use super::sightings::{Observed, Sightings};
 use super::{Acknowledgement, Ending, Entry, Fact, IncidentKind, Notification, RecordId};
-use crate::alerts::{Act, Answer, Item, Kind, Message, Quieting, Silence};
 use crate::context::Context;
-use crate::node::input::{Output, Probed};
-use crate::outcome::{CheckResult, Reason};
+use crate::outcome::{CheckResult, Probed, Reason};
 use crate::status::{State, Status};
 use crate::targets::status_entry::StatusEntry;
+use model::alerting::Act;
+use model::alerting::Answer;
+use model::alerting::Item;
+use model::alerting::Kind;
+use model::alerting::Message;
+use model::alerting::Quieting;
+use model::alerting::Silence;
 
 /// In each `BURST_WINDOW`, only the first `SINGLE_MAX` entries get a record of their own, and only the first
 /// `WITH_EXCERPT_MAX` keep their excerpt.
@@ -300,7 +305,11 @@ impl JournalWriter {
     }
 
     /// Reads a record that was added to the store or deleted from it.
-    pub(crate) fn record_stored(&mut self, cx: &mut Context<'_>, id: RecordId) -> Output {
+    pub(crate) fn record_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: RecordId,
+    ) -> Option<(Arc<[u8]>, usize)> {
         let record = cx.cluster.store.share(&id.to_key());
         let length = record.as_ref().map(|(bytes, from)| bytes.len() - from);
         self.retention.set(id, length);
@@ -308,6 +317,6 @@ impl JournalWriter {
             Some((bytes, from)) => self.read_sightings(id, &bytes[*from..]),
             None => self.has_lost_sightings |= id.has_sightings(),
         }
-        Output::Journal(id, record)
+        record
     }
 }

@@ -142,7 +142,12 @@ fn a_node_behind_nat_gets_a_streamed_response_at_its_advertised_address() {
     let packet = crate::cluster::pack(WIRE_OLDEST, NodeId(2), &section);
     let source = "192.0.2.1:40000".parse().unwrap();
     let receiver = &mut cluster.node_mut(0).shared.cluster;
-    receiver.received(now, source, Way::Datagram, &packet);
+    receiver.received(
+        now,
+        &mut crate::cluster::FreshnessTracker::default(),
+        (source, Way::Datagram),
+        &packet,
+    );
     let sent = std::iter::from_fn(|| receiver.send());
     let streams: Vec<_> = sent.filter(|(_, way, _)| *way == Way::Stream).collect();
     assert_eq!(streams.first().map(|(to, ..)| *to), Some(address(1)));

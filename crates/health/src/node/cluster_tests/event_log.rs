@@ -2,7 +2,7 @@
 
 use super::*;
 
-use crate::node::input::Event;
+use crate::status::Event;
 
 /// The origin and the events that a host restored at its last start.
 fn restored(cluster: &TestCluster, at: usize) -> (Origin, &[Event]) {

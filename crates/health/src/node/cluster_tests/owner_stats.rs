@@ -209,9 +209,9 @@ fn a_stats_response_that_is_too_long_for_a_datagram_uses_a_stream() {
         (long, Way::Stream),
         (RecentResults::default(), Way::Datagram),
     ] {
-        let query = input::StatsQuery {
+        let query = crate::StatsQuery {
             slot: Slot(0),
-            requester: input::Requester::There(NodeId(2), 5),
+            requester: requests::Requester::There(NodeId(2), 5),
         };
         let now = cluster.now();
         let node = cluster.node_mut(0);

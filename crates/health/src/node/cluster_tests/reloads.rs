@@ -181,9 +181,23 @@ fn a_reload_that_resumes_after_a_crash_does_not_override_a_newer_reload() {
 fn peers_wait_for_a_reloading_node_whose_disk_is_slower_than_their_timeouts() {
     let mut cluster = reloading_cluster();
     cluster.disk(0).latency = Some(Duration::from_secs(15));
-    let before = cluster.node(1).shared.cluster.names_in_file().count();
+    let before = cluster
+        .node(1)
+        .shared
+        .cluster
+        .names_under(b"f".into())
+        .count();
     cluster.run(14);
-    assert!(before > 60 && cluster.node(1).shared.cluster.names_in_file().count() >= before);
+    assert!(
+        before > 60
+            && cluster
+                .node(1)
+                .shared
+                .cluster
+                .names_under(b"f".into())
+                .count()
+                >= before
+    );
     assert!(shows(&cluster, 1, old()));
     cluster.disk(0).latency = Some(Duration::from_millis(3));
     settles_on(&mut cluster, &new(), "slow");

@@ -28,11 +28,11 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
     let state = &cluster.node(at).shared.cluster;
     let store = &state.store;
     let contents: Vec<Vec<u8>> = state
-        .names_in_file()
+        .names_under(b"f".into())
         .filter_map(|name| Some(store.get(&definition_key(Source::File, &name))?.to_vec()))
         .collect();
     let (sum, count) = sum_of(contents.iter().map(Vec::as_slice));
-    let revisions = &state.revisions;
+    let revisions = &state.files.revisions;
     assert_eq!((revisions.sum(), revisions.count()), (sum, count), "n{at}");
     assert!(revisions.is_complete(), "n{at}");
 }

@@ -31,7 +31,7 @@ impl world::Node for Process {
 
     fn persisted(&mut self, now: Time, transaction: u64) {
         self.0
-            .handle(now, Input::Persisted(input::Batch(transaction)));
+            .handle(now, Input::Persisted(crate::Batch(transaction)));
     }
 
     fn tick(&mut self, now: Time) {
@@ -67,7 +67,7 @@ pub(super) struct Agent {
     pub(super) excerpt: Option<Arc<str>>,
     pub(super) journal: crate::history::journal::Journal,
     pub(super) replies: Vec<(Request, Answer)>,
-    pub(super) restored: Vec<(Origin, Vec<input::Event>)>,
+    pub(super) restored: Vec<(Origin, Vec<Event>)>,
     pub(super) stats: Vec<(Time, Request, Result<OwnerStats, Missing>)>,
     /// The history replication messages that the node has received, with their senders.
     pub(super) history_messages: Vec<(Arc<str>, Vec<u8>)>,
@@ -223,7 +223,7 @@ impl TestCluster {
 
     fn load(&mut self, at: usize) {
         let stored = self.disk(at).read().into_iter();
-        let records = stored.filter_map(input::Record::from_bytes).collect();
+        let records = stored.filter_map(crate::Record::from_bytes).collect();
         self.handle(at, Input::Restored(records));
         self.send_wall_clock(at);
         self.reload(at, Cause::Requested);

@@ -100,13 +100,21 @@ fn a_watermark_is_not_trusted_while_statuses_from_its_owners_earlier_boots_are_m
         origin: Origin(77),
         seq: 3,
     };
-    cluster_state(&mut cluster, 1)
+    cluster
+        .node_mut(1)
+        .shared
+        .freshness
         .found
         .insert(NodeId(1), vec![missing]);
     cluster.run(12);
     assert!(cluster.is_stale(1, &name));
     assert!(!cluster.is_stale(0, &name), "the owner has the statuses");
-    cluster_state(&mut cluster, 1).found.remove(&NodeId(1));
+    cluster
+        .node_mut(1)
+        .shared
+        .freshness
+        .found
+        .remove(&NodeId(1));
     cluster.run(3);
     assert!(!cluster.is_stale(1, &name));
 }

@@ -334,7 +334,12 @@ fn a_target_that_is_checked_from_all_zones_has_no_check_on_a_node_without_a_zone
     cluster.run(5);
     assert_eq!(cluster.view(0).all_rows().count(), 0);
     assert_eq!(
-        cluster.node(0).shared.cluster.names_with_status().count(),
+        cluster
+            .node(0)
+            .shared
+            .cluster
+            .names_under(status_key(""))
+            .count(),
         0
     );
     assert_eq!(sent(&mut cluster), [""; 0]);

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use base::{Slot, Time, Version};
 
 use super::{Pause, Pauses, Selector};
-use crate::alerts::after;
-use crate::cluster::commits::Reply;
+use crate::cluster::Cluster;
+use crate::cluster::commits::{Answer, Reply};
 use crate::cluster::pending::PendingWrites;
-use crate::context::Context;
-use crate::node::input::Answer;
+use crate::targets::Targets;
 use crate::targets::row::Row;
-use crate::verdicts::Verdicts;
+use base::Wall;
+use model::alerting::after;
 
 /// The pauses in effect, and the changes to them that have not been applied to rows yet.
 #[derive(Debug, Default)]
@@ -50,15 +50,19 @@ impl PauseStore {
     }
 
     /// The targets that may be affected by the pauses that have changed since the last call.
-    pub(crate) fn take_affected(&mut self, cx: &Context<'_>, verdicts: &Verdicts) -> Vec<Slot> {
+    pub(crate) fn take_affected<'a>(
+        &mut self,
+        targets: &Targets,
+        zone_checks: impl Fn(Slot) -> &'a [Slot],
+    ) -> Vec<Slot> {
         let mut slots = Vec::new();
         for selector in std::mem::take(&mut self.changed) {
             let Selector::Name(name) = selector else {
-                return cx.targets.slots();
+                return targets.slots();
             };
-            if let Some(entry) = cx.known(&name) {
+            if let Some(entry) = targets.get(&name) {
                 slots.push(entry.slot);
-                slots.extend(verdicts.overalls().zone_checks(entry.slot));
+                slots.extend(zone_checks(entry.slot));
             }
         }
         slots
@@ -66,7 +70,8 @@ impl PauseStore {
 
     pub(crate) fn pause(
         &mut self,
-        cx: &mut Context<'_>,
+        cluster: &mut Cluster,
+        now: Time,
         selectors: Vec<Selector>,
         pause: &Pause,
     ) -> Reply {
@@ -85,14 +90,20 @@ impl PauseStore {
         }
         let selectors = selectors.into_iter().filter(Selector::is_valid);
         let edits = selectors.map(|of| (of, Some(pause.clone())));
-        self.edit_pauses(cx, edits.collect())
+        self.edit_pauses(cluster, now, edits.collect())
     }
 
     /// Resumes the selected targets. A pause is deleted if `selectors` match all of its targets. A target
     /// that is resumed by name is also added to the exceptions of any pause that selects it by label.
-    pub(crate) fn resume(&mut self, cx: &mut Context<'_>, selectors: &[Selector]) -> Reply {
+    pub(crate) fn resume(
+        &mut self,
+        cluster: &mut Cluster,
+        now: Time,
+        targets: &Targets,
+        selectors: &[Selector],
+    ) -> Reply {
         let pauses = &self.pauses;
-        let row_of = |name: &str| cx.known(name).map(|entry| cx.row(entry.slot));
+        let row_of = |name: &str| targets.get(name).map(|entry| targets.row(entry.slot));
         let mut edits: BTreeMap<Selector, Option<Pause>> = BTreeMap::new();
         for selector in selectors {
             match selector {
@@ -120,17 +131,18 @@ impl PauseStore {
         if kept.any(|pause| pause.except.len() > Pause::EXCEPTIONS_MAX) {
             return Reply::Now(Answer::Full);
         }
-        self.edit_pauses(cx, edits)
+        self.edit_pauses(cluster, now, edits)
     }
 
     fn edit_pauses(
         &mut self,
-        cx: &mut Context<'_>,
+        cluster: &mut Cluster,
+        now: Time,
         edits: BTreeMap<Selector, Option<Pause>>,
     ) -> Reply {
         let mut last = None;
         for (selector, pause) in edits {
-            last = Some(self.write_pause(cx, selector, pause));
+            last = Some(self.write_pause(cluster, now, selector, pause));
         }
         match last {
             Some(version) => Reply::WhenDurable(version, Answer::Replaced(version)),
@@ -141,27 +153,28 @@ impl PauseStore {
     /// Stores or deletes a pause. Does not wait for the disk, so that pauses expire even if the disk is full.
     fn write_pause(
         &mut self,
-        cx: &mut Context<'_>,
+        cluster: &mut Cluster,
+        now: Time,
         selector: Selector,
         pause: Option<Pause>,
     ) -> Version {
         let value = pause.as_ref().map(Pause::encode);
-        let version = cx.cluster.write(cx.now, selector.to_key(), value);
+        let version = cluster.write(now, selector.to_key(), value);
         self.pending.insert(selector.clone(), version);
-        self.set_pause(cx, selector, pause);
+        self.set_pause(now, selector, pause);
         version
     }
 
     /// Applies the stored value of a pause, unless a local write of that pause is pending.
-    pub(crate) fn pause_stored(&mut self, cx: &Context<'_>, selector: Selector) {
-        let held = cx.cluster.store.entries(&selector.to_key());
+    pub(crate) fn pause_stored(&mut self, cluster: &Cluster, now: Time, selector: Selector) {
+        let held = cluster.store.entries(&selector.to_key());
         if self.pending.settle(&selector, &held) {
             let pause = Pause::merge(held.iter().filter_map(|held| held.value));
-            self.set_pause(cx, selector, pause);
+            self.set_pause(now, selector, pause);
         }
     }
 
-    fn set_pause(&mut self, cx: &Context<'_>, selector: Selector, pause: Option<Pause>) {
+    fn set_pause(&mut self, now: Time, selector: Selector, pause: Option<Pause>) {
         let before = self.pauses.all.get(&selector).map(|it| &**it);
         if before == pause.as_ref() {
             return;
@@ -169,7 +182,7 @@ impl PauseStore {
         match &pause {
             Some(new) if before.is_some_and(|old| old.is_version_of(new)) => {}
             Some(new) if new.until.is_some() => {
-                self.received.insert(selector.clone(), cx.now);
+                self.received.insert(selector.clone(), now);
             }
             Some(_) | None => drop(self.received.remove(&selector)),
         }
@@ -182,18 +195,18 @@ impl PauseStore {
     }
 
     /// Deletes the pauses that have expired. Runs once a second.
-    pub(crate) fn expire(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn expire(&mut self, cluster: &mut Cluster, (now, wall): (Time, Wall)) {
         let timed = self.received.keys();
         let expired: Vec<Selector> = timed
-            .filter(|of| self.has_expired(cx, of))
+            .filter(|of| self.has_expired(cluster, (now, wall), of))
             .cloned()
             .collect();
         for selector in expired {
             // Another node may have extended the pause, in a write that is not on this node's disk yet.
             // Reload the pause first, so that the deletion does not override the extension.
-            self.pause_stored(cx, selector.clone());
-            if self.has_expired(cx, &selector) {
-                self.write_pause(cx, selector, None);
+            self.pause_stored(cluster, now, selector.clone());
+            if self.has_expired(cluster, (now, wall), &selector) {
+                self.write_pause(cluster, now, selector, None);
             }
         }
     }
@@ -201,16 +214,20 @@ impl PauseStore {
     /// Whether a pause has expired by the monotonic clock or by the wall clock. The monotonic clock always
     /// applies, but restarts the pause's full duration at each boot. One wrong wall clock would end the pause
     /// on all nodes, so the wall clock applies only if this node set the pause or the node that did is gone.
-    fn has_expired(&self, cx: &Context<'_>, selector: &Selector) -> bool {
+    fn has_expired(
+        &self,
+        cluster: &Cluster,
+        (now, wall): (Time, Wall),
+        selector: &Selector,
+    ) -> bool {
         let Some(received) = self.received.get(selector) else {
             return false;
         };
-        let (pause, cluster) = (&self.pauses.all[selector], &*cx.cluster);
+        let pause = &self.pauses.all[selector];
         let trusts_wall = pause.node == cluster.name
             || cluster.is_ready() && cluster.living(&pause.node).is_none();
         pause.until.is_some_and(|until| {
-            until <= after(pause.since, cx.now.since(*received))
-                || trusts_wall && until <= cx.wall()
+            until <= after(pause.since, now.since(*received)) || trusts_wall && until <= wall
         })
     }
 }

@@ -20,8 +20,7 @@ use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
 use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
 use crate::definition;
-use crate::node::input::{Check, Output, Probed};
-use crate::outcome::{CheckResult, InconclusiveReason};
+use crate::outcome::{Check, CheckResult, InconclusiveReason, Probed};
 use crate::status::State;
 use crate::targets::active::Role;
 use crate::targets::streak;
@@ -195,7 +194,7 @@ impl Verdicts {
             let row = cx.row(slot).clone();
             let definition = row.definition();
             self.effects
-                .push_back(Effect::Output(Output::Define(slot, definition, row.source)));
+                .push_back(Effect::Define(slot, definition, row.source));
         }
         let now = cx.now;
         let confirmation_probes = &mut self.confirmation_probes;
@@ -264,8 +263,7 @@ impl Verdicts {
         }
         let is_mine = cx.active[probed.slot.index()].role != Role::None;
         if cx.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
-            self.effects
-                .push_back(Effect::Output(Output::Undefine(probed.slot)));
+            self.effects.push_back(Effect::Undefine(probed.slot));
         }
         true
     }

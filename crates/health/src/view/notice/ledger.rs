@@ -7,9 +7,8 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::{Notice, Progress, Update};
-use crate::alerts::after;
-use crate::cluster::update_key;
-use crate::node::input::Answer;
+use crate::cluster::commits::Answer;
+use model::alerting::after;
 
 /// The limit on unresolved notices.
 pub const OPEN_MAX: usize = 50;
@@ -157,6 +156,11 @@ impl Ledger {
     pub(crate) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
+}
+
+pub(crate) fn update_key(notice: &str, update: &Update) -> Vec<u8> {
+    let kind = if update.pages.is_empty() { b'i' } else { b'I' };
+    [&[kind][..], &update.id.to_be_bytes(), notice.as_bytes()].concat()
 }
 
 #[cfg(test)]

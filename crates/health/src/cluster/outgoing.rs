@@ -1,0 +1,99 @@
+//! Collects the sections for each peer, and packs them into packets.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use base::{NodeId, Slot, Way};
+
+use super::packet::{PAYLOAD_MAX, pack};
+use super::{Cluster, Section, Streak};
+
+/// The packets that wait to be sent.
+#[derive(Debug, Default)]
+pub(super) struct Outgoing {
+    pub(super) outbox: BTreeMap<SocketAddr, Vec<u8>>,
+    pub(super) sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
+    /// The source address of the datagram that is being handled, and the address that its sender advertises.
+    /// They differ if NAT has rewritten the source. A reply over TCP must go to the advertised address.
+    pub(super) rewritten: Option<(SocketAddr, SocketAddr)>,
+    /// The first address seen for each member. Used only when a test injects `Defect::FormerAddress`.
+    pub(super) former: BTreeMap<Arc<str>, SocketAddr>,
+}
+
+impl Cluster {
+    /// The next packet to send; drain until `None`, after the effects.
+    pub(crate) fn send(&mut self) -> Option<(SocketAddr, Way, Vec<u8>)> {
+        if let Some(first) = self.outgoing.sends.pop_front() {
+            return Some(first);
+        }
+        let (to, sections) = self.outgoing.outbox.pop_first()?;
+        let wire = self.peer_versions.to(to);
+        Some((to, Way::Datagram, pack(wire, self.me, &sections)))
+    }
+
+    /// Sends a section to a node, if its address is known.
+    pub(crate) fn send_section(&mut self, to: NodeId, section: &Section) {
+        if let Some(address) = self.address_of(to) {
+            self.put(address, Way::Datagram, section);
+        }
+    }
+
+    /// Like [`Self::send_section`], but uses a stream if the section does not fit a datagram.
+    pub(crate) fn send_any_size(&mut self, to: NodeId, section: &Section) {
+        if let Some(address) = self.address_of(to) {
+            let is_long = section.encode().len() > PAYLOAD_MAX;
+            let way = if is_long { Way::Stream } else { Way::Datagram };
+            self.put(address, way, section);
+        }
+    }
+
+    pub(super) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+        let member = self.membership.member(id)?;
+        let former = self.outgoing.former.get(&member.name);
+        Some(former.copied().unwrap_or(member.address))
+    }
+
+    pub(super) fn put(&mut self, to: SocketAddr, way: Way, section: &Section) {
+        let bytes = section.encode_for(self.peer_versions.to(to));
+        self.put_encoded(to, way, bytes);
+    }
+
+    pub(super) fn put_encoded(&mut self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
+        let wire = self.peer_versions.to(to);
+        if way == Way::Stream {
+            self.outgoing
+                .sends
+                .push_back((to, way, pack(wire, self.me, &bytes)));
+            return;
+        }
+        // Sections for one peer are collected, so that they share a datagram.
+        let waiting = self.outgoing.outbox.entry(to).or_default();
+        if !waiting.is_empty() && waiting.len() + bytes.len() > PAYLOAD_MAX {
+            let full = std::mem::take(waiting);
+            self.outgoing
+                .sends
+                .push_back((to, way, pack(wire, self.me, &full)));
+        }
+        self.outgoing.outbox.entry(to).or_default().extend(bytes);
+    }
+
+    /// Sends a target's streak to its owner and standbys. If `to_senders` is true, the nodes that send alerts
+    /// get the streak too.
+    pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
+        let standbys = self.ownership.owners(slot).map(|it| &it.name);
+        let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
+        let others = others.filter(|name| **name != self.name);
+        for id in BTreeSet::from_iter(others.filter_map(|name| self.living(name))) {
+            self.send_section(id, &Section::Streak(streak.clone()));
+        }
+    }
+
+    /// Sends a target's streak to the member `to`, if that member is the target's owner or standby.
+    pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
+        let is_it = |it: &ownership::Member| self.living(&it.name) == Some(to);
+        if self.ownership.owners(slot).any(is_it) {
+            self.send_section(to, &Section::Streak(streak));
+        }
+    }
+}
