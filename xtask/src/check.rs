@@ -5,6 +5,7 @@ pub(crate) mod file_names;
 pub(crate) mod layers;
 #[cfg(test)]
 mod log_events;
+mod modules;
 
 use std::process::Command;
 

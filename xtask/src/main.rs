@@ -49,7 +49,7 @@ enum Command {
     },
     /// Automatically fix the problems found by `check`, where possible
     Fix,
-    /// Check the crate layering rules and the dependencies of the pure crates
+    /// Check the layers of the crates and of `health`, and the dependencies of the pure crates
     #[command(visible_alias = "floors")]
     Layers,
     /// Run all tests required before merging. Installs missing Debian packages if run as root

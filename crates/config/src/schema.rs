@@ -2,7 +2,7 @@
 //!
 //! Each file maps names to definitions. A definition is a type, or a mapping whose keys have the
 //! value `TYPE | DESCRIPTION`. Mappings with the same name are merged, so a probe kind can add its
-//! key to `probes`. The test `printed/schema.rs` of the CLI compares the result with the parser.
+//! key to `probes`. The test `docs/schema.rs` of the CLI compares the result with the parser.
 //!
 //! | Type | Meaning |
 //! |---|---|

@@ -1,6 +1,8 @@
 //! The component that stores the heartbeats of `push` targets and evaluates their checks.
 //!
-//! Any node may receive a heartbeat, and writes it to the job's replicated record (`records.rs`). Owners and
+//! A *job* is the program, such as a cron job, that sends them. docs/reference/heartbeats.md has the rules.
+//!
+//! Any node may receive a heartbeat, and writes it to the job's record (`record.rs`, `replication.rs`). Owners and
 //! voters all evaluate that record (`check.rs`), so the job's deadline is the same on every node and across
 //! restarts. A deadline is extended if the heartbeat may have been lost (`contact.rs`). Start reading at
 //! [`Heartbeats::check`], and drain [`Heartbeats::poll`] after every call.

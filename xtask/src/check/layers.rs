@@ -220,7 +220,7 @@ pub(crate) fn run() -> Result<()> {
             "layers: {} crates, all imports are allowed",
             metadata.packages.len()
         );
-        return Ok(());
+        return super::modules::run();
     }
     bail!("{}", errors.join("\n  "))
 }

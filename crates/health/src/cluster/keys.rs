@@ -14,10 +14,10 @@
 //! | `u`, node, 0, name | empty: that node cannot probe this target |
 //! | `o`, node id | that node's unretired origins, and its last status write under each earlier origin |
 //! | `x`, node id | like `o`, but for a forgotten node; all nodes then retire its origins |
-//! | `p`, selector | a pause that an operator has set (`pause.rs`) |
-//! | `e`, section, 0, name | a config item that was created through the API (`items.rs`) |
+//! | `p`, selector | a pause that an operator has set (`targets/pause.rs`) |
+//! | `e`, section, 0, name | a config item that was created through the API (`config/items.rs`) |
 //! | `j`, time, hashes | a record of the journal (`journal/entry.rs`) |
-//! | `n` … | alert state (`alerts/key.rs`) |
+//! | `n` … | alert state (`keys/alerts.rs`) |
 //!
 //! A target's status and definition have separate keys, so writing a status cannot restore a deleted target.
 

@@ -8,7 +8,7 @@
 //! - Its last status write under each earlier origin. A peer accepts a watermark only once it has the owner's
 //!   writes. The watermark names only the current origin, so the peer looks up the earlier ones here.
 //!
-//! The store *closes* a retired origin once it is empty. `cluster/watermarks.rs` handles watermarks.
+//! The store *closes* a retired origin once it is empty. `freshness/watermarks.rs` handles watermarks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

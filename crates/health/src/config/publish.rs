@@ -1,6 +1,6 @@
 //! Publishes this node's file when the cluster chooses it, or when a deferred reload may proceed.
 //!
-//! `cluster/choice.rs` picks a file. Its holders write it to the store, in the order of their names.
+//! `cluster/files/choice.rs` picks a file. Its holders write it to the store, in the order of their names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

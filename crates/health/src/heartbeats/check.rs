@@ -1,4 +1,4 @@
-//! Evaluates the check of a `push` target. `heartbeat/job.rs` decides whether a job is late.
+//! Evaluates the check of a `push` target. `job.rs` decides whether a job is late.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Tracks which targets the owners' watermarks cover, and publishes this node's.
 //!
 //! Every node keeps an *assignment checksum* of each owner's targets, which identifies the targets that the
-//! owner's watermarks cover. The owner also adds each target to a *round* (`cluster/rounds.rs`). Once all
+//! owner's watermarks cover. The owner also adds each target to a *round* (`freshness/rounds.rs`). Once all
 //! targets of a round have been checked, the round's start becomes the watermark. A watermark can list a few
 //! targets as *exceptions*, which it does not cover.
 

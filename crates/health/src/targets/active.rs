@@ -52,7 +52,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) was_slow: bool,
     pub(crate) role: Role,
     /// The last round in which a check of this target left no verdict pending. A round is one pass over an
-    /// owner's targets of one interval, from which `cluster/rounds.rs` derives a watermark.
+    /// owner's targets of one interval, from which `freshness/rounds.rs` derives a watermark.
     pub(crate) stamp: Stamp,
     /// The start time of the last check that had a result.
     pub(crate) checked: Carried,

@@ -1,7 +1,7 @@
 //! Pauses that operators set at run time, for targets from any source.
 //!
 //! A pause is a store entry whose key is its selector, so pausing the same targets again replaces
-//! it. `pause_store.rs` applies and expires pauses. See `docs/internals/checking.md`.
+//! it. `pause/replication.rs` applies and expires pauses. See `docs/internals/checking.md`.
 
 pub(crate) mod replication;
 

@@ -1,6 +1,6 @@
 //! The owner's side of a vote round. An owner requests its peers' votes before it writes `down`.
 //!
-//! The voting rules are in `cluster/votes.rs`. If a majority sees the target pass, its status stays and is
+//! The voting rules are in `votes/rounds.rs`. If a majority sees the target pass, its status stays and is
 //! shown as contested, since the problem is probably on the owner's side.
 
 pub(crate) mod rounds;
