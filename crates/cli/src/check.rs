@@ -287,7 +287,7 @@ fn rfc3339(wall: Wall) -> Option<String> {
     in_range.then(|| humantime::format_rfc3339_seconds(moment).to_string())
 }
 
-/// "expires 2026-12-01T00:00:00Z, in 23d 4h".
+/// "expires 2026-12-01T00:00:00Z, in 23d4h".
 fn expiry(wall: Wall) -> String {
     let when = rfc3339(wall).unwrap_or_else(|| "at an out-of-range date".to_owned());
     let left = moment(wall).map(|moment| moment.duration_since(SystemTime::now()));

@@ -127,7 +127,7 @@ fn words(reason: Option<&str>) -> String {
     text(reason).replace('_', " ")
 }
 
-/// "shop is down since …, for 3m 20s: status 503".
+/// "shop is down since …, for 3m20s: status 503".
 fn headline(name: &str, status: &Status, inconclusive: Option<&str>) -> Vec<String> {
     let mut line = format!("{name} is {}", status.state) + &prefixed(" since ", &status.since);
     line.extend(ago(&status.since).map(|ago| format!(", for {}", span(ago))));
@@ -181,7 +181,7 @@ fn next(checks: &Checks, is_overall: bool) -> Vec<String> {
     lines
 }
 
-/// "850 ms", "3m 20s".
+/// "850 ms", "3m20s".
 fn wait(time: Duration) -> String {
     match time >= Duration::from_secs(10) {
         true => span(time),

@@ -360,7 +360,7 @@ mod tests {
             state: "down".to_owned(),
             is_outage: true,
             name: name.to_owned(),
-            span: "3m 20s".to_owned(),
+            span: "3m20s".to_owned(),
             latency: "12.3 ms".to_owned(),
             error: error.to_owned(),
         }

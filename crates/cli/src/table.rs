@@ -7,8 +7,6 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
-pub(crate) use notify::format_duration as span;
-
 pub(crate) use config_reader::text::thousands;
 
 /// Replaces control and bidirectional characters, so that a server's response cannot control the
@@ -65,6 +63,11 @@ pub(crate) fn rows<const N: usize>(
     };
     let rows = rows.iter().map(|row| row.each_ref().map(String::as_str));
     std::iter::once(headings).chain(rows).map(line).collect()
+}
+
+/// Formats a duration as one word, such as "3m20s", because scripts split tables at spaces.
+pub(crate) fn span(span: Duration) -> String {
+    notify::format_duration(span).replace(' ', "")
 }
 
 /// The time since an RFC 3339 timestamp by the local clock, or zero if it is in the future.
