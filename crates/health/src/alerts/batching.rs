@@ -47,8 +47,12 @@ impl Alerts {
             let records = &delivery.records;
             delivery.awaited.retain(|id, until| {
                 let mut records = records.get(id).into_iter().flatten();
-                let may_be_withdrawn = self.has_lossy_peer && records.all(|it| it.times == 0);
-                *until + LOSSY_MAX * u32::from(may_be_withdrawn) > now
+                // No check on this node would find a peer's fault, so only that peer can report it.
+                let is_fault =
+                    super::node_of_fault(id).is_some() && !self.subjects.contains_key(id);
+                let is_delayed =
+                    self.has_lossy_peer && (is_fault || records.all(|it| it.times == 0));
+                *until + LOSSY_MAX * u32::from(is_delayed) > now
             });
         }
         if let Some(until) = delivery.awaited.values().min() {
