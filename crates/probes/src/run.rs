@@ -33,6 +33,9 @@ pub struct Shared {
     pub(crate) oauth2_clients: WeakMap<Client>,
     pub(crate) secret_files: WeakMap<SecretFile>,
     pub(crate) registries: Registries,
+    /// If set, it is notified when a check begins to wait for an excerpt.
+    #[cfg(test)]
+    pub(crate) awaits_excerpt: std::sync::OnceLock<Arc<tokio::sync::Notify>>,
 }
 
 impl Shared {

@@ -44,7 +44,14 @@ pub(super) async fn body(
             response.set_overdue();
             let rest =
                 async { while response.lacks_start() && next(response).await == Ok(false) {} };
-            let _ = timeout_at((now + left.min(EXCERPT_TIMEOUT)).into(), rest).await;
+            let limit = EXCERPT_TIMEOUT;
+            // A test's server continues at this signal, and a busy machine may delay it.
+            #[cfg(test)]
+            let limit = run.shared.awaits_excerpt.get().map_or(limit, |signal| {
+                signal.notify_one();
+                limit * 100
+            });
+            let _ = timeout_at((now + left.min(limit)).into(), rest).await;
         }
         run.trace.exclude_elapsed();
         return Ok(());

@@ -6,20 +6,23 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
-use std::thread::sleep;
 use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use model::{Outcome, Phase, Reason};
+use net::guard::Trust;
 use openssl::ssl::{AlpnError, Ssl, select_next_proto};
 use socket2::SockRef;
 use testkit::fixtures::{
     Authority, Recorder, block_on, closed_port, header, ok, read_request, respond_with, response,
     route, serve,
 };
+use tokio::sync::Notify;
 
 use super::{check, expect};
+use crate::Shared;
+use crate::http::discard::STREAM_TIMEOUT;
 use crate::tests::servers::{Target, assert_passed, get, openssl_server, reason};
 use crate::tests::worker::Crew;
 
@@ -276,64 +279,61 @@ fn a_token_endpoint_has_no_excerpt_and_its_token_is_hidden() {
     assert_excerpt(&outcome, Reason::Status(500), "got ***");
 }
 
-/// Repeats a check that depends on the timing of its server, until `holds`.
-#[track_caller]
-fn assert_once(mut check: impl FnMut() -> Outcome, holds: impl Fn(&Outcome) -> bool) {
-    assert!((0..20).any(|_| holds(&check())), "{:?}", check());
-}
-
-/// Longer than a stream is read, and shorter than the wait for an excerpt.
-const LATE: Duration = Duration::from_millis(140);
-
-fn has_message(outcome: &Outcome) -> bool {
-    reason(outcome) == Reason::Status(503) && outcome.excerpt.as_deref() == Some(MESSAGE)
+/// The signal that a check has stopped reading a stream, and now waits only for an excerpt.
+fn late_signal(shared: &Shared) -> Arc<Notify> {
+    Arc::clone(shared.awaits_excerpt.get_or_init(Arc::default))
 }
 
 #[test]
 fn a_late_body_is_read_without_counting_its_time_or_keeping_its_connection() {
+    let crew = Crew::of(1);
     let connections = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&connections);
+    let (count, late) = (Arc::clone(&connections), late_signal(&crew.shared));
     let mut http = get(serve(move |mut stream| {
         count.fetch_add(1, SeqCst);
         while !read_request(&mut stream).is_empty() {
             let _ = stream.write_all(HEAD);
-            sleep(LATE);
+            block_on(late.notified());
             let _ = stream.write_all(MESSAGE.as_bytes());
         }
     }));
     http.keep_alive = true;
-    let crew = Crew::of(1);
     let job = crew.job(1, http);
-    let run = || crew.run(vec![job.clone()]).remove(0).outcome;
-    assert_once(run, |outcome| {
-        let before = connections.load(SeqCst);
-        run();
-        has_message(outcome)
-            && outcome.phases.get(Phase::Transfer) < LATE / 2
-            && connections.load(SeqCst) > before
-    });
+    for checks in 1..=2 {
+        let outcome = crew.run(vec![job.clone()]).remove(0).outcome;
+        assert_excerpt(&outcome, Reason::Status(503), MESSAGE);
+        assert!(
+            outcome.phases.get(Phase::Transfer) < STREAM_TIMEOUT,
+            "{outcome:?}"
+        );
+        assert_eq!(connections.load(SeqCst), checks);
+    }
 }
 
 #[test]
 fn the_wait_for_a_body_never_changes_the_reason() {
-    let is_plain_503 = |it: &Outcome| reason(it) == Reason::Status(503) && it.excerpt.is_none();
-    let resetting = serve(|mut stream| {
+    let shared = Arc::default();
+    let late = late_signal(&shared);
+    let resetting = serve(move |mut stream| {
         read_request(&mut stream);
         let _ = stream.write_all(HEAD);
-        sleep(LATE);
+        block_on(late.notified());
         let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
     });
-    assert_once(|| check(resetting, ""), is_plain_503);
     let silent = serve(|mut stream| {
         read_request(&mut stream);
         let _ = stream.write_all(HEAD);
         let _ = stream.read(&mut [0]);
     });
-    let target = Target::new(&format!("http: 'http://{silent}/'"));
-    assert_once(
-        || target.check_within(Duration::from_millis(180)),
-        is_plain_503,
-    );
+    // The wait for the silent server would outlast its timeout.
+    for (address, seconds) in [(resetting, 20), (silent, 2)] {
+        let target = Target::on(&shared, Trust::File, &format!("http: 'http://{address}/'"));
+        let outcome = target.check_within(Duration::from_secs(seconds));
+        assert_eq!(
+            (reason(&outcome), outcome.excerpt),
+            (Reason::Status(503), None)
+        );
+    }
 }
 
 #[test]
@@ -342,7 +342,8 @@ fn http2_has_excerpts_too() {
     server.set_alpn_select_callback(|_, offered| {
         select_next_proto(b"\x02h2", offered).ok_or(AlpnError::ALERT_FATAL)
     });
-    let context = server.build();
+    let (context, shared) = (server.build(), Arc::default());
+    let late = late_signal(&shared);
     let address = serve(move |stream| {
         stream.set_nonblocking(true).unwrap();
         block_on(async {
@@ -355,12 +356,16 @@ fn http2_has_excerpts_too() {
             let head = hyper::Response::builder().status(503).body(()).ok()?;
             let mut body = respond.send_response(head, false).ok()?;
             // This sends the head.
-            let _ = tokio::time::timeout(LATE, connection.accept()).await;
+            tokio::select! {
+                _ = connection.accept() => return None,
+                () = late.notified() => {}
+            }
             body.send_data(MESSAGE.into(), true).ok()?;
             connection.accept().await.map(drop)
         });
     });
     let keys = "http2: true, tls: { verify: false }";
-    let target = Target::new(&format!("http: {{ url: 'https://{address}/', {keys} }}"));
-    assert_once(|| target.check(), has_message);
+    let yaml = format!("http: {{ url: 'https://{address}/', {keys} }}");
+    let outcome = Target::on(&shared, Trust::File, &yaml).check();
+    assert_excerpt(&outcome, Reason::Status(503), MESSAGE);
 }
