@@ -3,25 +3,32 @@
 //! Each host is a network namespace, connected by a veth pair to the namespace of this process,
 //! which routes between them. Partitions are nftables rules on that router.
 
-mod relay;
+mod namespace;
+pub mod packets;
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use relay::Relay;
+pub use namespace::Namespace;
+use namespace::shell;
+use packets::{Link, TCP, addresses, capture};
 
 /// The address from which this process connects to hosts. Latency applies to it.
-const ROUTER: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
+pub const ROUTER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 1);
 /// An address of this process that hosts always reach without delay.
-pub const OBSERVER: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 2);
+pub const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 2);
 /// No host listens on this port, so a reachable host refuses the connection.
 const CLOSED_PORT: u16 = 9;
+/// The time to live of a packet that was delayed already. Hosts send with 64.
+const RELAYED: u8 = 7;
 
 /// A place where programs run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +41,14 @@ pub struct Host {
 
 impl Host {
     /// The namespace of this process.
-    pub const LOOPBACK: Self = Self {
-        ip: Ipv4Addr::LOCALHOST,
-        namespace: None,
-    };
+    pub const LOOPBACK: Self = Self::local(Ipv4Addr::LOCALHOST);
+
+    /// An address in the namespace of this process.
+    #[must_use]
+    pub const fn local(ip: Ipv4Addr) -> Self {
+        let namespace = None;
+        Self { ip, namespace }
+    }
 
     /// Returns a command that runs `program` on this host. The child is the program itself.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
@@ -69,12 +80,13 @@ impl Host {
 pub struct Network {
     /// Every host, in the order of its address.
     pub hosts: Vec<Host>,
-    namespaces: Vec<Child>,
-    relay: Relay,
+    namespaces: Vec<Namespace>,
+    /// The relay starts with the first latency, because it copies every packet.
+    round_trip_us: OnceLock<Arc<AtomicU64>>,
 }
 
 impl Network {
-    /// Creates `count` hosts. This process must be root in an empty network namespace.
+    /// Creates `count` hosts. This thread must be root in an empty network namespace.
     pub fn new(count: u8) -> Result<Self> {
         let routes = shell(Host::LOOPBACK, "ip route")?;
         ensure!(
@@ -92,7 +104,7 @@ impl Network {
         let mut network = Self {
             hosts: Vec::new(),
             namespaces: Vec::new(),
-            relay: Relay::start()?,
+            round_trip_us: OnceLock::new(),
         };
         for index in 0..count {
             network.add_host(10 + index)?;
@@ -101,20 +113,10 @@ impl Network {
     }
 
     fn add_host(&mut self, number: u8) -> Result<()> {
-        // `cat` exits when this process does, even after SIGKILL.
-        let mut holder = Command::new("unshare");
-        holder.args(["--net", "sh", "-c", "echo; exec cat"]);
-        let holder = holder.stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut holder = holder.spawn().context("cannot start unshare")?;
-        let (pid, output) = (holder.id(), holder.stdout.take());
-        self.namespaces.push(holder);
-        let created = output.context("a pipe")?.read_exact(&mut [0]);
-        created.context("cannot create a network namespace")?;
-        let ip = Ipv4Addr::new(198, 18, 0, number);
-        let host = Host {
-            ip,
-            namespace: Some(pid),
-        };
+        let namespace = Namespace::new()?;
+        let ip = Ipv4Addr::new(10, 77, 0, number);
+        let (host, pid) = (namespace.host(ip), namespace.pid());
+        self.namespaces.push(namespace);
         let outside = format!(
             "ip link add host{number} up type veth peer name eth0 netns {pid}
             ip route add {ip} dev host{number} src {ROUTER}"
@@ -122,8 +124,9 @@ impl Network {
         shell(Host::LOOPBACK, &outside)?;
         // The relay cannot send packets larger than the MTU, so segmentation offload is off.
         let inside = format!(
-            "ip link set lo up; ip link set eth0 gso_max_segs 1 up; ip address add {ip} dev eth0
-            ip route add 198.18.0.0/24 via {ROUTER} dev eth0 onlink"
+            "ip link set lo up; ip link set eth0 gso_max_segs 1 up
+            ip address add {ip}/24 dev eth0 noprefixroute
+            ip route add default via {ROUTER} dev eth0 onlink"
         );
         shell(host, &inside)?;
         self.hosts.push(host);
@@ -133,16 +136,20 @@ impl Network {
     /// Silently drops every packet from `source` to `destination`, in that direction only.
     pub fn block(&self, source: Host, destination: Host) -> Result<()> {
         let (from, to) = (source.ip, destination.ip);
-        nft(&format!(
-            "add rule ip faults partition ip saddr {from} ip daddr {to} counter drop"
-        ))
-        .map(drop)
+        nft(&drop_rule(&format!("ip saddr {from} ip daddr {to}"))).map(drop)
     }
 
     /// Ends all partitions, and returns the number of packets that they dropped.
     pub fn heal(&self) -> Result<u64> {
+        self.drop_only(&[])
+    }
+
+    /// Replaces all partitions in one step: packets that match one of these nftables expressions are
+    /// dropped. Returns the number of packets that the previous partitions dropped.
+    pub fn drop_only(&self, expressions: &[String]) -> Result<u64> {
         let rules = nft("list chain ip faults partition")?;
-        nft("flush chain ip faults partition")?;
+        let new: String = expressions.iter().map(|it| drop_rule(it)).collect();
+        nft(&format!("flush chain ip faults partition\n{new}"))?;
         let counters = rules.split("counter packets ").skip(1);
         let count = |rest: &str| rest.split(' ').next()?.parse::<u64>().ok();
         Ok(counters.filter_map(count).sum())
@@ -152,7 +159,11 @@ impl Network {
     /// Fails unless a TCP handshake then takes at least that long.
     pub fn set_latency(&self, round_trip: Duration) -> Result<()> {
         nft("flush chain ip faults latency")?;
-        self.relay.set_round_trip(round_trip);
+        if self.round_trip_us.get().is_none() {
+            let _ = self.round_trip_us.set(start_relay()?);
+        }
+        let setting = self.round_trip_us.get().expect("the relay has started");
+        setting.store(round_trip.as_micros().try_into()?, Relaxed);
         if round_trip.is_zero() {
             return Ok(());
         }
@@ -172,24 +183,31 @@ impl Network {
     }
 }
 
-impl Drop for Network {
-    fn drop(&mut self) {
-        for holder in &mut self.namespaces {
-            // `wait` closes its standard input first.
-            let _ = holder.wait();
-        }
-    }
+fn drop_rule(expression: &str) -> String {
+    format!("add rule ip faults partition {expression} counter drop\n")
 }
 
 fn nft(command: &str) -> Result<String> {
     shell(Host::LOOPBACK, &format!("nft '{command}'"))
 }
 
-fn shell(host: Host, script: &str) -> Result<String> {
-    // Only root has these directories in `PATH` on Debian.
-    let script = format!("PATH=$PATH:/usr/sbin:/sbin; {script}");
-    let output = host.command("sh").args(["-ec", &script]).output()?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "`{script}` failed: {error}");
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+/// Delays the router's TCP packets by the round-trip time that the returned value holds, in µs.
+fn start_relay() -> Result<Arc<AtomicU64>> {
+    let (to_hosts, to_router) = (Link::new()?, Link::new()?);
+    let round_trip_us = Arc::new(AtomicU64::new(0));
+    let setting = Arc::clone(&round_trip_us);
+    capture(move |packet| {
+        let round_trip = Duration::from_micros(setting.load(Relaxed));
+        if round_trip.is_zero() || packet[9] != TCP || packet[8] == RELAYED {
+            return;
+        }
+        packet[8] = RELAYED;
+        // Packets that this process sends are not captured, so responses take the whole delay.
+        match addresses(packet)[1] {
+            OBSERVER => {}
+            ROUTER => to_router.send(packet, round_trip),
+            _ => to_hosts.send(packet, round_trip / 2),
+        }
+    })?;
+    Ok(round_trip_us)
 }

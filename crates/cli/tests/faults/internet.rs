@@ -5,15 +5,14 @@
 //! further namespace that masquerades.
 
 use std::collections::BTreeSet;
-use std::io::Read;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, mpsc};
-use std::time::{Duration, Instant};
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
+use anyhow::Result;
 use base::Rng;
-use socket2::{Domain, Protocol, Socket, Type};
-
-use crate::network::Namespace;
+use testkit::network::Namespace;
+use testkit::network::packets::{Link, UDP, addresses, capture};
 
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(150);
 /// The loss in each direction.
@@ -24,9 +23,6 @@ pub(crate) const PUBLIC: Ipv4Addr = Ipv4Addr::new(10, 78, 0, 1);
 pub(crate) fn public_address(nth: usize) -> Ipv4Addr {
     Ipv4Addr::from_bits(PUBLIC.to_bits() + u32::try_from(nth).expect("few targets"))
 }
-
-const TCP: u8 = 6;
-const UDP: u8 = 17;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Site {
@@ -81,10 +77,9 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// Returns the packet's destination, unless the packet is dropped.
-    fn route(&mut self, packet: &[u8], rng: &mut Rng) -> Option<Ipv4Addr> {
-        let address = |at: usize| Ipv4Addr::from([0, 1, 2, 3].map(|nth| packet[at + nth]));
-        let (from, to) = (address(12), address(16));
+    /// Whether the packet is forwarded rather than dropped.
+    fn forwards(&mut self, packet: &[u8], rng: &mut Rng) -> bool {
+        let [from, to] = addresses(packet);
         if Site::ALL.iter().any(|site| site.printer() == to) {
             self.leaks.insert((from, to));
         }
@@ -96,14 +91,14 @@ impl Router {
             || packet[9] == UDP && involves(Site::Us)
             || Site::ALL.iter().any(is_blocked)
         {
-            return None;
+            return false;
         }
         if rng.chance(LOSS_PERCENT) {
             self.lost += 1;
-            return None;
+            return false;
         }
         self.forwarded += 1;
-        Some(to)
+        true
     }
 }
 
@@ -118,6 +113,10 @@ pub(crate) struct Internet {
 impl Internet {
     /// `None` if network namespaces are not permitted, or ip, nft, unshare or nsenter are missing.
     pub(crate) fn new() -> Option<Self> {
+        Self::build().ok()
+    }
+
+    fn build() -> Result<Self> {
         let (core, nat, servers) = (Namespace::new()?, Namespace::new()?, Namespace::new()?);
         let sites = [Namespace::new()?, Namespace::new()?, Namespace::new()?];
         let [eu, us, office] = &sites;
@@ -127,19 +126,19 @@ impl Internet {
         }
         connect(&nat, "lan", office, "172.16.0")?;
         for (nth, net) in sites.iter().enumerate() {
-            ip(net, &format!("route add local 192.168.{nth}.0/24 dev lo"))?;
+            net.shell(&format!("ip route add local 192.168.{nth}.0/24 dev lo"))?;
         }
-        ip(&servers, "route add local 10.78.0.0/16 dev lo")?;
-        ip(&core, "route add 10.78.0.0/16 via 10.0.3.2")?;
+        servers.shell("ip route add local 10.78.0.0/16 dev lo")?;
+        core.shell("ip route add 10.78.0.0/16 via 10.0.3.2")?;
         let masquerade = "table ip nat {\n chain out {\n type nat hook postrouting priority 100;\n \
                           oifname cable masquerade random\n }\n}\n";
-        nat.run("nft -f -", masquerade).then_some(())?;
+        nat.shell(&format!("nft '{masquerade}'"))?;
         for (net, forwards) in [(&core, "0"), (&nat, "1")] {
-            net.enter(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", forwards).ok())?;
+            net.enter(|| std::fs::write("/proc/sys/net/ipv4/ip_forward", forwards))?;
         }
         let router = Arc::default();
-        core.enter(|| forward(Arc::clone(&router)).ok())?;
-        Some(Self {
+        core.enter(|| forward(Arc::clone(&router)))?;
+        Ok(Self {
             sites,
             servers,
             router,
@@ -170,70 +169,28 @@ impl Internet {
     }
 }
 
-fn ip(net: &Namespace, script: &str) -> Option<()> {
-    net.run("ip -batch -", &format!("{script}\n")).then_some(())
-}
-
 /// Connects `net`, as `subnet`.2, to its gateway `subnet`.1.
-fn connect(gateway: &Namespace, port: &str, net: &Namespace, subnet: &str) -> Option<()> {
-    let outer = format!(
-        "link add {port} type veth peer name cable netns {}\n\
-         addr add {subnet}.1/24 dev {port}\nlink set {port} up",
-        net.path()
-    );
+fn connect(gateway: &Namespace, port: &str, net: &Namespace, subnet: &str) -> Result<()> {
+    gateway.shell(&format!(
+        "ip link add {port} type veth peer name cable netns {}
+        ip address add {subnet}.1/24 dev {port}; ip link set {port} up",
+        net.pid()
+    ))?;
     // With segmentation offload, the router would receive packets larger than the MTU.
-    let inner = format!(
-        "link set lo up\naddr add {subnet}.2/24 dev cable\nlink set cable gso_max_segs 1 up\n\
-         route add default via {subnet}.1"
-    );
-    ip(gateway, &outer).and_then(|()| ip(net, &inner))
-}
-
-/// Forwards the IPv4 packets that arrive in this thread's namespace, until the process exits.
-fn forward(router: Arc<Mutex<Router>>) -> std::io::Result<()> {
-    let (ethernet_ipv4, raw_ip) = (i32::from(0x0800_u16.to_be()), 255);
-    let mut input = Socket::new(Domain::PACKET, Type::DGRAM, Some(ethernet_ipv4.into()))?;
-    input.set_recv_buffer_size(4 << 20)?;
-    let output = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::from(raw_ip)))?;
-    let (queue, in_flight) = mpsc::channel();
-    std::thread::spawn(move || {
-        let (mut buffer, mut rng) = (vec![0; 1 << 16], Rng::new(1));
-        loop {
-            let len = input.read(&mut buffer).expect("a packet");
-            let mut router = router
-                .lock()
-                .expect("the test does not panic with the lock");
-            if let Some(to) = router.route(&buffer[..len], &mut rng) {
-                let due = Instant::now() + ROUND_TRIP / 2;
-                let _ = queue.send((due, SocketAddr::from((to, 0)), buffer[..len].to_vec()));
-            }
-        }
-    });
-    std::thread::spawn(move || {
-        for (due, to, mut packet) in in_flight {
-            set_checksum(&mut packet);
-            std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            // Sending fails only after the test has removed the namespaces.
-            let _ = output.send_to(&packet, &to.into());
-        }
-    });
+    net.shell(&format!(
+        "ip link set lo up; ip address add {subnet}.2/24 dev cable
+        ip link set cable gso_max_segs 1 up; ip route add default via {subnet}.1"
+    ))?;
     Ok(())
 }
 
-/// Computes the TCP or UDP checksum, which the sender's kernel has left to the network device.
-fn set_checksum(packet: &mut [u8]) {
-    let (header, segment) = packet.split_at_mut(usize::from(packet[0] & 15) * 4);
-    let is_fragment = u16::from_be_bytes([header[6], header[7]]) & 0x3fff != 0;
-    let at = match header[9] {
-        TCP if !is_fragment => 16,
-        UDP if !is_fragment => 6,
-        _ => return,
-    };
-    segment[at..at + 2].fill(0);
-    let pairs = header[12..20].chunks(2).chain(segment.chunks(2));
-    let values =
-        pairs.map(|pair| usize::from(pair[0]) << 8 | usize::from(*pair.get(1).unwrap_or(&0)));
-    let sum = values.sum::<usize>() + usize::from(header[9]) + segment.len();
-    let checksum = u16::try_from(0xffff - sum % 0xffff).expect("at most 0xffff");
-    segment[at..at + 2].copy_from_slice(&checksum.to_be_bytes());
+/// Forwards the IPv4 packets that arrive in this thread's namespace, until the process exits.
+fn forward(router: Arc<Mutex<Router>>) -> Result<()> {
+    let (link, mut rng) = (Link::new()?, Rng::new(1));
+    capture(move |packet| {
+        let mut router = router.lock().expect("no panic");
+        if router.forwards(packet, &mut rng) {
+            link.send(packet, ROUND_TRIP / 2);
+        }
+    })
 }
