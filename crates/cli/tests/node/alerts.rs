@@ -39,7 +39,6 @@ fn targets_that_no_node_can_check_make_one_message_for_their_team() {
     let cluster = Cluster::start(3, &config);
 
     // The gaps must last for half a minute first.
-    std::thread::sleep(std::time::Duration::from_secs(25));
     cluster.wait_until("the sink is notified", |_| !webhook.messages().is_empty());
     let message = &webhook.messages()[0];
     assert_eq!(message["count"], 6, "{message}");

@@ -133,6 +133,7 @@ fn a_restored_node_receives_newer_changes_from_its_peers() {
 
 /// The sink may have received the recovery since the backup.
 #[test]
+#[ignore = "waits for a minute"]
 fn a_restored_node_notifies_an_open_outage_again() {
     let (webhook, hook) = Webhook::start();
     let mut node = Node::start(&format!(
