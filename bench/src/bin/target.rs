@@ -20,6 +20,7 @@ use roundsman_bench::wire::{CONTROL_PORT, Record, TARGET_PORT, address, is_in_te
 use rustls::server::NoServerSessionStorage;
 use rustls::{HandshakeKind, ServerConfig, ServerConnection};
 use socket2::{Domain, Socket, Type};
+use testkit::fixtures::Authority;
 
 const LISTENER: Token = Token(usize::MAX - 1);
 const CONTROL: Token = Token(usize::MAX - 2);
@@ -283,27 +284,10 @@ fn has_close(head: &[u8]) -> bool {
 
 /// A leaf for `bench.test` under an authority that is written to `path`.
 fn tls_config(path: &std::path::Path, no_resumption: bool) -> Result<Arc<ServerConfig>> {
-    let authority_key = rcgen::KeyPair::generate()?;
-    let mut authority = rcgen::CertificateParams::new(Vec::new())?;
-    authority
-        .distinguished_name
-        .push(rcgen::DnType::CommonName, "bench authority");
-    authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-    let certificate = authority.self_signed(&authority_key)?;
-    fs::write(path, certificate.pem()).with_context(|| path.display().to_string())?;
-    let issuer = rcgen::Issuer::new(authority, authority_key);
-    let key = rcgen::KeyPair::generate()?;
-    let mut leaf = rcgen::CertificateParams::new(vec!["bench.test".to_owned()])?;
-    leaf.distinguished_name
-        .push(rcgen::DnType::CommonName, "bench.test");
-    let leaf = leaf.signed_by(&key, &issuer)?;
-    let key = rustls::pki_types::PrivateKeyDer::try_from(key.serialize_der())
-        .map_err(anyhow::Error::msg)?;
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_no_client_auth()
-        .with_single_cert(vec![leaf.der().clone()], key)?;
+    let authority = Authority::new("bench authority", None);
+    fs::write(path, &authority.pem).with_context(|| path.display().to_string())?;
+    let leaf = authority.issue("bench.test");
+    let mut config = leaf.config_with(&[&rustls::version::TLS13], None);
     if no_resumption {
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;

@@ -14,7 +14,9 @@ pub use servers::{
     Recorder, closed_port, header, ok, read_request, respond_with, response, route, serve,
     serve_at, serve_udp, tunnel,
 };
-pub use tls::{Authority, Identity, accept_tls, params, respond_ok, serve_https, serve_tls};
+pub use tls::{
+    Authority, Identity, accept_tls, params, params_for, respond_ok, serve_https, serve_tls,
+};
 
 /// A file that is deleted when dropped. It is displayed as its path.
 pub struct TempFile(NamedTempFile);

@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use tempfile::TempDir;
+use testkit::fixtures::Identity;
 
 /// A replacement for `cargo`.
 const CARGO: &str = r#"#!/bin/sh
@@ -218,10 +219,7 @@ fn documented_configs_are_valid() {
     };
     // The configs refer to files in /etc, so the test mounts a private copy.
     let mut script = "set -e\ncp -a /etc etc\nmount --bind etc /etc\n".to_owned();
-    let example =
-        rcgen::generate_simple_self_signed(["example".to_owned()]).expect("a certificate");
-    let pem = example.cert.pem() + &example.signing_key.serialize_pem();
-    sandbox.write("example.pem", &pem);
+    sandbox.write("example.pem", &Identity::self_signed("example").bundle());
     let mut count = 0;
     for (page, text) in pages() {
         let configs = blocks(&page, &text);

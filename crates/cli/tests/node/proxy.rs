@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
+use testkit::fixtures::{Identity, TempFile};
 use testkit::{Nginx, free_address};
 use ureq::http::Response;
 use ureq::{Agent, Body};
@@ -163,10 +164,7 @@ fn the_public_listener_serves_only_the_public_page() {
 
 #[test]
 fn the_health_check_needs_neither_a_token_nor_a_trusted_certificate() {
-    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
-    let pem = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&pem, made.cert.pem() + &made.signing_key.serialize_pem()).expect("a file");
-    let path = pem.path().display();
+    let path = TempFile::new(Identity::self_signed("a.example").bundle());
     let mut node = start(&format!(
         "read: tokens, tls: {{ cert_file: '{path}', key_file: '{path}' }}"
     ));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use testkit::fixtures::{serve, serve_udp};
+use testkit::fixtures::{Identity, serve, serve_udp};
 use testkit::free_address;
 
 use crate::support::client::TOKEN;
@@ -239,13 +239,9 @@ fn no_secret_reaches_any_output() {
         ("DATAGRAMS", datagrams.to_string()),
         ("DIR", directory.path().display().to_string()),
     ];
-    let client = rcgen::generate_simple_self_signed(["a.test".to_owned()]).unwrap();
-    let private_key = client.signing_key.serialize_pem();
-    fs::write(
-        directory.path().join("client.pem"),
-        client.cert.pem() + &private_key,
-    )
-    .unwrap();
+    let client = Identity::self_signed("a.test");
+    let private_key = client.key.serialize_pem();
+    fs::write(directory.path().join("client.pem"), client.bundle()).unwrap();
     let variables = vec![("INHERITED_TOKEN".to_owned(), format!("env{STEM}"))];
     let mut markers = Markers {
         directory,

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use testkit::Process;
+use testkit::fixtures::Identity;
 
 use crate::cluster::Cluster;
 use crate::support::process::roundsman;
@@ -14,8 +15,7 @@ const CIPHER: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA";
 
 /// Starts an HTTPS server that needs the fallback, and returns its address.
 pub(crate) fn serve(folder: &Path) -> Option<(Process, String)> {
-    let made = rcgen::generate_simple_self_signed(["a.example".to_owned()]).expect("a certificate");
-    let pem = made.cert.pem() + &made.signing_key.serialize_pem();
+    let pem = Identity::self_signed("a.example").bundle();
     std::fs::write(folder.join("server.pem"), pem).expect("a file");
     let mut command = Command::new("openssl");
     command

@@ -359,7 +359,7 @@ mod tests {
     use std::sync::mpsc::{Receiver, channel};
 
     use base::Wall;
-    use testkit::fixtures::{self, Identity, TempFile, closed_port, params};
+    use testkit::fixtures::{self, Identity, TempFile, closed_port};
 
     use super::*;
     use crate::samples::test_message;
@@ -410,9 +410,7 @@ mod tests {
     /// Starts a server with a self-signed CA certificate, as `openssl req -x509` makes. Returns the
     /// keys that reach it, its certificate, and the lines that arrive encrypted.
     fn serve_tls(mode: &'static str) -> (String, TempFile, Receiver<String>) {
-        let mut params = params("mail");
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let identity = Identity::new(&params, None);
+        let identity = Identity::self_signed_authority("mail", &["shop.test", "127.0.0.1"]);
         let (sender, transcripts) = channel();
         let address = fixtures::serve_tls(identity.config(), move |stream| {
             if mode == "starttls" {

@@ -3,27 +3,15 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    KeyPair,
-};
+use rcgen::ExtendedKeyUsagePurpose;
 use registry::{Error, Refusal, Tls, open, open_with};
 use tempfile::TempDir;
+use testkit::fixtures::{Authority, Identity, params_for};
 
 use crate::fixture::{Server, etcd, free_port, until_ready};
 use crate::steps::{put, read, text, written};
 
 const WRONG_HOST: &str = "is valid for localhost, not for 127.0.0.1";
-
-type Authority = CertifiedIssuer<'static, KeyPair>;
-
-fn authority(name: &str) -> Authority {
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
-    CertifiedIssuer::self_signed(params, key).expect("an authority")
-}
 
 /// Certificates and keys as files.
 struct Folder(TempDir);
@@ -33,7 +21,7 @@ impl Folder {
         Self(TempDir::new().expect("a folder"))
     }
 
-    fn write(&self, name: &str, text: String) {
+    fn write(&self, name: &str, text: &str) {
         fs::write(self.path(name), text).expect("a file");
     }
 
@@ -43,14 +31,14 @@ impl Folder {
 
     /// `NAME.pem` and `NAME.key`.
     fn issue(&self, by: &Authority, name: &str, hosts: &[&str], purpose: ExtendedKeyUsagePurpose) {
-        let hosts: Vec<String> = hosts.iter().map(|&host| host.to_owned()).collect();
-        let mut params = CertificateParams::new(hosts).expect("names");
-        params.distinguished_name.push(DnType::CommonName, name);
+        let mut params = params_for(name, hosts);
         params.extended_key_usages = vec![purpose];
-        let key = KeyPair::generate().expect("a key");
-        let cert = params.signed_by(&key, by).expect("a certificate");
-        self.write(&format!("{name}.pem"), cert.pem());
-        self.write(&format!("{name}.key"), key.serialize_pem());
+        self.save(name, &Identity::new(&params, Some(by)));
+    }
+
+    fn save(&self, name: &str, identity: &Identity) {
+        self.write(&format!("{name}.pem"), &identity.pem);
+        self.write(&format!("{name}.key"), &identity.key.serialize_pem());
     }
 
     fn tls(&self, cacert: &str, own: Option<&str>) -> Tls {
@@ -113,9 +101,9 @@ async fn assert_refused(url: &str, tls: &Tls, why: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
     let files = Folder::new();
-    let (ours, theirs) = (authority("Ours"), authority("Theirs"));
-    files.write("ca.pem", ours.pem());
-    files.write("other-ca.pem", theirs.pem());
+    let (ours, theirs) = (Authority::new("Ours", None), Authority::new("Theirs", None));
+    files.write("ca.pem", &ours.pem);
+    files.write("other-ca.pem", &theirs.pem);
     let client = ExtendedKeyUsagePurpose::ClientAuth;
     let server = ExtendedKeyUsagePurpose::ServerAuth;
     files.issue(&ours, "server", &["localhost"], server);
@@ -178,14 +166,11 @@ async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_self_signed_server_certificate_can_be_trusted_directly() {
     let files = Folder::new();
-    let mut params = CertificateParams::new(["localhost".to_owned()]).expect("names");
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let key = KeyPair::generate().expect("a key");
-    let own = params.self_signed(&key).expect("a certificate");
-
-    files.write("own.pem", own.pem());
-    files.write("own.key", key.serialize_pem());
-    files.write("other.pem", authority("Another").pem());
+    files.save(
+        "own",
+        &Identity::self_signed_authority("own", &["localhost"]),
+    );
+    files.write("other.pem", &Authority::new("Another", None).pem);
     let port = free_port();
     let options = ["cert-file=own.pem", "key-file=own.key"].map(|option| {
         let (name, file) = option.split_once('=').expect("two parts");
@@ -210,8 +195,8 @@ async fn a_self_signed_server_certificate_can_be_trusted_directly() {
 #[test]
 fn unusable_tls_files_are_reported_immediately() {
     let files = Folder::new();
-    let ours = authority("Ours");
-    files.write("ca.pem", ours.pem());
+    let ours = Authority::new("Ours", None);
+    files.write("ca.pem", &ours.pem);
     for name in ["a", "b"] {
         files.issue(&ours, name, &[], ExtendedKeyUsagePurpose::ClientAuth);
     }

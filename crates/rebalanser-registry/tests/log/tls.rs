@@ -3,10 +3,10 @@
 use std::fs;
 use std::time::Duration;
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use registry::log::{Member, Settings};
 use registry::{Error, Refusal, Tls, open_log};
 use tempfile::TempDir;
+use testkit::fixtures;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -14,33 +14,25 @@ use tokio::time::timeout;
 use crate::{keys, put, single, until_problem, until_size, written};
 
 struct Authority {
-    issuer: CertifiedIssuer<'static, KeyPair>,
+    issuer: fixtures::Authority,
     folder: TempDir,
 }
 
 impl Authority {
     fn new(name: &str) -> Self {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"));
-        let (issuer, folder) = (
-            issuer.expect("an authority"),
-            TempDir::new().expect("a folder"),
-        );
-        fs::write(folder.path().join("ca.pem"), issuer.pem()).expect("a file");
+        let issuer = fixtures::Authority::new(name, None);
+        let folder = TempDir::new().expect("a folder");
+        fs::write(folder.path().join("ca.pem"), &issuer.pem).expect("a file");
         Self { issuer, folder }
     }
 
     /// Writes or overwrites the files of `name`, with a certificate for `host`.
     fn issue(&self, name: &str, host: &str) -> Tls {
-        let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new([host.to_owned()]).expect("a name");
-        let cert = params.signed_by(&key, &self.issuer).expect("a certificate");
+        let leaf = self.issuer.issue(host);
         let path = |file: &str| self.folder.path().join(file);
         let (cert_file, key_file) = (path(&format!("{name}.pem")), path(&format!("{name}.key")));
-        fs::write(&cert_file, cert.pem()).expect("a file");
-        fs::write(&key_file, key.serialize_pem()).expect("a file");
+        fs::write(&cert_file, leaf.pem).expect("a file");
+        fs::write(&key_file, leaf.key.serialize_pem()).expect("a file");
         Tls {
             cacert: Some(path("ca.pem")),
             cert: Some(cert_file),

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use config::tls::ServerTls;
+use testkit::fixtures::Identity;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -119,10 +120,9 @@ async fn no_external_url_makes_a_public_path_reach_a_private_route() {
 
 #[tokio::test]
 async fn a_tls_port_explains_itself_to_plain_http_clients() {
-    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
-    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-    let other = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("another");
-    let wrong = ServerTls::new(&certificate, &other.signing_key.serialize_pem());
+    let [made, other] = ["localhost"; 2].map(Identity::self_signed);
+    let (certificate, key) = (made.pem, made.key.serialize_pem());
+    let wrong = ServerTls::new(&certificate, &other.key.serialize_pem());
     assert!(wrong.expect_err("another key").contains("do not match"));
     let secured = ServerTls::new(&certificate, &key).expect("they go together");
     let address = serve(node(|settings| settings.secured = Some(secured)).0);

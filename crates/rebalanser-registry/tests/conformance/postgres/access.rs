@@ -1,7 +1,7 @@
 //! TLS modes, SCRAM, client certificates, Unix sockets and missing privileges.
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use registry::{Refusal, Tls, open, open_with};
+use testkit::fixtures::Authority;
 
 use super::{Database, refusal};
 use crate::steps::{put, written};
@@ -15,21 +15,12 @@ const ROLES: &str = "CREATE ROLE secure LOGIN PASSWORD 'p@ss w/rd' IN ROLE app;
 /// Writes `NAME.crt` for a new CA, and a certificate and key for each pair of a file and a name.
 fn issue(database: &Database, name: &str, leaves: &[(&str, &str)]) {
     let write = |file: String, text: String| database.files.write(&file, &text).expect("a file");
-    let params = |name: &str| {
-        let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
-        params.distinguished_name.push(DnType::CommonName, name);
-        params
-    };
-    let mut own = params(name);
-    own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(own, KeyPair::generate().expect("a key"));
-    let authority = authority.expect("an authority");
-    write(format!("{name}.crt"), authority.pem());
+    let authority = Authority::new(name, None);
+    write(format!("{name}.crt"), authority.pem.clone());
     for (file, name) in leaves {
-        let key = KeyPair::generate().expect("a key");
-        let cert = params(name).signed_by(&key, &authority);
-        write(format!("{file}.crt"), cert.expect("a certificate").pem());
-        write(format!("{file}.key"), key.serialize_pem());
+        let leaf = authority.issue(name);
+        write(format!("{file}.crt"), leaf.pem);
+        write(format!("{file}.key"), leaf.key.serialize_pem());
     }
 }
 
