@@ -1,7 +1,8 @@
-//! Every duration that affects a verdict or a notification, with its reason.
+//! The durations that decide a verdict or a notification, each with its reason.
 //!
 //! The bounds T and B in docs/guides/alerts.md rest on these. Before adding one, use one that has the same
-//! reason, or derive it from those that it must outlast. Durations that only pace work stay with that work.
+//! reason, or derive it from those that it must outlast. Durations that pace work, such as joining or the
+//! relaying of watermarks, stay with that work.
 
 pub(crate) mod clock;
 pub(crate) mod slice;
@@ -54,7 +55,7 @@ pub(crate) const ZONE_LOSS_KEPT: Duration = Duration::from_secs(30);
 /// A lossy link fails and returns repeatedly, so a path or a peer counts as unsteady for this long after it
 /// has failed. Targets that moved at each return would never get a verdict.
 pub(crate) const UNSTEADY_FOR: Duration = Duration::from_mins(1);
-/// A peer that goes missing again while it is unsteady counts as away for this long after each return.
+/// A peer that goes missing again within [`REJOIN`] of a return counts as away for this long after each return.
 pub(crate) const FLAPPING_FOR: Duration = Duration::from_secs(25);
 /// How long a lossy link usually delays a write, and how long results must keep coming not to be luck.
 pub(crate) const LOSSY_DELAY: Duration = Duration::from_secs(45);

@@ -10,7 +10,7 @@ use base::{Duration, Time, hash64};
 use membership::State;
 
 use super::Cluster;
-use crate::timing::{CATCH_UP, FLAPPING_FOR, SLEEP, STALL, UNSTEADY_FOR};
+use crate::timing::{CATCH_UP, FLAPPING_FOR, REJOIN, SLEEP, STALL, UNSTEADY_FOR};
 
 /// Why this node may have missed something since its previous turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) struct Presence {
     pub(crate) absent_since: Option<Time>,
     /// When it appeared or returned; `None` while it is suspected, dead or gone.
     returned: Option<Time>,
-    /// How often it has been absent since it was last steady.
+    /// Its absences in a row, each of which began soon after the return from the previous one.
     absences: u8,
 }
 
@@ -39,6 +39,20 @@ impl Presence {
     /// Whether the member is absent, or comes and goes as over a lossy link.
     pub(crate) fn is_away(&self, now: Time) -> bool {
         self.returned.is_none() || self.is_flapping(now)
+    }
+
+    /// Notes that the member is absent. `counts` is whether that may be a sign of a lossy link.
+    fn set_absent(&mut self, now: Time, counts: bool) {
+        let soon = if self.absences > 1 {
+            FLAPPING_FOR
+        } else {
+            REJOIN
+        };
+        if let Some(returned) = self.returned.take() {
+            let earlier = self.absences * u8::from(now.since(returned) < soon);
+            self.absences = earlier.saturating_add(1) * u8::from(counts);
+            self.absent_since = Some(now);
+        }
     }
 
     fn is_flapping(&self, now: Time) -> bool {
@@ -90,8 +104,7 @@ impl Continuity {
         self.reconnected = at;
     }
 
-    /// Records who is reachable. Call it once a second, and when a suspicion begins or ends, because on a
-    /// lossy link most are refuted within that second.
+    /// Records who is reachable. Call it once a second.
     pub(crate) fn review(&mut self, now: Time, cluster: &Cluster, suspects: &BTreeSet<Arc<str>>) {
         let living = cluster.membership.living();
         if living * 2 <= cluster.others() + 1 {
@@ -118,18 +131,23 @@ impl Continuity {
                 returned: Some(now),
                 absences: 0,
             });
-            let had_left = std::mem::replace(&mut it.has_left, state == State::Left);
+            it.has_left = state == State::Left;
             if state == State::Alive {
-                if now.since(*it.returned.get_or_insert(now)) >= UNSTEADY_FOR || had_left {
+                if now.since(*it.returned.get_or_insert(now)) >= UNSTEADY_FOR {
                     (it.absent_since, it.absences) = (None, 0);
                 }
-            } else if it.returned.take().is_some() {
+            } else {
                 // Every peer is missing when a node starts, which is no sign of a lossy link.
-                let counts = !it.has_left && now.since(self.started) >= STALL;
-                it.absences = it.absences.saturating_add(counts.into());
-                it.absent_since = Some(now);
+                it.set_absent(now, !it.has_left && now.since(self.started) >= STALL);
             }
             self.members.insert(key, it);
+        }
+    }
+
+    /// Records a new suspicion. On a lossy link, most are refuted before the next review.
+    pub(crate) fn suspect(&mut self, now: Time, name: &str) {
+        if let Some(it) = self.members.get_mut(&hash64(name.as_bytes())) {
+            it.set_absent(now, now.since(self.started) >= STALL);
         }
     }
 
@@ -180,7 +198,8 @@ impl Continuity {
 
     /// The members that are or recently were absent, except those that have left.
     pub(crate) fn unsteady(&self) -> impl Iterator<Item = &Presence> + Clone {
-        (self.members.values()).filter(|it| it.absent_since.is_some() && !it.has_left)
+        (self.members.values())
+            .filter(|it| (it.absences > 0 || it.returned.is_none()) && !it.has_left)
     }
 
     /// Whether a member comes and goes more often than a restart would explain.

@@ -12,7 +12,7 @@ use crate::outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
 use crate::status::{State, Status};
 use crate::targets::active::Role;
 use crate::targets::row::{AFTER_MAINTENANCE, FIRST_HEARTBEAT};
-use crate::timing::{DUE_TEST_EVERY, OVERDUE, REJOIN, SETTLE, SPREAD, TICK};
+use crate::timing::{CATCH_UP, DUE_TEST_EVERY, OVERDUE, REJOIN, SETTLE, SPREAD, TICK};
 use crate::uplink::{self, Proof};
 use crate::verdicts::Verdicts;
 
@@ -86,6 +86,10 @@ impl Heartbeats {
         let is_extended = !job.record.extension.is_zero();
         if result == CheckResult::Failed(Reason::Missed) && !job.record.is_missed {
             if !is_settled {
+                // A peer that keeps restarting could otherwise disturb every regular check.
+                if cx.active[slot.index()].interval > CATCH_UP {
+                    self.effects.push_back(Effect::Retry(slot, cx.now));
+                }
                 return waiting;
             }
             if proof == Proof::Pending {

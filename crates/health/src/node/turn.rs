@@ -108,7 +108,7 @@ impl Node {
             self.cluster_housekeeping();
         }
         self.verdicts(Verdicts::retry);
-        self.review_continuity();
+        (self.shared.continuity).review(now, &self.shared.cluster, self.scheduler.suspects());
         self.update_absences();
         let cx = &mut self.shared.context();
         self.incidents.review(cx, &self.verdicts);
@@ -147,11 +147,6 @@ impl Node {
         }
         self.lifecycle
             .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
-    }
-
-    fn review_continuity(&mut self) {
-        let (shared, suspects) = (&mut self.shared, self.scheduler.suspects());
-        (shared.continuity).review(shared.now, &shared.cluster, suspects);
     }
 
     fn review_journal(&mut self) {
@@ -252,7 +247,9 @@ impl Node {
             Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
             Effect::Suspect(name, is_suspect) => {
                 if self.scheduler.set_suspect(&name, is_suspect) {
-                    self.review_continuity();
+                    if is_suspect {
+                        self.shared.continuity.suspect(self.shared.now, &name);
+                    }
                     self.review_roles();
                 }
             }

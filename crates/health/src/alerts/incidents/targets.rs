@@ -249,7 +249,7 @@ impl Incidents {
         Facts {
             interval: row.definition.interval,
             timeout: row.definition.timeout,
-            rise: row.definition.rule.rise.into(),
+            rise: row.definition.rule.rise,
             outage,
             gap: Gap::None,
             is_confirmed: cause.is_none() && verdicts.has_result(cx, slot, learned_at)
