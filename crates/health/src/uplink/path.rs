@@ -368,7 +368,8 @@ impl Path {
 
     /// Whether the path leaves the link, and no other host can speak for it. The uplink then does.
     pub(super) fn is_unknown(&self) -> bool {
-        self.id > 1 && !self.has_hosts()
+        let is_witnessed = self.may_respond() || !self.suspects().all(Witness::is_target);
+        self.id > 1 && !self.is_cut() && !is_witnessed
     }
 
     pub(crate) fn has_lost_server(&self) -> bool {

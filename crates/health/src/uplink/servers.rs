@@ -37,8 +37,8 @@ impl Uplink {
         for (name, server) in servers {
             // A server counts as public until a test has found its address.
             let through = server.proxy.as_ref().map(|it| vec![self.through(it)]);
-            for id in through.unwrap_or_else(|| vec![PUBLIC, NOWHERE]) {
-                let contact = Contact::Server(server.clone(), id == NOWHERE);
+            for id in through.unwrap_or_else(|| vec![PUBLIC, PUBLIC + 1]) {
+                let contact = Contact::Server(server.clone(), id == PUBLIC + 1);
                 if wanted.iter().all(|it| it.1.contact != contact) {
                     let host = host_id(&server.address);
                     wanted.push((id, Witness::new(contact, name.clone(), host)));

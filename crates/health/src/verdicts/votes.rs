@@ -398,6 +398,10 @@ impl Verdicts {
         // Reset the streak, so that the target must fail `fall` more times before the next vote round.
         active.counters = Counters::new(active.counters.state);
         self.effects.push_back(Effect::CountersReset(slot));
+        // The voters can check the target, so earlier inconclusive checks are no gap.
+        if self.yields.remove(slot) {
+            self.effects.push_back(Effect::GapChanged(slot));
+        }
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
         // An unconfirmed outage has an open alert, which only a node that sees the target pass can end.

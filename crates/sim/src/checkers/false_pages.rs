@@ -72,6 +72,8 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let stalls = truth.spans(Action::Stall, node);
     let at = stalls.iter().find(|it| it.1 == at).map_or(at, |it| it.0);
     let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
+        // A failed run is due to the sink even if the job has succeeded since.
+        Some(job) if has_just_failed(truth, job, at) => return false,
         Some(target) => {
             let reported = truth.has_reported(target, truth.env.original(target));
             let recovery = truth.longest(target, recovery_time);
@@ -98,6 +100,13 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let mut returns = apart.iter().map(|it| it.1);
     at.since(since) > recovery + SECOND * 30 + truth.transfer_time()
         || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
+}
+
+fn has_just_failed(truth: &Truth<'_>, job: usize, at: Time) -> bool {
+    let is_recent = |it: &Probe| {
+        it.response == Response::Bad && (it.at..it.at + truth.limit(job)).contains(&at)
+    };
+    truth.env.original(job).is_job() && truth.record.probes[job].iter().any(is_recent)
 }
 
 /// Returns the times when no running node of those that an alert names has a working link.
