@@ -34,6 +34,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
+use model::State;
 use ownership::Member;
 
 pub(crate) use crate::cluster::keys::alerts::Key;
@@ -49,9 +50,8 @@ pub use sender::Failure;
 use silences::Silences;
 
 use crate::defect::Defect;
-use crate::status::State;
 use crate::timing::{CATCH_UP, LOSSY_DELAY, SPREAD, STARTUP};
-use crate::uplink::avoided::Avoided;
+use crate::uplink::Avoided;
 
 /// The minimum time between two searches for due alerts. If many targets and nodes are tracked, the minimum
 /// rises to `EVALUATE_PER_SUBJECT` times their number.
@@ -137,7 +137,7 @@ pub struct Standing {
 }
 
 /// The state machine that decides which alerts this node sends; see the module documentation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Alerts {
     me: Arc<str>,
     /// The live members and the sinks that each can send to; `None` on a standalone node.
@@ -194,33 +194,12 @@ impl Alerts {
             ..Quiet::default()
         };
         Self {
-            members: None,
             me,
             quiet: Arc::new(quiet),
-            subjects: BTreeMap::new(),
-            stable_at: BTreeMap::new(),
-            backlog_until: Time::ZERO,
             silences: Silences::new(patterns),
-            silences_received: BTreeMap::new(),
-            deliveries: BTreeMap::new(),
-            avoided: Avoided::default(),
-            is_complete: false,
-            awaits_targets: false,
-            is_stopping: false,
-            has_lossy_peer: false,
-            needs_zones: false,
-            hold_until: Time::ZERO,
-            is_dirty: false,
-            evaluated_at: Time::ZERO,
-            wake: None,
             slice,
-            next_slice: None,
-            next_dispatch: None,
-            failing: None,
-            last: 0,
-            status: Arc::default(),
-            outputs: VecDeque::new(),
             defect,
+            ..Self::default()
         }
     }
 

@@ -7,20 +7,20 @@
 
 pub(crate) mod commits;
 mod config;
-pub(crate) mod continuity;
+mod continuity;
 pub(crate) mod disk;
 mod effect;
-pub(crate) mod files;
+mod files;
 mod first_sync;
-pub(crate) mod freshness;
+mod freshness;
 mod greeting;
 pub(crate) mod keys;
 mod members;
 pub(crate) mod origins;
 mod outgoing;
-pub(crate) mod packet;
+mod packet;
 mod peers;
-pub(crate) mod pending;
+mod pending;
 mod quorum;
 mod responder;
 mod roster;
@@ -34,6 +34,7 @@ use std::sync::Arc;
 
 use base::{NodeId, Rng, Time, Version, Way};
 use membership::{Membership, Standing, State};
+use model::Zones;
 use ownership::Ownership;
 use store::Store;
 
@@ -50,8 +51,8 @@ use freshness::watermarks::Scan;
 pub(crate) use freshness::watermarks::Watermarks;
 pub(crate) use freshness::{FreshnessTracker, OwnWatermark};
 pub(crate) use keys::{
-    NodeOrigins, chunk_key, definition_key, gone_key, manifest_key, origins_key, reading_key,
-    status_key, unable_key,
+    NodeOrigins, TARGETS_KEY, chunk_key, definition_key, gone_key, manifest_key, origins_key,
+    reading_key, status_key, unable_key,
 };
 pub use packet::contents;
 #[cfg(test)]
@@ -66,17 +67,24 @@ pub use responder::{Responder, is_urgent};
 pub use wire::{WIRE, WIRE_OLDEST};
 
 use crate::defect::Defect;
-use crate::definition::Zones;
-use crate::timing::TICK;
-use crate::timing::slice::Slice;
+use crate::timing::{Slice, TICK};
+pub(crate) use commits::{Answer, Batch, Commits, Reply, Request};
+pub(crate) use continuity::{Continuity, Interruption, Presence};
+pub(crate) use disk::{Key, Record, Write};
 use files::Files;
 use first_sync::FirstSync;
 use members::{SEEK_EVERY, Search};
+pub(crate) use origins::Origins;
 use outgoing::Outgoing;
 use packet::{PacketError, unpack};
 use peers::{Peers, StoredMember};
+pub(crate) use pending::PendingWrites;
 use roster::Roster;
-use view::{Accusation, MemberView};
+use view::Accusation;
+pub(crate) use view::{
+    AcceptedWatermark, Basis, Carried, ClusterView, Dated, Freshness, MemberView, NOBODY, Owned,
+    Vote, Votes, is_stale, recent_for,
+};
 use wire::PeerVersions;
 
 /// This node's state as a member of the cluster.

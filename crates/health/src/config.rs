@@ -21,14 +21,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version};
+use model::{Definition, ProbeKinds, Source};
 
-use crate::cluster::commits::{Reply, Request};
-use crate::cluster::{LogEvent, Manifest};
+use crate::cluster::{LogEvent, Manifest, Reply, Request};
 use crate::context::Context;
-use crate::definition::{Definition, ProbeKinds, Source};
-use crate::targets::row::Row;
-use crate::view::staging::Diff;
+use crate::targets::Row;
+use crate::view::Diff;
 use file::OwnFile;
+pub(crate) use items::{ApiItem, ItemId, Items};
 use loads::Load;
 use publish::Publisher;
 use revisions::Revisions;
@@ -44,7 +44,7 @@ pub(crate) enum Effect {
     /// Have the agent read the config file again.
     ReadFile,
     /// The content of the named section has changed.
-    Section(Arc<str>, Option<Arc<crate::section::Section>>),
+    Section(Arc<str>, Option<Arc<model::section::Section>>),
     /// Log this event.
     Event(LogEvent),
     /// Set or remove a target's definition from this source (the config file or the API).

@@ -3,19 +3,13 @@
 use std::borrow::Cow;
 
 use base::{Slot, Time, Wall};
+use model::Zones;
 
-use crate::cluster::continuity::Continuity;
-use crate::cluster::view::Owned;
-use crate::cluster::{Cluster, FreshnessTracker, Quorum};
+use crate::cluster::{Cluster, Continuity, FreshnessTracker, Owned, Quorum};
 use crate::defect::Defect;
-use crate::definition::Zones;
-use crate::targets::Targets;
-use crate::targets::active::{ActiveChecks, Role};
-use crate::targets::catalogue::Entry;
-use crate::targets::row::Row;
-use crate::timing::clock::NodeClock;
-use crate::view::View;
-use crate::view::staging::Staging;
+use crate::targets::{ActiveChecks, Entry, Role, Row, Targets};
+use crate::timing::NodeClock;
+use crate::view::{Staging, View};
 
 /// Owns the state that a [`Context`] borrows. Only `Node` accesses it directly.
 #[derive(Debug)]

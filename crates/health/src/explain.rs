@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
+use model::{CheckResult, InconclusiveReason, Phases, Reason, State, TlsFallback};
 
-use crate::outcome::{CheckResult, InconclusiveReason, Phases, Reason, TlsFallback};
-use crate::status::State;
-use crate::targets::encoding::{get_state, state_number};
+use crate::targets::{get_state, state_number};
 use crate::uplink::Finding;
+pub(crate) use requests::{StatsQuery, StatsRequests};
 
 /// The maximum number of results in a response; the newest are kept.
 pub(crate) const RECORDS_MAX: usize = 64;
@@ -135,7 +135,7 @@ impl PathReport {
         for it in self.hosts.iter().take(CONSULTED_MAX) {
             w.bytes(it.host.as_bytes());
             w.number(it.finding as u64);
-            w.number(crate::timing::clock::micros(it.age));
+            w.number(crate::timing::micros(it.age));
         }
     }
 
@@ -206,10 +206,10 @@ impl OwnerStats {
             w.field_bytes(14, name.as_bytes());
         }
         if let Some(tls) = tls_fallback {
-            crate::codec::put_pair(&mut w, 15, &tls.version, &tls.cipher);
+            model::codec::put_pair(&mut w, 15, &tls.version, &tls.cipher);
         }
         if let Some(age) = self.heartbeat_age {
-            w.field_number(16, crate::timing::clock::micros(age));
+            w.field_number(16, crate::timing::micros(age));
         }
         if let Some(expiry) = domain_expiry {
             w.field(17, |w| w.signed(expiry.0));
@@ -276,7 +276,7 @@ fn put_explanation(w: &mut Writer, now: Time, explanation: &Explanation) {
     w.field_number(5, explanation.window);
     w.field_number(6, u64::from(explanation.in_flight));
     if let Some(due) = explanation.next_due {
-        w.field_number(7, crate::timing::clock::micros(due.since(now)));
+        w.field_number(7, crate::timing::micros(due.since(now)));
     }
 }
 
@@ -312,7 +312,7 @@ fn put_records(w: &mut Writer, records: &[CheckRecord]) {
             CheckResult::Inconclusive(inconclusive) => (2, inconclusive as u64),
         };
         w.number(more << 2 | kind);
-        w.number(crate::timing::clock::micros(record.latency));
+        w.number(crate::timing::micros(record.latency));
     }
 }
 
@@ -364,8 +364,8 @@ const fn to_v6(address: IpAddr) -> Ipv6Addr {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::outcome::Phase;
-    use crate::status::State;
+    use model::Phase;
+    use model::State;
 
     pub(crate) fn owner_stats() -> OwnerStats {
         let record = |at, result| CheckRecord {

@@ -18,12 +18,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use model::Calendar;
+use model::{Calendar, Definition, Push, Status};
 
-use crate::cluster::pending::PendingWrites;
+use crate::cluster::PendingWrites;
 use crate::context::Context;
-use crate::definition::{Definition, Push};
-use crate::status::Status;
 use job::{Job, Now};
 use record::Record;
 pub(crate) use waits::{Runs, is_waiting};

@@ -53,6 +53,7 @@ pub use step::Step;
 use accumulator::Accumulator;
 use cell_store::CellStore;
 use clock::Clock;
+pub(crate) use event_log::{EventLog, SavedEvents};
 use gaps::Gaps;
 use query::PendingQuery;
 use replication::Replication;

@@ -61,7 +61,7 @@ pub use targets::encoding::count_on_under;
 pub use targets::pause::{Pause, Pauses, Selector};
 pub use targets::row::{FIRST_HEARTBEAT, OpenRow, Row};
 pub use uplink::Finding;
-pub use view::reach::Reach;
+pub use view::Reach;
 pub use view::staging::Diff;
 pub use view::{
     Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View, notice,

@@ -25,27 +25,24 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Time};
+use model::Event;
+use model::definition::is_zone_check;
+use model::outcome::Probed;
 
 use crate::alerts::incidents::Incidents;
 use crate::alerts::{self, Key};
-use crate::cluster::commits::{Answer, Commits, Reply, Request};
-use crate::cluster::origins::{self, Origins};
-use crate::cluster::{Cluster, Dropped, Known, Responder, Section, status_key};
-use crate::config::ConfigSync;
-use crate::config::items::Items;
+use crate::cluster::{
+    Answer, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section, origins,
+    status_key,
+};
+use crate::config::{ConfigSync, Items};
 use crate::context::Shared;
-use crate::definition::is_zone_check;
-use crate::explain::requests::{self, StatsRequests};
-use crate::explain::{Explanation, OwnerStats};
+use crate::explain::{Explanation, OwnerStats, StatsRequests, requests};
 use crate::heartbeats::Heartbeats;
-use crate::history::event_log::EventLog;
+use crate::history::EventLog;
 use crate::history::journal::JournalWriter;
-use crate::outcome::Probed;
 use crate::schedule::{self, Scheduler, Totals};
-use crate::status::Event;
-use crate::targets::active::Role;
-use crate::targets::pause::replication::PauseStore;
-use crate::targets::row::Row;
+use crate::targets::{PauseStore, Role, Row};
 use crate::uplink::{self, Contact};
 use crate::verdicts::Verdicts;
 use crate::view::View;
@@ -508,7 +505,7 @@ impl Node {
         self.shared.active[slot.index()].role == Role::Owner
     }
 
-    /// The hash of the config text that defined the cluster's targets; see [`crate::Targets::written`].
+    /// The hash of the config text that defined the cluster's targets; see [`model::Targets::written`].
     #[must_use]
     pub fn targets_written(&self) -> Option<u64> {
         let manifest = self.shared.cluster.files.revisions.manifest();
@@ -554,7 +551,7 @@ impl Node {
 
     /// Whether this node's checks show the target as up, even if that status is not stored yet.
     pub(crate) fn has_risen(&self, slot: Slot) -> bool {
-        self.shared.active[slot.index()].counters.state == crate::State::Up
+        self.shared.active[slot.index()].counters.state == model::State::Up
     }
 
     pub(crate) fn is_yielded(&self, row: &Row) -> bool {

@@ -22,17 +22,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
+use model::{Definition, Source, State};
 
-use crate::cluster::disk::Write;
-use crate::cluster::view::Owned;
+use crate::cluster::{Owned, Write};
 use crate::context::Context;
-use crate::definition::{Definition, Source};
 use crate::explain::Explanation;
-use crate::status::State;
-use crate::targets::active::{ActiveCheck, Role};
-use crate::targets::row::Row;
-use crate::timing::clock::{NodeClock, NodeTime};
-use crate::timing::slice::Slice;
+use crate::targets::{ActiveCheck, Role, Row};
+use crate::timing::{NodeClock, NodeTime, Slice};
 use crate::verdicts::Verdicts;
 pub(crate) use checks::Start;
 use deadlines::Deadlines;

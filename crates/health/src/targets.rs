@@ -4,14 +4,14 @@
 //! definition's bytes with the store. `zones.rs` tracks the zones that targets need. Other components only
 //! read the targets, and `node/targets.rs` passes each change to them.
 
-pub(crate) mod active;
-pub(crate) mod catalogue;
+mod active;
+mod catalogue;
 pub(crate) mod encoding;
 pub(crate) mod pause;
 pub(crate) mod row;
 pub(crate) mod rows;
-pub(crate) mod status_entry;
-pub(crate) mod statuses;
+mod status_entry;
+mod statuses;
 pub(crate) mod streak;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -20,12 +20,23 @@ mod zones;
 use std::sync::Arc;
 
 use base::Slot;
+use model::{Definition, Source, definition};
 
 use crate::cluster::{Cluster, definition_key};
-use crate::definition::{self, Definition, Source};
-use catalogue::{Catalogue, Entry, Winner};
-use row::Row;
-use rows::Rows;
+pub(crate) use active::{ActiveCheck, ActiveChecks, Role};
+use catalogue::Catalogue;
+pub(crate) use catalogue::{Entry, Winner};
+#[cfg(test)]
+pub(crate) use encoding::{encode_status, with_version};
+pub(crate) use encoding::{get_state, state_number};
+pub(crate) use pause::replication::PauseStore;
+pub(crate) use pause::{Pause, Pauses, Selector};
+pub(crate) use row::{AFTER_MAINTENANCE, FIRST_HEARTBEAT, OpenRow, Row};
+#[cfg(test)]
+pub(crate) use rows::CHUNK;
+pub(crate) use rows::{Rows, place};
+pub(crate) use status_entry::{StatusEntry, is_outage};
+pub(crate) use streak::Counters;
 use zones::ZoneIndex;
 pub(crate) use zones::zone_check;
 

@@ -4,10 +4,12 @@
 //! reason, or derive it from those that it must outlast. Durations that pace work, such as joining or the
 //! relaying of watermarks, stay with that work.
 
-pub(crate) mod clock;
-pub(crate) mod slice;
+mod clock;
+mod slice;
 
 use base::Duration;
+pub(crate) use clock::{NodeClock, NodeTime, micros};
+pub(crate) use slice::Slice;
 
 const fn sum(a: Duration, b: Duration) -> Duration {
     a.saturating_add(b)

@@ -5,7 +5,7 @@
 //! that rule to one path. This file finds the path that decides, and `uplink/servers.rs` places the sinks,
 //! peers and servers of `node.uplink` on their paths. `docs/internals/evidence.md` has the reasons.
 
-pub(crate) mod avoided;
+mod avoided;
 mod path;
 mod servers;
 #[cfg(test)]
@@ -18,15 +18,14 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
 use model::outcome::Probed;
-use model::{Connection, Distance, Proxy, Server, Subnet};
+use model::{Connection, Distance, Proxy, Server, State, Subnet};
 
 pub(crate) use path::{Attempt, Path, Proof, Symptom};
 pub(crate) use witness::Contact;
 pub use witness::Finding;
 
-use crate::status::State;
 use crate::timing::PATH_USED_FOR;
-use avoided::Avoided;
+pub(crate) use avoided::Avoided;
 
 /// A target that responds this often in a row while its path seems silent does not depend on that path.
 const INDEPENDENT: u8 = 4;

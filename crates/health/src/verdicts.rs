@@ -7,7 +7,7 @@
 //! when checks start or who is notified.
 
 mod amend;
-pub(crate) mod cause;
+mod cause;
 mod coverage;
 mod evidence;
 mod lateness;
@@ -17,24 +17,22 @@ mod reasons;
 mod recovery;
 mod results;
 mod status;
-pub(crate) mod votes;
+mod votes;
 mod yields;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time};
+use model::alerting::Warning;
+use model::outcome::Probed;
+use model::{Check, CheckResult, Definition, Dial, Reason, Source, Status};
 
-use crate::Dial;
 use crate::cluster::LogEvent;
 use crate::context::Context;
-use crate::definition::{Definition, Source};
-use crate::outcome::{Check, CheckResult, Probed, Reason};
-use crate::status::Status;
-use crate::uplink::avoided::Avoided;
-use crate::uplink::{self, Attempt, Uplink};
+use crate::uplink::{self, Attempt, Avoided, Uplink};
 use amend::Amendments;
-use model::alerting::Warning;
+pub(crate) use cause::{Cause, NO_PEER};
 use overall::Overalls;
 use votes::rounds::VoteRounds;
 use votes::voter::ConfirmationProbes;
@@ -85,7 +83,7 @@ pub(crate) enum Effect {
     /// Store these warnings for a target that is checked separately from each zone (`each`).
     Warnings(Slot, Vec<Warning>),
     /// This node has written a status that begins, amends or ends an outage.
-    Outage(Slot, Box<crate::targets::status_entry::StatusEntry>),
+    Outage(Slot, Box<crate::targets::StatusEntry>),
     /// At this time, the named path was lost (`true`), or was restored or went out of use.
     PathChanged(Time, Arc<str>, bool),
     /// The set of sink servers that must not receive notifications has changed.

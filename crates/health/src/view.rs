@@ -16,18 +16,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Version, Wall};
+use model::definition::is_zone_check;
+use model::{State, split_zone};
 
-use crate::cluster::view::{self, ClusterView, Freshness, Owned};
-use crate::definition::{is_zone_check, split_zone};
-use crate::status::State;
-use crate::targets::pause::Pauses;
-use crate::targets::row::{OpenRow, Row};
-use crate::targets::rows::{self, Rows, place};
+use crate::cluster::{ClusterView, Freshness, Owned, view};
+use crate::targets::{OpenRow, Pauses, Row, Rows, place, rows};
 use notice::Notice;
 
 pub use census::Census;
 pub use overview::{Flags, Group, Overview};
+pub use reach::Reach;
 pub use recency::{LastRun, Observer, Recency};
+pub(crate) use staging::{Diff, Staging};
 
 /// How many targets are in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -499,9 +499,9 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::definition::Source;
-    use crate::status::Status;
     use crate::targets::testing::definition;
+    use model::Source;
+    use model::Status;
 
     fn row(slot: u32, name: &str, state: State) -> (Slot, Option<Row>) {
         let status = Status {

@@ -1,4 +1,4 @@
-//! Checks that the top-level modules of `health` are those in ARCHITECTURE.md, and import only lower ones.
+//! Checks that the top-level modules of `health` and `agent` are the listed ones, and import only lower ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,6 +9,8 @@ use anyhow::{Context, Result, ensure};
 use crate::process::root;
 
 const MODULES_MAX: usize = 15;
+/// The layers that `agent/src/lib.rs` describes. Those of `health` are in ARCHITECTURE.md.
+const AGENT: [&str; 5] = ["driver", "discover", "handle", "telemetry", "storage"];
 
 pub(crate) fn run() -> Result<()> {
     let architecture = fs::read_to_string(root().join("ARCHITECTURE.md"))?;
@@ -20,14 +22,12 @@ pub(crate) fn run() -> Result<()> {
             .lines()
             .filter_map(|it| it.split_whitespace().nth(1)),
     );
-    let (folder, mut files) = (root().join("crates/health/src"), BTreeMap::new());
-    read(&folder, &folder, &mut files)?;
-    let errors = errors(&layers, &files);
-    ensure!(errors.is_empty(), "{}", errors.join("\n  "));
-    println!(
-        "layers: {} modules of health, all imports point downwards",
-        layers.len()
-    );
+    for (name, layers) in [("health", &layers[..]), ("agent", &AGENT)] {
+        let (folder, mut files) = (root().join(format!("crates/{name}/src")), BTreeMap::new());
+        read(&folder, &folder, &mut files)?;
+        let errors = errors(layers, &files);
+        ensure!(errors.is_empty(), "in {name}:\n  {}", errors.join("\n  "));
+    }
     Ok(())
 }
 
@@ -84,7 +84,7 @@ fn errors(layers: &[&str], files: &BTreeMap<String, String>) -> Vec<String> {
                 .filter(|it| higher.contains(it))
             {
                 errors.push(format!(
-                    "health/src/{name} imports '{other}', which is above '{module}'; \
+                    "{name} imports '{other}', which is above '{module}'; \
                      pass the value in, or move the item down"
                 ));
             }
@@ -92,7 +92,7 @@ fn errors(layers: &[&str], files: &BTreeMap<String, String>) -> Vec<String> {
     }
     if found != BTreeSet::from_iter(layers.iter().copied()) || layers.len() > MODULES_MAX {
         errors.push(format!(
-            "health/src has the modules {found:?}, and ARCHITECTURE.md {layers:?}; \
+            "it has the modules {found:?}, but the layers {layers:?}; \
              they must be the same, and at most {MODULES_MAX}"
         ));
     }

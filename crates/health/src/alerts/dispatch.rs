@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Time, Wall, hash64};
+use model::State;
 
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
 use super::{Act, Alerts, Answer, End, Item, Kind, Message, Output, Sink, Subject};
 use crate::defect::Defect;
-use crate::status::State;
 use crate::timing::{RESULT_GRACE, SAFE_AFTER, SLOW_SINK, SPREAD};
 
 /// How many timed-out attempts are kept for their late response.

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Time, Wall};
+use model::State;
 
 use super::{Fault, Incident, Kind, Subject, fault_id};
-use crate::status::State;
 use crate::timing::{FAULT_GRACE, GATHER, NEWS_MAX};
 
 /// The longest description, in bytes.

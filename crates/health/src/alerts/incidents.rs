@@ -19,19 +19,17 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Time, Version, Wall};
+use model::{ProbeKinds, State};
 
 use super::{
     Able, Absences, Alerts, DeliveryRecord, Faults, Key, LongPauses, Patterns, Plan, Warning,
 };
 use crate::alerts;
-use crate::cluster::continuity::Interruption;
-use crate::cluster::pending::PendingWrites;
+use crate::cluster::{Interruption, PendingWrites};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::ProbeKinds;
 use crate::heartbeats::Heartbeats;
-use crate::status::State;
-use crate::targets::pause::Pauses;
+use crate::targets::Pauses;
 use crate::verdicts::{Verdicts, Warnings};
 use findings::Findings;
 use gaps::{Gaps, zone_loss};
@@ -55,7 +53,7 @@ pub(crate) enum Effect {
 }
 
 /// Tracks the incidents of targets, nodes and zones, and drives the alerts state machine.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Incidents {
     core: Alerts,
     /// Whether any sink is configured.
@@ -116,33 +114,9 @@ impl Incidents {
         Self {
             core: Alerts::new(me, patterns, slice, defect),
             slice,
-            backlog_at: None,
-            is_watching: false,
-            touched: Vec::new(),
-            gone: Vec::new(),
-            gaps: Gaps::default(),
-            findings: Findings::default(),
-            holds: Holds::default(),
-            relocated: BTreeSet::new(),
-            watches: BTreeMap::new(),
-            rechecks: BTreeMap::new(),
-            reports_due: BTreeMap::new(),
-            warnings: BTreeMap::new(),
-            pending_writes: PendingWrites::default(),
-            unconfirmed: BTreeMap::new(),
-            absences: Absences::default(),
-            zone_losses: BTreeMap::new(),
-            zone_lost_at: None,
-            dropped: BTreeSet::new(),
-            passed_over: Vec::new(),
-            isolated: BTreeSet::new(),
-            able: BTreeMap::new(),
             are_members_old: true,
-            faults: Faults::default(),
-            long_pauses: LongPauses::default(),
-            thresholds: Thresholds::default(),
             probes,
-            effects: VecDeque::new(),
+            ..Self::default()
         }
     }
 

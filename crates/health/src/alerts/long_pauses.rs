@@ -5,8 +5,7 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::{Incident, Kind, Subject, after};
-use crate::targets::pause::{Pause, Pauses};
-use crate::targets::row::Row;
+use crate::targets::{Pause, Pauses, Row};
 use crate::timing::PAUSE_TOO_LONG;
 
 /// The pauses that were older than [`PAUSE_TOO_LONG`] at the last refresh.

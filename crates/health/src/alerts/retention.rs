@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
+use model::between;
 
 use super::{Alerts, Key, Silence, after};
-use crate::between;
 use crate::defect::Defect;
 
 /// How long an ended silence stays in the store.
@@ -40,7 +40,7 @@ impl Alerts {
 
     /// When a silence ends on the monotonic clock, unless the wall clock has ended it before.
     pub(crate) fn elapses_at(&self, silence: &Silence) -> Option<Time> {
-        let span = crate::timing::clock::micros(between(silence.updated, silence.until));
+        let span = crate::timing::micros(between(silence.updated, silence.until));
         let received = self.silences_received.get(&silence.id)?;
         Some(Time(received.0.saturating_add(span)))
     }

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Time, Wall};
+use model::Private;
 use ownership::Member;
 
-use crate::Private;
 use crate::timing::PASSED_OVER_FOR;
 
 /// The sink's latest rejection of a message is stored like a node's failure, under this placeholder name.

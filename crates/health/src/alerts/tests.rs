@@ -6,8 +6,7 @@ mod doubt;
 mod suppression;
 
 use super::*;
-use crate::outcome::Reason;
-use crate::status::{State, Status};
+use model::{Reason, State, Status};
 
 const MINUTE: i64 = 60_000;
 
@@ -418,7 +417,7 @@ fn a_certificate_warning_is_sent_once_at_each_threshold_before_the_expiry() {
     for days_left in (0..20).rev() {
         let now = Wall(ends.0 - days_left * 24 * 60 * MINUTE);
         let valid_for = Duration::from_hours(21 * 24);
-        let warning = Warning::of_expiry(crate::Expiry::certificate(ends), now, valid_for).unwrap();
+        let warning = Warning::of_expiry(model::Expiry::certificate(ends), now, valid_for).unwrap();
         harness.set_state_with("web", State::Up, |web| {
             web.incidents = [warning.incident()].into()
         });

@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Version};
+use model::CheckResult;
 use ownership::Change;
 
 use super::view::Vote;
 use super::{StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest};
-use crate::outcome::CheckResult;
 
 /// Something that the node must act on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId};
 use membership::{Member, State};
+use model::file::TARGETS;
 
 use super::first_sync::Sources;
 use super::{Cluster, Reading, RevisionTracker};
-use crate::file::TARGETS;
-use crate::timing::clock::micros;
+use crate::timing::micros;
 use checksums::PartChecksums;
 use choice::{ABSENCE_GRACE, Absent, ChoiceInput, FileState, choose};
 use revision::Manifest;

@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 use base::NodeId;
 use membership::{Member, Standing};
+use model::file::TARGETS;
 
 use super::members::ALONE_AFTER;
 use super::{Cluster, Effect};
 use crate::defect::Defect;
-use crate::file::TARGETS;
 
 /// How many live peers a node compares its store with before it concludes that none has a config.
 const SOURCES_MAX: usize = 5;

@@ -27,9 +27,8 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{NodeId, Origin, Version};
-
-use crate::definition::Source;
-use crate::file::TARGETS;
+use model::Source;
+use model::file::TARGETS;
 
 pub(crate) fn definition_key(source: Source, name: &str) -> Vec<u8> {
     let kind = match source {

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Origin, Version};
+use model::{CheckResult, InconclusiveReason, Reason};
 
 use super::view::Basis;
 use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
-use crate::outcome::{CheckResult, InconclusiveReason, Reason};
 
 /// The maximum size of a datagram in bytes, not counting what `transport` adds to authenticate it.
 pub(crate) const DATAGRAM_MAX: usize = 1_300;
@@ -375,9 +375,9 @@ fn get_result(r: &mut Reader<'_>) -> Result<CheckResult, DecodeError> {
 
 pub(crate) fn put_watermark(w: &mut Writer, watermark: &Watermark) {
     w.raw(&watermark.owner.0.to_le_bytes());
-    w.number(crate::timing::clock::micros(watermark.interval) / 1_000);
+    w.number(crate::timing::micros(watermark.interval) / 1_000);
     // Round up, so that relaying never makes a watermark look younger.
-    w.number(crate::timing::clock::micros(watermark.age).div_ceil(1_000));
+    w.number(crate::timing::micros(watermark.age).div_ceil(1_000));
     w.raw(&watermark.sum.to_le_bytes());
     w.raw(&watermark.version.origin.0.to_le_bytes());
     w.number(watermark.version.seq);

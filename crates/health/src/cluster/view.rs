@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Time, Version, hash64};
+use model::{CheckResult, Reason, State};
 
-use crate::outcome::{CheckResult, Reason};
-use crate::status::State;
 use crate::timing::STALE_MARGIN;
 
 /// One member as readers see it.
@@ -70,10 +69,7 @@ impl Dated {
     }
 
     pub(crate) fn plus(self, span: Duration) -> Self {
-        Self(
-            self.0
-                .saturating_add_unsigned(crate::timing::clock::micros(span)),
-        )
+        Self(self.0.saturating_add_unsigned(crate::timing::micros(span)))
     }
 
     pub(crate) fn age(self, now: Time) -> Duration {

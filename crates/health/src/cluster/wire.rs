@@ -21,7 +21,7 @@ use base::{Duration, NodeId, Origin, Time, Version};
 
 use super::packet::{AGE_MAX_MS, EXCEPTIONS_MAX, Watermark, fixed};
 use super::view::Basis;
-use crate::timing::clock::micros;
+use crate::timing::micros;
 
 pub use model::WIRE;
 

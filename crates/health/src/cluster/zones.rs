@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use base::NodeId;
 use membership::{Member, State};
+use model::{Locations, Zones};
 
 use super::{Cluster, Quorum};
 use crate::defect::Defect;
-use crate::definition::{Locations, Zones};
 
 /// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A zone whose
 /// members have all left stays in the table, empty, until they are forgotten.

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use super::{ConfigSync, Effect};
-use crate::cluster::commits::{Answer, Reply, Request};
-use crate::cluster::{definition_key, status_key};
+use crate::cluster::{Answer, Reply, Request, definition_key, status_key};
 use crate::context::Context;
-use crate::definition::{self, Definition, Source};
+use model::{Definition, Source, definition};
 
 impl ConfigSync {
     pub(crate) fn put(&mut self, cx: &mut Context<'_>, request: Request, definition: &Definition) {

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{NodeId, Wall};
+use model::file::TARGETS;
+use model::{Cause, File, Targets};
 
 use super::loads::Load;
 use super::update::{Goal, Update};
@@ -16,7 +18,6 @@ use super::{ConfigSync, Effect, wall_ms};
 use crate::cluster::{PartChecksums, Reading, reading_key};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::file::{Cause, File, TARGETS, Targets};
 
 /// How many checksums of earlier versions are published for each part of the file. A restart with an edited
 /// file writes no revision, so only these checksums show that the file is an edit of the revision in effect.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-use crate::cluster::commits::{Answer, Reply};
+use crate::cluster::{Answer, Reply};
 use crate::context::Context;
 
 /// Identifies an item.

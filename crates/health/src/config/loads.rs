@@ -7,11 +7,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Version;
+use model::Targets;
+use model::file::Order;
 
 use super::{ConfigSync, Effect, file_row, is_durable};
 use crate::context::Context;
-use crate::file::{Order, Targets};
-use crate::view::staging::Diff;
+use crate::view::Diff;
 
 /// A load of the config file whose changes have not been reported yet.
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use base::Duration;
+use model::file::TARGETS;
 
 use super::{ConfigSync, wall_ms};
 use crate::cluster::{Manifest, Root, manifest_key};
 use crate::context::Context;
-use crate::file::TARGETS;
 
 /// How long the member count must be stable before it is recorded in the manifest.
 const SETTLED: Duration = Duration::from_secs(60);

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Time};
+use model::Cause;
+use model::file::TARGETS;
 
 use super::{ConfigSync, Effect, RANK, wall_ms};
 use crate::cluster::{LogEvent, Manifest};
 use crate::context::Context;
-use crate::file::{Cause, TARGETS};
 
 /// Nodes that have the same file wait in name order before they write it. A large file takes longer to write
 /// and a duplicate write costs more, so each wait grows by this much per byte, up to [`RANK_MAX`].

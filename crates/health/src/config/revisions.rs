@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Time, hash64};
+use model::file::TARGETS;
+use model::{Definition, Source, Targets, definition};
 
 use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, RANK};
 use crate::cluster::{LogEvent, Manifest, definition_key, manifest_key};
 use crate::context::Context;
-use crate::definition::{self, Definition, Source};
-use crate::file::{TARGETS, Targets};
-use crate::targets::row::Row;
-use crate::timing::slice::Slice;
+use crate::targets::Row;
+use crate::timing::Slice;
 
 /// How long a revision's entries may be missing before a node with the same targets rewrites them.
 const REPAIR_AFTER: Duration = Duration::from_secs(2);

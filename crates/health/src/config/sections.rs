@@ -9,12 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time, hash64};
+use model::section::{Item, MAINTENANCE, Section};
+use model::{Cause, section};
 
 use super::{ConfigSync, Effect, RANK};
 use crate::cluster::{Manifest, Reading, chunk_key, manifest_key};
 use crate::context::Context;
-use crate::file::Cause;
-use crate::section::{self, Item, MAINTENANCE, Section};
 
 /// An encoded section is stored in chunks of this size, each of which must fit one entry of the store.
 const CHUNK: usize = 48 << 10;

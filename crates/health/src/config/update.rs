@@ -15,8 +15,8 @@ use super::revisions::Overwritten;
 use super::{ConfigSync, Effect, file_row, is_durable};
 use crate::cluster::{Manifest, definition_key};
 use crate::context::Context;
-use crate::definition::Source;
-use crate::file::{Order, Targets, decode_entry};
+use model::file::{Order, decode_entry};
+use model::{Source, Targets};
 
 /// The maximum number of batches of writes that may wait for the disk. It is small because all writes of one
 /// disk commit are applied in a single turn.

@@ -11,8 +11,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time};
 
 use super::{Missing, OwnerStats};
-use crate::cluster::commits::Request;
-use crate::cluster::{Cluster, Section, StatsRequest, StatsResponse};
+use crate::cluster::{Cluster, Request, Section, StatsRequest, StatsResponse};
 use crate::context::Context;
 
 /// How long the owner has to respond.

@@ -3,15 +3,12 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
+use model::{CheckResult, InconclusiveReason, Outcome, Phase, Push, Reason, State, Status};
 
 use super::{Effect, Heartbeats, Record};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::Push;
-use crate::outcome::{CheckResult, InconclusiveReason, Outcome, Phase, Reason};
-use crate::status::{State, Status};
-use crate::targets::active::Role;
-use crate::targets::row::{AFTER_MAINTENANCE, FIRST_HEARTBEAT};
+use crate::targets::{AFTER_MAINTENANCE, FIRST_HEARTBEAT, Role};
 use crate::timing::{CATCH_UP, DUE_TEST_EVERY, OVERDUE, REJOIN, SETTLE, SPREAD, TICK};
 use crate::uplink::{self, Proof};
 use crate::verdicts::Verdicts;
@@ -240,7 +237,7 @@ impl Heartbeats {
     /// Updates the status of a target that is up. The detail text says whether the job has yet to send its
     /// first heartbeat, and the state becomes `unknown` while the deadline is extended.
     fn show_wait(&mut self, cx: &Context<'_>, slot: Slot, status: Status, outcome: &Outcome) {
-        let is_first = |detail: &Option<crate::Private>| {
+        let is_first = |detail: &Option<model::Private>| {
             detail
                 .as_ref()
                 .is_some_and(|it| it.for_node() == FIRST_HEARTBEAT)

@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use base::hash64;
+use model::State;
 
 use super::Heartbeats;
-use crate::cluster::continuity::Presence;
+use crate::cluster::Presence;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::status::State;
-use crate::timing::clock::micros;
-use crate::timing::{CATCH_UP, PARTITION_MAX, REJOIN};
+use crate::timing::{CATCH_UP, PARTITION_MAX, REJOIN, micros};
 
 impl Heartbeats {
     /// Returns a message that names an unreachable node, if the job may have sent its heartbeat to that node.

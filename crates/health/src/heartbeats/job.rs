@@ -5,15 +5,12 @@
 //! [`Job::evaluate`]. The store and target ownership are outside this module.
 
 use base::{Duration, Time, Wall};
+use model::{Calendar, CheckResult, InconclusiveReason, Push, Reason, State, Status, between};
 
 use super::record::STAMPS_MAX;
 use super::{Heartbeat, Record};
-use crate::definition::Push;
-use crate::outcome::{CheckResult, InconclusiveReason, Reason};
-use crate::status::{State, Status};
-use crate::targets::row::FIRST_HEARTBEAT;
+use crate::targets::FIRST_HEARTBEAT;
 use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, JITTER, STEP_MIN};
-use crate::{Calendar, between};
 
 /// The current time on both clocks, and the calendar.
 #[derive(Clone, Copy, Debug)]
@@ -176,7 +173,7 @@ impl Job {
 
     /// When the last heartbeat arrived; `None` if that was before this node's monotonic clock started.
     pub(crate) fn arrived(&self, now: Now) -> Option<Time> {
-        let age = crate::timing::clock::micros(self.age(now));
+        let age = crate::timing::micros(self.age(now));
         now.time.0.checked_sub(age).map(Time)
     }
 

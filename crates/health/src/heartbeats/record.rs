@@ -7,7 +7,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Wall};
 
 use super::Heartbeat;
-use crate::timing::clock::micros;
+use crate::timing::micros;
 
 /// The most timestamps kept for a heartbeat: one each from the receiving node, the owner and two standbys.
 pub(super) const STAMPS_MAX: usize = 4;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use base::{Version, hash64};
 
 use super::{Effect, Heartbeat, Heartbeats, Job, Record};
-use crate::cluster::commits::{Answer, Reply};
 use crate::cluster::keys::alerts::Key;
+use crate::cluster::{Answer, Reply};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::timing::{REJOIN, WRITTEN_EVERY};

@@ -3,14 +3,12 @@
 //! `incidents/holds.rs` decides which jobs wait, and has the owner store the end in `Status::resumed`.
 
 use base::{Slot, Wall};
+use model::alerting::after;
+use model::{CheckResult, State, Status, between};
 
 use super::Heartbeats;
-use crate::between;
 use crate::context::Context;
-use crate::outcome::CheckResult;
-use crate::status::{State, Status};
 use crate::timing::EXTENSION_MAX;
-use model::alerting::after;
 
 /// A job's last run and its next.
 #[derive(Clone, Copy, Debug)]

@@ -5,11 +5,11 @@
 //! as down.
 
 use base::{Duration, Wall};
+use model::State;
 
 use super::cell::{Cell, RANKS, Sum};
 use super::ring::Ring;
 use super::step::Step;
-use crate::status::State;
 
 /// The settings needed to record a target's history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

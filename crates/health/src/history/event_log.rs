@@ -7,17 +7,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Origin, Version, Wall};
+use model::definition::is_zone_check;
+use model::{Event, Reason, State, Status, Transition};
 
-use crate::cluster::disk::{Key, Write};
-use crate::cluster::status_key;
+use crate::cluster::{Key, Write, status_key};
 use crate::context::Context;
-use crate::definition::is_zone_check;
-use crate::outcome::Reason;
-use crate::status::{Event, State, Status, Transition};
-use crate::targets::encoding;
-use crate::targets::row::Row;
-use crate::targets::status_entry::StatusEntry;
-use crate::targets::streak::Counters;
+use crate::targets::{Counters, Row, StatusEntry, encoding};
 
 /// How many events are kept.
 const KEPT: u64 = 8_192;

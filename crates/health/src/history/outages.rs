@@ -4,12 +4,11 @@
 //! list an outage that the history has lost.
 
 use base::{Duration, Wall};
+use model::alerting::after;
+use model::{Reason, State, Transition};
 
 use super::clock::TOLERANCE;
 use super::{Slice, TargetHistory};
-use crate::outcome::Reason;
-use crate::status::{State, Transition};
-use model::alerting::after;
 
 /// History may lack this many milliseconds of an outage, as after a restart, without being marked partial.
 const SLACK: i64 = 5_000;

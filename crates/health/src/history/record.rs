@@ -4,10 +4,10 @@
 //! the target moves, so a crash cannot lose an outage.
 
 use base::{Duration, Slot, Wall};
+use model::State;
 
 use super::accumulator::{Accumulator, Seen, Terms, is_set_back};
 use super::{Defect, History, Ring};
-use crate::status::State;
 
 /// Something that happened to a target on this node, and that the history must record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use base::Wall;
+use model::Locations;
 use ownership::{Member, Standing, TOP, order};
 
 use super::{Layout, Slice, TargetHistory, mark_partial, name_of, reconcile};
-use crate::cluster::view::recent_for;
-use crate::{Locations, Row, View};
+use crate::cluster::recent_for;
+use crate::{Row, View};
 
 /// The replicas of the targets in one view.
 #[derive(Debug)]

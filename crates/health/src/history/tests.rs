@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use super::*;
-use crate::outcome::Reason;
-use crate::status::{State, Status};
+use model::{Reason, State, Status};
 
 /// The start time of the tests, in Unix milliseconds. It is a full hour.
 const BEGIN: i64 = 1_760_000_400_000;

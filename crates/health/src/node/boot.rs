@@ -3,18 +3,15 @@
 use std::sync::Arc;
 
 use base::Wall;
+use model::definition::phase;
+use model::{Definition, File, Source, Status, definition};
 
 use super::Node;
 use super::keys::{Kind, kind_of};
 use super::saved::Saved;
 use crate::alerts;
-use crate::cluster::disk::{Key, Record, Write};
-use crate::cluster::{definition_key, status_key};
-use crate::definition::{self, Definition, Source, phase};
-use crate::file::File;
-use crate::status::Status;
-use crate::targets::status_entry::StatusEntry;
-use crate::targets::streak::Counters;
+use crate::cluster::{Key, Record, Write, definition_key, status_key};
+use crate::targets::{Counters, StatusEntry};
 
 impl Node {
     /// Begins the boot from the stored records. The records hold the targets that were created through the

@@ -45,18 +45,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Origin, Ticket, Version, Wall, Way};
+use model::outcome::Probed;
+use model::{Cause, CheckResult, Definition, InconclusiveReason, Phase, Reason, Source, State};
 
 use super::*;
-use crate::cluster::disk::{Key, Write};
-use crate::cluster::{ClusterConfig, LogEvent, WIRE};
+use crate::cluster::{ClusterConfig, Key, LogEvent, WIRE, Write};
 use crate::defect::Defect;
-use crate::definition::{Definition, Source};
 use crate::explain::{CheckRecord, Missing, OwnerStats, RecentResults};
-use crate::file::Cause;
-use crate::outcome::{CheckResult, InconclusiveReason, Phase, Probed, Reason};
-use crate::status::State;
 use crate::targets::testing::definition;
-use crate::view::reach::Reach;
+use crate::view::Reach;
 use operations::{edited, numbered, numbered_every};
 use test_cluster::{TestCluster, address, host, target};
 
@@ -305,10 +302,10 @@ fn a_definition_that_is_too_large_for_the_store_fails_validation() {
     let mut long = Definition::clone(&target("long", 0));
     long.labels = Box::new([("a".into(), "x".repeat(Definition::BYTES_MAX).into())]);
     let refused = long.check();
-    assert!(matches!(refused, Err(crate::definition::DefinitionError::Bytes(n)) if n > 60 << 10));
+    assert!(matches!(refused, Err(model::DefinitionError::Bytes(n)) if n > 60 << 10));
     long.labels = Box::new([("a".into(), "x".repeat(Definition::BYTES_MAX - 500).into())]);
     assert_eq!(long.check(), Ok(()));
-    assert!(crate::definition::encode(&long).len() < store::VALUE_MAX);
+    assert!(model::definition::encode(&long).len() < store::VALUE_MAX);
 }
 
 #[test]

@@ -1,13 +1,12 @@
 //! The settings and counters of a node.
 
 use base::{Duration, Origin};
+use model::{Calendar, ProbeKinds};
 use thiserror::Error;
 
-use crate::Calendar;
 use crate::alerts::Patterns;
 use crate::cluster::{ClusterConfig, ClusterError};
 use crate::defect::Defect;
-use crate::definition::ProbeKinds;
 
 /// Settings that are fixed for the lifetime of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,22 +3,20 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Version};
+use model::{Check, Reason, State};
 
 use super::Node;
 use super::input::Output;
 use crate::alerts::incidents::{self, Incidents};
 use crate::alerts::{self, Key};
-use crate::cluster::LogEvent;
-use crate::cluster::commits::{Reply, Request};
+use crate::cluster::{LogEvent, Reply, Request};
 use crate::config::{self, ConfigSync};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::explain::requests;
 use crate::heartbeats::{self, Heartbeats};
-use crate::history::event_log::{self, EventLog};
-use crate::outcome::{Check, Reason};
+use crate::history::{EventLog, event_log};
 use crate::schedule::{self, Scheduler};
-use crate::status::State;
 use crate::uplink;
 use crate::verdicts::{self, Verdicts};
 

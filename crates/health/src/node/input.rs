@@ -8,25 +8,20 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Version, Wall, Way};
-use model::{Connection, Dial, Subnet};
+use model::outcome::Probed;
+use model::section::Section;
+use model::{
+    Check, CheckResult, Connection, Definition, Dial, Event, File, Outcome, Source, Subnet,
+};
 
 use crate::alerts::{self, AlertStatus, Fault, Message, Plan, Silence, Warning};
-use crate::cluster::LogEvent;
-use crate::cluster::commits::{Answer, Batch, Request};
-use crate::cluster::disk::{Record, Write};
-use crate::config::items::{ApiItem, ItemId};
-use crate::definition::{Definition, Source};
-use crate::explain::requests::StatsQuery;
-use crate::explain::{Missing, OwnerStats, RecentResults};
-use crate::file::File;
+use crate::cluster::{Answer, Batch, LogEvent, Record, Request, Write};
+use crate::config::{ApiItem, ItemId};
+use crate::explain::{Missing, OwnerStats, RecentResults, StatsQuery};
 use crate::heartbeats::Heartbeat;
 use crate::history::journal::RecordId;
-use crate::outcome::{Check, CheckResult, Outcome, Probed};
-use crate::section::Section;
-use crate::status::Event;
-use crate::targets::pause::{Pause, Selector};
-use crate::view::View;
-use crate::view::staging::Diff;
+use crate::targets::{Pause, Selector};
+use crate::view::{Diff, View};
 
 /// An event that a node handles.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use base::NodeId;
+use model::Source;
+use model::file::TARGETS;
 
-use crate::cluster::keys::{TARGETS_KEY, alerts};
-use crate::config::items::ItemId;
-use crate::definition::Source;
-use crate::file::TARGETS;
+use crate::cluster::TARGETS_KEY;
+use crate::cluster::keys::alerts;
+use crate::config::ItemId;
 use crate::history::journal::RecordId;
-use crate::targets::pause::Selector;
+use crate::targets::Selector;
 
 /// A parsed store key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use base::{Duration, Time};
 
 use crate::context::Context;
-use crate::targets::active::Role;
+use crate::targets::Role;
 use crate::timing::TICK;
 
 /// How often a leaving node checks whether the handover is complete.

@@ -8,14 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time};
+use model::{Source, Status};
 
 use crate::alerts::Key;
 use crate::alerts::incidents::Incidents;
 use crate::cluster::{definition_key, status_key};
 use crate::context::Context;
-use crate::definition::Source;
 use crate::heartbeats::Heartbeats;
-use crate::status::Status;
 
 /// How long the store entries of an undefined target are kept, in case a peer sends its definition later.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Wall};
+use model::{CheckResult, Definition, Event, Reason, State};
 
 use crate::history::{Note, Seen, Terms, name_of};
-use crate::{CheckResult, Definition, Event, MemberView, Node, Reason, Row, State};
+use crate::{MemberView, Node, Row};
 
 const APDEX_THRESHOLD: Duration = Duration::from_millis(500);
 /// A margin for late results, added to a result's validity. Time without a valid result counts as unobserved.

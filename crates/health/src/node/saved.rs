@@ -7,15 +7,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Wall;
+use model::{Definition, Status, definition};
 
-use crate::cluster::disk::{Key, Record};
-use crate::cluster::{Cluster, ClusterConfig, Known, LogEvent, status_key};
+use crate::cluster::{Cluster, ClusterConfig, Key, Known, LogEvent, Record, status_key};
 use crate::config::ConfigSync;
-use crate::definition::{self, Definition};
-use crate::history::event_log::SavedEvents;
-use crate::status::Status;
-use crate::targets::encoding;
-use crate::targets::streak::Counters;
+use crate::history::SavedEvents;
+use crate::targets::{Counters, encoding};
 
 /// The decoded records from the disk, by kind.
 #[derive(Debug, Default)]

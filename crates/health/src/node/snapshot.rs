@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Time, Version};
 
-use crate::cluster::view::{AcceptedWatermark, Basis, ClusterView, MemberView};
+use crate::cluster::{AcceptedWatermark, Basis, ClusterView, MemberView};
 use crate::config::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::rows::Rows;
-use crate::view::staging::Staging;
+use crate::targets::Rows;
+use crate::view::Staging;
 
 /// The minimum time between two rebuilds of the [`ClusterView`], unless an API response is waiting.
 const EVERY: Duration = Duration::from_millis(200);

@@ -3,20 +3,14 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Version};
+use model::{Definition, Locations, Reason, Source, State, Status, Zones};
 
 use super::input::Output;
 use super::{Node, orphans};
 use crate::cluster::{definition_key, status_key};
 use crate::defect::Defect;
-use crate::definition::{Definition, Locations, Source, Zones};
-use crate::outcome::Reason;
-use crate::status::{State, Status};
-use crate::targets::active::Role;
-use crate::targets::catalogue::Winner;
-use crate::targets::row::Row;
-use crate::targets::status_entry::StatusEntry;
-use crate::targets::streak::Counters;
-use crate::{schedule, targets};
+use crate::schedule;
+use crate::targets::{self, Counters, Role, Row, StatusEntry, Winner};
 
 impl Node {
     /// Sets or removes the definition that the config file or the API has for a target name.

@@ -8,16 +8,13 @@ mod writes;
 use std::collections::BTreeMap;
 
 use base::{Duration, Origin, Version, Wall};
+use model::outcome::Probed;
+use model::{Check, CheckResult, Definition, Phase, Reason, Rule, Source, State};
 
 use super::*;
-use crate::cluster::ClusterConfig;
-use crate::cluster::commits::Batch;
-use crate::cluster::disk::{Key, Record, Write};
-use crate::definition::{Definition, Rule, Source};
-use crate::outcome::{Check, CheckResult, Phase, Probed, Reason};
-use crate::status::State;
+use crate::cluster::{Batch, ClusterConfig, Key, Record, Write};
 use crate::targets::testing::definition;
-use crate::view::staging::Diff;
+use crate::view::Diff;
 
 const SECOND: Duration = Duration::from_secs(1);
 const REFUSED: CheckResult = CheckResult::Failed(Reason::Refused);
@@ -236,7 +233,7 @@ pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> 
         timeout: SECOND,
         local: false,
         address: Some(crate::targets::testing::host(slot, [198, 18])),
-        transit: crate::Transit::default(),
+        transit: model::Transit::default(),
         latency: None,
         expiry: None,
         excerpt: None,

@@ -1,16 +1,12 @@
 //! Adapts a target's counters and watermarks when its definition or its stored status changes.
 
 use base::{Origin, Slot};
+use model::{Definition, State};
 
 use super::{Effect, Scheduler, recount};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::Definition;
-use crate::status::State;
-use crate::targets::active::{ActiveCheck, Role};
-use crate::targets::row::Row;
-use crate::targets::status_entry::StatusEntry;
-use crate::targets::streak::Counters;
+use crate::targets::{ActiveCheck, Counters, Role, Row, StatusEntry};
 use crate::verdicts::Verdicts;
 
 /// Resets the counters, and changes the ticket (check ID) so that a running probe's result is dropped.

@@ -4,16 +4,14 @@
 //! to the check. This code runs for every check, so it takes single fields instead of a [`Context`].
 
 use base::{Slot, Time};
+use model::outcome::Probed;
+use model::{Check, Definition, State};
 
 use super::due_times::{Next, next_due, phase};
 use super::{Scheduler, Timing};
 use crate::context::Context;
-use crate::definition::Definition;
-use crate::outcome::{Check, Probed};
-use crate::status::State;
-use crate::targets::active::{ActiveCheck, ActiveChecks, Role};
-use crate::timing::clock::{NodeClock, NodeTime};
-use crate::timing::{FIRST_CHECK_AFTER, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
+use crate::targets::{ActiveCheck, ActiveChecks, Role};
+use crate::timing::{FIRST_CHECK_AFTER, NodeClock, NodeTime, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
 use crate::verdicts::Verdicts;
 
 /// A check that the node must make now.

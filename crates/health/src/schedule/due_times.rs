@@ -10,9 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Duration, Slot};
 
 use super::Timing;
-pub(crate) use crate::definition::phase;
-use crate::timing::clock::{NodeTime, micros};
-use crate::timing::{SKIP_COSTS_MAX, TOO_LATE};
+use crate::timing::{NodeTime, SKIP_COSTS_MAX, TOO_LATE, micros};
+pub(crate) use model::definition::phase;
 
 /// Each scheduled target adds this many microseconds to the delay that is tolerated before a check is
 /// skipped, up to a tenth of the interval. The reason is that a node with many targets can be busy for longer

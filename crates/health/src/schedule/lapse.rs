@@ -8,9 +8,10 @@ use base::{Duration, Slot, Time};
 use super::due_times::{next_due, phase};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::row::Row;
-use crate::timing::clock::{NodeTime, micros};
-use crate::timing::{DELAY_MAX, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT};
+use crate::targets::Row;
+use crate::timing::{
+    DELAY_MAX, NodeTime, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT, micros,
+};
 
 /// A period in which no node may have been checking a target. Checks due in `(from, until]` count as missed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 
 use base::{Duration, Slot, Time};
 
-use crate::timing::clock::micros;
+use crate::timing::micros;
 
 /// A busy node delays due checks so that it can start them in groups of up to this size.
 const GROUP: u64 = 64;

@@ -8,13 +8,12 @@
 use std::collections::{BTreeMap, BinaryHeap};
 
 use base::{Duration, Slot, Time, hash64};
+use model::State;
 
 use super::scan::Scan;
-use crate::cluster::view::{Basis, Dated};
-use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Rounds};
+use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, OwnWatermark, Rounds};
 use crate::context::Context;
-use crate::status::State;
-use crate::targets::active::ActiveCheck;
+use crate::targets::ActiveCheck;
 
 /// How many times per interval a progress watermark is renewed, at most.
 const RENEWALS: u32 = 4;

@@ -12,9 +12,8 @@ use ownership::Change;
 use super::{Effect, Lapse, Scheduler};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::active::{ActiveCheck, Role};
-use crate::timing::clock::NodeTime;
-use crate::timing::{PEER_TIMEOUT, SILENT_MAX, TICK};
+use crate::targets::{ActiveCheck, Role};
+use crate::timing::{NodeTime, PEER_TIMEOUT, SILENT_MAX, TICK};
 use crate::verdicts::Verdicts;
 
 /// A pass over all targets that updates this node's roles, a slice at a time.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base::{Duration, Slot};
 
-use crate::targets::active::{ActiveCheck, ActiveChecks, Role};
+use crate::targets::{ActiveCheck, ActiveChecks, Role};
 
 /// The state of one pass, which collects a `T` for each selected check interval.
 #[derive(Debug, Default)]

@@ -9,18 +9,13 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
+use model::{Rule, State, Status};
 
 use super::lapse::is_latest;
 use super::{Effect, Scheduler};
-use crate::cluster::Streak;
-use crate::cluster::disk::{Key, Write};
+use crate::cluster::{Key, Streak, Write};
 use crate::context::Context;
-use crate::definition::Rule;
-use crate::status::{State, Status};
-use crate::targets::active::{ActiveCheck, ActiveChecks, Role};
-use crate::targets::encoding;
-use crate::targets::row::Row;
-use crate::targets::streak::Counters;
+use crate::targets::{ActiveCheck, ActiveChecks, Counters, Role, Row, encoding};
 use crate::timing::{CURRENT_FOR, DELAY_MAX, NEWS_MAX, RECHECK, SAVE_AFTER, TICK};
 use crate::verdicts::Verdicts;
 

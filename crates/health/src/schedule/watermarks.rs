@@ -8,16 +8,14 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Slot, hash64};
+use model::State;
 use ownership::Change;
 
 use super::{Effect, Scheduler};
-use crate::cluster::view::{Basis, Dated, NOBODY, Owned};
-use crate::cluster::{EXCEPTIONS_MAX, OwnWatermark, Stamp};
+use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, NOBODY, OwnWatermark, Owned, Stamp};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::status::State;
-use crate::targets::active::ActiveCheck;
-use crate::targets::row::Row;
+use crate::targets::{ActiveCheck, Row};
 
 /// A search for hanging targets, whose unfinished checks or verdicts keep a watermark from advancing.
 #[derive(Debug, Default)]

@@ -7,12 +7,11 @@
 use std::ops::{Index, IndexMut};
 
 use base::{Duration, Slot, Ticket, Time};
+use model::Rule;
 
 use super::rows::grow_to;
 use super::streak::Counters;
-use crate::cluster::Stamp;
-use crate::cluster::view::Carried;
-use crate::definition::Rule;
+use crate::cluster::{Carried, Stamp};
 use crate::uplink::PathId;
 
 /// The per-target state that every check reads or updates.

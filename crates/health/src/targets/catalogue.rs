@@ -9,10 +9,11 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use base::{Slot, hash64};
+use model::definition::is_zone_check;
+use model::{Definition, Source};
 
 use super::row::Row;
 use super::rows::{Rows, grow_to};
-use crate::definition::{Definition, Source, is_zone_check};
 
 /// Maps names to slots and sources. The only definitions stored here are API ones that the file overrides.
 #[derive(Debug, Default)]
@@ -217,10 +218,10 @@ impl Catalogue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::Status;
     use crate::targets::row::OpenRow;
     use crate::targets::testing::definition;
     use base::{Rng, Wall};
+    use model::Status;
     use std::collections::BTreeSet;
 
     #[derive(Default)]
@@ -332,7 +333,7 @@ mod tests {
     #[test]
     fn the_file_count_excludes_api_targets_and_per_zone_checks() {
         let mut fixture = Fixture::default();
-        let zone_check = crate::zone_check_name("ant", "east");
+        let zone_check = model::zone_check_name("ant", "east");
         for name in ["cat", "ant", "bee", "ant", &zone_check] {
             fixture.set(name, Source::File, Some(definition(name)));
         }

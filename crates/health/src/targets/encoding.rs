@@ -4,10 +4,9 @@
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Origin, Version, Wall};
+use model::{Event, Reason, State, Status, Transition};
 
 use super::streak::Counters;
-use crate::outcome::Reason;
-use crate::status::{Event, State, Status, Transition};
 
 /// Encodes the node's event counter with the flag `is_ring_whole` set. The flag says that the ring buffer on
 /// disk has all recent events. Standalone nodes of older releases kept some events only in their statuses.
@@ -226,7 +225,7 @@ pub(crate) const fn get_state(value: u64) -> Result<State, DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outcome::Phase;
+    use model::Phase;
 
     #[test]
     fn a_status_round_trips_with_its_transitions_and_counters() {

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
+use model::split_zone;
 
 use super::row::Row;
-use crate::definition::split_zone;
 
 /// The targets that a pause applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,15 +7,12 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Wall, hash64};
+use model::alerting::Subject;
+use model::{Definition, Locations, ProbeKinds, Reason, Source, State, Status, definition};
 
 use super::encoding;
 use super::status_entry::StatusEntry;
-use crate::ProbeKinds;
-use crate::cluster::view::Votes;
-use crate::definition::{self, Definition, Locations, Source};
-use crate::outcome::Reason;
-use crate::status::{State, Status};
-use model::alerting::Subject;
+use crate::cluster::Votes;
 
 /// One target in encoded form; [`Row::open`] decodes it into an [`OpenRow`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -332,7 +329,7 @@ impl Row {
     #[must_use]
     pub fn awaits_first_heartbeat(&self) -> bool {
         matches!(self.state, State::Up | State::Unknown)
-            && self.probe_tag() == crate::Push::TAG
+            && self.probe_tag() == model::Push::TAG
             && (self.transition() == 0
                 || (self.status().detail).is_some_and(|it| it.for_node() == FIRST_HEARTBEAT))
     }
@@ -364,9 +361,10 @@ pub(crate) const AFTER_MAINTENANCE: &str = "no run has been due since the mainte
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::view::Vote;
-    use crate::definition::{ProbeSpec, encode};
+    use crate::cluster::Vote;
     use crate::targets::testing::definition;
+    use model::ProbeSpec;
+    use model::definition::encode;
 
     /// Returns definitions with varied values in the fields that a row reads without decoding.
     fn definitions() -> Vec<Arc<Definition>> {

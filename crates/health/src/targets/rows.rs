@@ -87,11 +87,11 @@ impl Rows {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::definition::Source;
-    use crate::status::Status;
     use crate::targets::row::OpenRow;
     use crate::targets::testing::definition;
     use base::Wall;
+    use model::Source;
+    use model::Status;
 
     fn row(slot: u32, name: &str) -> Option<Row> {
         let (origin, status) = ((Source::File, false), Status::new(Wall(0)));

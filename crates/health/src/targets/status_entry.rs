@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
+use model::{Reason, State, Status, Transition};
 
 use super::encoding;
-use crate::cluster::view::{Vote, Votes};
-use crate::outcome::Reason;
-use crate::status::{State, Status, Transition};
+use crate::cluster::{Vote, Votes};
 
 /// The maximum number of votes decoded for one status, which is the most that can be requested.
 const VOTES_MAX: usize = 256;
@@ -110,9 +109,9 @@ pub(crate) fn is_outage(transition: &Transition) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outcome::Reason;
-    use crate::status::State;
     use base::Wall;
+    use model::Reason;
+    use model::State;
 
     #[test]
     fn a_status_round_trips_with_its_writer_and_votes() {
@@ -126,7 +125,7 @@ mod tests {
         let vote = |node: &str, result| Vote::of(node.into(), result);
         let votes = Votes {
             votes: vec![
-                vote("n1", Some(crate::CheckResult::Failed(Reason::Refused))),
+                vote("n1", Some(model::CheckResult::Failed(Reason::Refused))),
                 vote("n2", None),
             ],
             contested: true,

@@ -9,9 +9,8 @@
 //!
 //! Targets, time and storage are outside this module.
 
-use crate::definition::Rule;
-use crate::outcome::{CheckResult, InconclusiveReason, Probed};
-use crate::status::State;
+use model::outcome::Probed;
+use model::{CheckResult, InconclusiveReason, Rule, State};
 
 /// The state and the streak from which a target's next verdict is computed. Both survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -110,8 +109,8 @@ pub(crate) fn evaluate(probed: &Probed) -> CheckResult {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outcome::{Phase, Reason};
     use base::{Duration, Rng, Slot, Ticket};
+    use model::{Phase, Reason};
 
     const RULE: Rule = Rule {
         fall: 3,
@@ -224,7 +223,7 @@ mod tests {
             timeout: Duration::from_secs(1),
             local,
             address: None,
-            transit: crate::Transit::default(),
+            transit: model::Transit::default(),
             latency: None,
             expiry: None,
             excerpt: None,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::definition::{Definition, ProbeSpec};
+use model::{Definition, ProbeSpec};
 
 /// A target with default settings and an interval of ten seconds.
 pub(crate) fn definition(name: &str) -> Arc<Definition> {

@@ -8,14 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Slot, Wall};
+use model::{Definition, Locations, Reason, State, Status, Zones, zone_check_name};
 
 use super::Targets;
 use super::row::Row;
 use crate::cluster::Cluster;
-use crate::definition::{Definition, Locations, Zones, zone_check_name};
-use crate::outcome::Reason;
-use crate::status::{State, Status};
-use crate::timing::slice::Slice;
+use crate::timing::Slice;
 
 /// The maximum number of members that are named in the alert about a zone without live nodes.
 const NAMED_MAX: usize = 5;

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use model::{Connection, Proxy};
+use model::{Connection, Proxy, State};
 
 use super::witness::Witness;
 use super::{Contact, Finding, Host, NOWHERE, Output, PUBLIC, PathId, Route, is_outward};
-use crate::status::State;
 use crate::timing::{RECHECK, SETTLE, TICK, UNSTEADY_FOR, URGENT_TEST_EVERY};
 
 /// How many responding targets are kept as witnesses, and how many silent ones.

@@ -7,19 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
+use model::{CheckResult, Reason, State, Status};
 
 use super::status::age_of;
 use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
-use crate::cluster::view::{Vote, Votes};
-use crate::cluster::{VoteReply, status_key};
+use crate::cluster::{Vote, VoteReply, Votes, status_key};
 use crate::context::Context;
-use crate::outcome::{CheckResult, Reason};
-use crate::status::{State, Status};
-use crate::targets::active::Role;
-use crate::targets::row::AFTER_MAINTENANCE;
-use crate::targets::status_entry::StatusEntry;
-use crate::targets::streak::Counters;
+use crate::targets::{AFTER_MAINTENANCE, Counters, Role, StatusEntry};
 
 /// How many vote rounds may keep accepting votes after their decision. Beyond this limit, the oldest round is
 /// dropped. The value equals the number of requests that a voter can queue.

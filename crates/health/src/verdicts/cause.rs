@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use base::Duration;
 use model::alerting::NO_UPLINK;
-
-use crate::outcome::{InconclusiveReason, Reason};
+use model::{InconclusiveReason, Reason};
 
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
+use model::{InconclusiveReason, Reason, State};
 
 use super::cause::{Cause, NO_PEER};
 use super::{Effect, Verdicts};
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::outcome::{InconclusiveReason, Reason};
-use crate::status::State;
-use crate::targets::active::Role;
-use crate::targets::row::Row;
+use crate::targets::{Role, Row};
 use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET};
 
 impl Verdicts {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use model::{Connection, Dial, PROMPT};
+use model::outcome::Probed;
+use model::{Check, CheckResult, Connection, Dial, InconclusiveReason, PROMPT, Reason, State};
 
 use super::cause::Cause;
 use super::{Effect, Verdicts};
@@ -12,10 +13,7 @@ use crate::cluster::Section;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::explain::{Consulted, PathReport};
-use crate::outcome::{Check, CheckResult, InconclusiveReason, Probed, Reason};
-use crate::status::State;
-use crate::targets::active::Role;
-use crate::targets::streak;
+use crate::targets::{Role, streak};
 use crate::timing::{RECHECK, RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
 use crate::uplink::{self, Attempt, Contact, Path, PathId, Proof, Route, Symptom};
 
@@ -194,7 +192,7 @@ impl Verdicts {
             active.was_slow |= probed.latency > Some(RETRANSMISSION);
             let is_silent = self.uplink.seems_silent(active.path);
             // Frequent checks count once per period, so that the silent hosts are retested in between.
-            let period = |at: Time| at.0 / crate::timing::clock::micros(RECHECK / 2);
+            let period = |at: Time| at.0 / crate::timing::micros(RECHECK / 2);
             let counts = period(active.last_start) != period(active.last_start - active.interval);
             active.responses = active.responses.saturating_add(counts.into()) * u8::from(is_silent);
             if let Some(path) = path {

@@ -3,8 +3,7 @@
 use base::{Duration, NodeId, Time};
 
 use super::Verdicts;
-use crate::cluster::LogEvent;
-use crate::cluster::view::{Basis, is_stale};
+use crate::cluster::{Basis, LogEvent, is_stale};
 use crate::context::Context;
 
 impl Verdicts {

@@ -7,11 +7,11 @@
 use std::sync::Arc;
 
 use base::Slot;
+use model::probe_wire_version;
 
 use super::Verdicts;
 use crate::cluster::{WIRE, unable_key};
 use crate::context::Context;
-use crate::definition::probe_wire_version;
 
 /// The maximum number of targets examined per second for probes that a member on an older release cannot run.
 /// Scanning a million targets takes 20 s, with 10 ms of work in each second.

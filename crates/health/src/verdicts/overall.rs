@@ -10,17 +10,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
+use model::alerting::{Condition, Kind, Warning};
+use model::{
+    CheckResult, Definition, DownIf, InconclusiveReason, Locations, Reason, State, Status,
+    split_zone,
+};
 
 use super::{Effect, Verdicts, Warnings};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::{Definition, DownIf, Locations, split_zone};
-use crate::outcome::{CheckResult, InconclusiveReason, Reason};
-use crate::status::{State, Status};
 use crate::timing::{GATHER, RESTART, SPREAD};
-use model::alerting::Condition;
-use model::alerting::Kind;
-use model::alerting::Warning;
 use rules::{Data, ZoneState, by_fresh, decide, describe, lasts};
 
 /// The state of all targets that are checked separately from each zone (`each`).
@@ -249,7 +248,7 @@ impl Verdicts {
         // watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
         let active = &mut cx.active[slot.index()];
         (active.last_start, active.was_checked) = (cx.now, true);
-        active.counters = crate::targets::streak::Counters::new(active.counters.state);
+        active.counters = crate::targets::Counters::new(active.counters.state);
         self.advance_watermark(cx, slot);
         let has_warned = |it: &Effect| matches!(it, Effect::Warnings(..));
         cx.cluster.store.version() != written || self.effects.iter().any(has_warned)

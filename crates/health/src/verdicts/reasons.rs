@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use base::{Slot, Time};
+use model::{Reason, State};
 
 use super::Verdicts;
-use crate::cluster::view::Vote;
+use crate::cluster::Vote;
 use crate::context::Context;
-use crate::outcome::Reason;
-use crate::status::State;
-use crate::targets::active::Role;
+use crate::targets::Role;
 use crate::timing::NEWS_MAX;
 
 impl Verdicts {
@@ -45,11 +44,7 @@ impl Verdicts {
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
     /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let since = Time(
-            cx.now
-                .0
-                .saturating_sub(crate::timing::clock::micros(NEWS_MAX)),
-        );
+        let since = Time(cx.now.0.saturating_sub(crate::timing::micros(NEWS_MAX)));
         cx.quorum_of(slot).is_met(since, 0)
     }
 
@@ -68,7 +63,7 @@ impl Verdicts {
             // move this node's vote to the front.
             let node = Arc::clone(&cx.cluster.name);
             votes.votes.retain(|vote| vote.node != node);
-            let result = crate::CheckResult::Failed(reason);
+            let result = model::CheckResult::Failed(reason);
             votes.votes.insert(0, Vote::of(node, Some(result)));
         }
         self.declare_with(cx, slot, State::Down, (reason, detail), votes);

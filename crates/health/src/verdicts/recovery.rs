@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use base::Slot;
+use model::State;
 
 use super::Verdicts;
 use crate::context::Context;
-use crate::status::State;
 use crate::timing::REBOOT;
 
 impl Verdicts {

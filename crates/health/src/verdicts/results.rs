@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use base::Slot;
+use model::{CheckResult, InconclusiveReason, Reason, State};
 
 use super::cause::Cause;
 use super::yields::is_in_contact;
 use super::{Effect, Verdicts, Why};
-use crate::cluster::view::Dated;
+use crate::cluster::Dated;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::outcome::{CheckResult, InconclusiveReason, Reason};
-use crate::status::State;
-use crate::targets::active::Role;
-use crate::targets::streak::Counters;
+use crate::targets::{Counters, Role};
 
 impl Verdicts {
     /// Counts the final result of a check.

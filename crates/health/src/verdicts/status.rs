@@ -3,18 +3,13 @@
 use std::sync::Arc;
 
 use base::{Slot, Wall};
+use model::{Reason, State, Status, Transition};
 
 use super::{Effect, Verdicts, Why};
-use crate::cluster::view::Votes;
-use crate::cluster::{Cluster, LogEvent, status_key};
+use crate::cluster::{Cluster, LogEvent, Votes, status_key};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::outcome::Reason;
-use crate::status::{State, Status, Transition};
-use crate::targets::active::Role;
-use crate::targets::row::Row;
-use crate::targets::status_entry::{StatusEntry, is_outage};
-use crate::targets::streak::Counters;
+use crate::targets::{Counters, Role, Row, StatusEntry, is_outage};
 
 /// A sort key for the statuses of one target. The newer status has the greater key.
 pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {

@@ -10,17 +10,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
+use model::{CheckResult, Reason, State, definition};
 
 use super::yields::Unable;
 use super::{Effect, Verdicts, Why};
-use crate::cluster::view::{Vote, Votes};
-use crate::cluster::{Cluster, LogEvent, Section, VoteReply, VoteRequest};
+use crate::cluster::{Cluster, LogEvent, Section, Vote, VoteReply, VoteRequest, Votes};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition;
-use crate::outcome::{CheckResult, Reason};
-use crate::status::State;
-use crate::targets::streak::Counters;
+use crate::targets::Counters;
 use crate::timing::{HEARTBEAT_VOTE, RETRY_AFTER};
 use base::Rng;
 use rounds::{Decision, Stage, VoteRound, VoteRounds, vote_timeout};
@@ -98,7 +95,7 @@ impl Verdicts {
         let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
             .0
-            .saturating_sub(crate::timing::clock::micros(definition.interval * intervals) + 1);
+            .saturating_sub(crate::timing::micros(definition.interval * intervals) + 1);
         let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
         let wait = match reason == Reason::Missed && !voters.is_empty() {
             true => HEARTBEAT_VOTE,

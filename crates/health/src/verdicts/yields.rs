@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time};
+use model::InconclusiveReason;
 use ownership::Standing;
 
 use super::cause::Cause;
@@ -17,8 +18,7 @@ use super::{Effect, Verdicts};
 use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::outcome::InconclusiveReason;
-use crate::targets::streak::Counters;
+use crate::targets::Counters;
 use crate::timing::{
     PASS_ON_MAX, PASSED_OVER_FOR, REGISTRY_RETRY, REGISTRY_SPREAD, RELAY_MAX, RETRY_AFTER, STALL,
     UNSTEADY_FOR,

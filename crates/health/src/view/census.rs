@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
+use model::{State, split_zone};
 
 use super::overview::{Flags, Overview};
 use super::{Observer, Recency, View};
-use crate::definition::split_zone;
-use crate::{Row, State};
+use crate::Row;
 use counters::Counters;
 use evidence::{Evidence, UpdateContext};
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use base::hash64;
 
 use super::View;
-use crate::targets::row::Row;
+use crate::targets::Row;
 
 /// The hash of a label or group, and the position in `View::by_name` of a target that has it.
 type Posting = (u32, u32);
@@ -77,8 +77,9 @@ mod tests {
     use base::{Slot, Version, Wall};
 
     use super::*;
+    use crate::OpenRow;
     use crate::targets::testing::definition;
-    use crate::{Definition, OpenRow, Source, Status};
+    use model::{Definition, Source, Status};
 
     fn row(n: u32, group: u32, since: i64) -> (Slot, Option<Row>) {
         let definition = Arc::new(Definition {

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Slot;
+use model::State;
 
 use super::{Counts, View};
-use crate::{Row, State};
+use crate::Row;
 
 /// The counted properties of one row, packed into a byte.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -74,7 +74,7 @@ mod tests {
     use base::Origin;
 
     use super::*;
-    use crate::cluster::view::ClusterView;
+    use crate::cluster::ClusterView;
 
     const ANN: Origin = Origin(1);
     const BOB: Origin = Origin(2);

@@ -4,10 +4,11 @@
 //! agent and the simulator share this rule. See `docs/internals/freshness.md`.
 
 use base::{Duration, Slot, Time, Wall};
+use model::{Locations, Reason, State, Status};
 
 use super::View;
-use crate::cluster::view::{Basis, Dated};
-use crate::{Locations, Reason, Row, State, Status};
+use crate::Row;
+use crate::cluster::{Basis, Dated};
 
 /// The node's state that is needed to judge staleness but is not in a [`View`], such as its check times.
 pub trait Observer {

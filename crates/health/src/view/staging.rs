@@ -8,17 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Version};
+use model::Event;
+use model::section::Changes;
 
 use super::View;
 use super::notice::Notice;
-use crate::cluster::commits::{Answer, Batch, Request};
-use crate::cluster::disk::Write;
-use crate::cluster::view::{ClusterView, Owned};
-use crate::section::Changes;
-use crate::status::Event;
-use crate::targets::pause::Pauses;
-use crate::targets::row::Row;
-use crate::targets::rows::{Rows, place};
+use crate::cluster::{Answer, Batch, ClusterView, Owned, Request, Write};
+use crate::targets::{Pauses, Row, Rows, place};
 
 /// A target's new row; `None` if the target was removed.
 type Change = (Slot, Option<Row>);
@@ -269,12 +265,12 @@ pub(crate) struct Shown {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::disk::Key;
-    use crate::definition::Source;
-    use crate::status::Status;
-    use crate::targets::row::OpenRow;
+    use crate::cluster::Key;
+    use crate::targets::OpenRow;
     use crate::targets::testing::definition;
     use base::{Origin, Wall};
+    use model::Source;
+    use model::Status;
 
     const REQUEST: Request = Request(1);
 

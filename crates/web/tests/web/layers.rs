@@ -1,18 +1,7 @@
-//! Checks the layering of this crate, and the one that `agent`'s `lib.rs` describes.
+//! Checks the layering of this crate.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-
-/// The top-level modules of `agent`, lowest layer first.
-const LAYERS: [&[&str]; 3] = [
-    &["storage", "telemetry"],
-    &["handle"],
-    &["discover", "driver"],
-];
-
-fn layer(module: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&module))
-}
 
 fn sources(path: PathBuf) -> Vec<PathBuf> {
     match fs::read_dir(&path) {
@@ -26,24 +15,6 @@ fn sources(path: PathBuf) -> Vec<PathBuf> {
 
 #[test]
 fn modules_import_only_from_lower_layers() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../agent/src");
-    for file in sources(root.clone()) {
-        let relative = file.strip_prefix(&root).unwrap().with_extension("");
-        let module = relative.iter().next().unwrap().to_str().unwrap();
-        if module == "lib" {
-            continue;
-        }
-        let own = layer(module).expect("add the new module to LAYERS");
-        let text = fs::read_to_string(&file).unwrap();
-        for path in text.split("crate::").skip(1) {
-            let imported = path.split(|c: char| !c.is_alphanumeric()).next().unwrap();
-            assert!(
-                imported == module || layer(imported).is_some_and(|other| other < own),
-                "{} imports crate::{imported}, which is not in a lower layer",
-                file.display()
-            );
-        }
-    }
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
     for file in sources(root.clone()) {
         let text = fs::read_to_string(&file).unwrap();

@@ -4,8 +4,8 @@
 //! [`Facts`], and examines a target again every second while it has a [`Watch`].
 
 use base::{Duration, Time, Wall};
+use model::Reason;
 
-use crate::outcome::Reason;
 use crate::timing::{CONFIRM_MAX, LOSSY_DELAY, RETRY_AFTER};
 
 /// What this node knows about a target.
@@ -177,55 +177,29 @@ mod tests {
         let recovering = (15, "down old passes", PendingOutage, true);
         let lossy = (0, "notified lossy confirmed", AwaitingResult, true);
         let unlucky = (30, "notified lossy", AwaitingResult, true);
+        #[rustfmt::skip]
         let rows: [&[(u64, &str, Condition, bool)]; 23] = [
             &[(0, "confirmed", Clear, false)],
             &[(0, "down news", DOWN, false)],
             &[(0, "down old", DOWN, false)],
             &[(0, "down gap", DOWN, false)],
             &[pending, (1, "down old confirmed", DOWN, false)],
-            &[
-                pending,
-                (19, "down old", PendingOutage, true),
-                (20, "down old", DOWN, false),
-            ],
-            &[
-                reconnected,
-                (39, "down old", PendingOutage, true),
-                (40, "down old", DOWN, false),
-            ],
-            &[
-                pending,
-                recovering,
-                (39, "down old elsewhere", PendingOutage, true),
-            ],
+            &[pending, (19, "down old", PendingOutage, true), (20, "down old", DOWN, false)],
+            &[reconnected, (39, "down old", PendingOutage, true), (40, "down old", DOWN, false)],
+            &[pending, recovering, (39, "down old elsewhere", PendingOutage, true)],
             &[pending, recovering, (40, "down old passes", DOWN, false)],
             &[pending, recovering, (25, "down old", DOWN, false)],
             &[(0, "young", Clear, false)],
             &[(0, "ending", Clear, true)],
             &[(0, "gap", GAP, false)],
-            &[
-                (11, "gap returned", PendingGap(BEGAN), true),
-                (12, "gap returned", GAP, false),
-            ],
-            &[
-                (0, "notified", AwaitingResult, true),
-                (9_999, "notified", AwaitingResult, true),
-            ],
+            &[(11, "gap returned", PendingGap(BEGAN), true), (12, "gap returned", GAP, false)],
+            &[(0, "notified", AwaitingResult, true), (9_999, "notified", AwaitingResult, true)],
             &[(0, "notified young", AwaitingResult, false)],
             &[(0, "notified confirmed", Clear, false)],
             &[(0, "notified changed", Clear, false)],
-            &[(
-                0,
-                "notified changed zone",
-                StillDown(BEGAN, Reason::Refused),
-                false,
-            )],
+            &[(0, "notified changed zone", StillDown(BEGAN, Reason::Refused), false)],
             &[(0, "changed zone", Clear, false)],
-            &[
-                lossy,
-                (64, lossy.1, AwaitingResult, true),
-                (65, lossy.1, Clear, false),
-            ],
+            &[lossy, (64, lossy.1, AwaitingResult, true), (65, lossy.1, Clear, false)],
             &[lossy, unlucky, (65, lossy.1, AwaitingResult, true)],
             &[lossy, (1, "notified confirmed", Clear, false)],
         ];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::Incidents;
 use crate::alerts::{self, Fault, Key};
 use crate::context::Context;
-use crate::targets::pause::Pauses;
+use crate::targets::Pauses;
 use crate::uplink::Uplink;
 
 impl Incidents {

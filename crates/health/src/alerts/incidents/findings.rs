@@ -11,8 +11,7 @@ use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
 use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
-use crate::verdicts::Verdicts;
-use crate::verdicts::cause::NO_PEER;
+use crate::verdicts::{NO_PEER, Verdicts};
 
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]

@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time, Wall};
+use model::{Definition, ProbeSpec, Reason};
 
 use crate::alerts::after;
-use crate::definition::{Definition, ProbeSpec};
-use crate::outcome::Reason;
 use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
-use crate::verdicts::cause::{Cause, NO_PEER};
+use crate::verdicts::{Cause, NO_PEER};
 
 /// The key under which a node stores, next to its gaps, the time at which `zone` lost its last live node.
 pub(crate) fn zone_loss(zone: &str) -> Arc<str> {
@@ -180,7 +179,7 @@ impl Gaps {
         for (reason, group) in groups {
             w.bytes(reason.as_bytes());
             w.signed(group.since.0);
-            w.number(crate::timing::clock::micros(group.found_within) / 1_000);
+            w.number(crate::timing::micros(group.found_within) / 1_000);
             w.number(group.has_incident.into());
         }
         let value = w.finish();

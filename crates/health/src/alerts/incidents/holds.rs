@@ -5,7 +5,7 @@
 //! (`holds/release.rs`). Holds are kept even without sinks, because the time on hold after a maintenance
 //! window is not downtime. Start reading at [`Holds::advance`].
 //!
-//! [`Status::resumed`]: crate::status::Status::resumed
+//! [`Status::resumed`]: model::Status::resumed
 
 mod covers;
 mod release;
@@ -14,12 +14,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Wall};
+use model::{ProbeKinds, Push, split_zone};
 
 use crate::alerts::{Alerts, Condition, Kind, PENDING, Silence, Subject, after};
 use crate::context::Context;
-use crate::definition::{ProbeKinds, Push, split_zone};
 use crate::heartbeats::{Heartbeats, Runs};
-use crate::targets::row::{OpenRow, Row};
+use crate::targets::{OpenRow, Row};
 use crate::timing::NEWS_MAX;
 use crate::verdicts::Verdicts;
 use covers::{Covers, End, is_window};

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use base::{Slot, Time, Wall};
+use model::{InconclusiveReason, Reason, State, split_zone};
 
 use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
 use super::gaps::{unseen_member, zone_loss};
@@ -12,15 +13,9 @@ use super::{Effect, Incidents};
 use crate::alerts::{self, Absences, Key, Subject, after};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::split_zone;
-use crate::outcome::{InconclusiveReason, Reason};
-use crate::status::State;
-use crate::targets::active::Role;
-use crate::targets::pause::Pauses;
-use crate::targets::row::OpenRow;
+use crate::targets::{OpenRow, Pauses, Role};
 use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
-use crate::verdicts::Verdicts;
-use crate::verdicts::cause::Cause;
+use crate::verdicts::{Cause, Verdicts};
 
 impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.

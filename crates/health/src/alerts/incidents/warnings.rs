@@ -7,17 +7,15 @@ use std::collections::BTreeMap;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot};
+use model::outcome::Probed;
+use model::{Asset, CheckResult, Definition, Expiry, ProbeSpec};
 
 use super::Incidents;
 use crate::alerts::{Key, Warning};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::definition::{Definition, ProbeSpec};
-use crate::outcome::{CheckResult, Probed};
-use crate::targets::active::Role;
-use crate::timing::DOMAIN_DATES_DIFFER_MAX;
-use crate::timing::clock::micros;
-use crate::{Asset, Expiry};
+use crate::targets::Role;
+use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;

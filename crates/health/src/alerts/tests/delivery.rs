@@ -227,7 +227,7 @@ fn an_outage_that_was_sent_in_two_messages_gets_one_recovery_per_message() {
 #[test]
 fn warnings_and_outages_are_sent_in_separate_messages_with_different_group_ids() {
     let mut harness = Harness::new();
-    let warning = Warning::Expiry(crate::Expiry::certificate(Wall(1_000 * MINUTE)), 0).incident();
+    let warning = Warning::Expiry(model::Expiry::certificate(Wall(1_000 * MINUTE)), 0).incident();
     harness.set_state_with("a", State::Up, |a| a.incidents = [warning].into());
     harness.set_state("db", State::Down);
     harness.run_minutes(1);

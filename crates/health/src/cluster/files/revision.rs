@@ -12,9 +12,10 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, hash64};
+use model::definition::phase;
+use model::{Definition, definition};
 
 use super::choice::NEW_CLUSTER_AGE;
-use crate::definition::{self, Definition, phase};
 
 /// How many checksums of earlier revisions a manifest keeps.
 const PAST: usize = 100;

@@ -4,14 +4,10 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
+use model::{Private, Reason, State, Status, Transition, split_zone};
 
-use crate::Private;
-use crate::cluster::view::Vote;
-use crate::definition::split_zone;
-use crate::outcome::Reason;
-use crate::status::{State, Status, Transition};
-use crate::targets::encoding::{get_state, state_number};
-use crate::targets::status_entry::is_outage;
+use crate::cluster::Vote;
+use crate::targets::{get_state, is_outage, state_number};
 
 /// Longer texts are cut, and further votes are omitted, so that a record always fits the store.
 const TEXT_MAX: usize = 8 << 10;

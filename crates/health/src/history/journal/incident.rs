@@ -4,13 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Wall;
+use model::{Private, Reason, State, Status, split_zone};
 
 use super::{Acknowledgement, Entry, Fact, IncidentKind, Notification, Observation};
-use crate::Private;
-use crate::definition::split_zone;
-use crate::outcome::Reason;
-use crate::status::{State, Status};
-use crate::targets::status_entry::is_outage;
+use crate::targets::is_outage;
 
 /// One outage of a target, or an incident of another [`IncidentKind`].
 #[derive(Clone, Debug, PartialEq, Eq)]

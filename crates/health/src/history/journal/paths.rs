@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
+use model::alerting::after;
 
 use super::sighting::{Cause, SightingFact, SightingId, Topic};
 use super::sightings::Sightings;
 use super::{Ending, IncidentKind};
 use crate::context::Context;
-use model::alerting::after;
 
 /// A shorter loss is not an incident.
 const LOSS_MIN: Duration = Duration::from_secs(10);

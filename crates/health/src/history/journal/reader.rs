@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::Wall;
+use model::{State, split_zone};
 
 use super::entry::RawEntry;
 use super::incident::assemble;
 use super::sighting::{self, SightingEntry, SightingFact};
 use super::{Entry, Fact, Incident, IncidentKind, RecordId};
-use crate::definition::split_zone;
-use crate::status::State;
-use crate::targets::row::Row;
+use crate::targets::Row;
 use crate::view::View;
 
 /// The start, target and zone of an incident. Incidents are listed in descending order of these. In place of

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
+use model::Reason;
+use model::alerting::Subject;
 
 use super::{Ending, Incident, IncidentKind, Notification, Observation};
-use crate::outcome::Reason;
-use model::alerting::Subject;
 
 const CAUSE_MAX: usize = 512;
 /// The position of an ending is its stored number.

@@ -8,11 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
+use model::alerting::Item;
 
 use super::sighting::{Cause, Sighting, SightingEntry, SightingFact, SightingId, Topic};
 use super::{Ending, IncidentKind, Notification, RecordId};
 use crate::context::Context;
-use model::alerting::Item;
 
 /// The most gaps that are recorded at a time. Their common cause usually has an incident of its own.
 pub const GAPS_MAX: usize = 2_000;

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 
 use base::{Rng, Wall, hash64};
+use model::{CheckResult, Reason, State, zone_check_name};
 
 use super::retention::Retention;
 use super::*;
-use crate::definition::zone_check_name;
-use crate::outcome::{CheckResult, Reason};
-use crate::status::State;
 use crate::view::View;
 
 fn entry(name: &str, outage: i64, at: i64, fact: Fact) -> Entry {

@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
+use model::alerting::{Act, Answer, Item, Kind, Message, Quieting, Silence};
+use model::outcome::Probed;
+use model::{CheckResult, Reason, State, Status};
 
 use super::paths::Paths;
 use super::retention::Retention;
@@ -14,16 +17,7 @@ use super::sighting::{SightingEntry, Topic};
 use super::sightings::{Observed, Sightings};
 use super::{Acknowledgement, Ending, Entry, Fact, IncidentKind, Notification, RecordId};
 use crate::context::Context;
-use crate::outcome::{CheckResult, Probed, Reason};
-use crate::status::{State, Status};
-use crate::targets::status_entry::StatusEntry;
-use model::alerting::Act;
-use model::alerting::Answer;
-use model::alerting::Item;
-use model::alerting::Kind;
-use model::alerting::Message;
-use model::alerting::Quieting;
-use model::alerting::Silence;
+use crate::targets::StatusEntry;
 
 /// In each `BURST_WINDOW`, only the first `SINGLE_MAX` entries get a record of their own, and only the first
 /// `WITH_EXCERPT_MAX` keep their excerpt.

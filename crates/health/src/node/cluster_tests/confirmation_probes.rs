@@ -9,7 +9,7 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
     let request = VoteRequest {
         vote_round,
         target: Arc::clone(&definition.name),
-        sum: base::hash64(&crate::definition::encode(definition)),
+        sum: base::hash64(&model::definition::encode(definition)),
     };
     cluster.inject(requester, at, &Section::VoteRequest(request));
 }

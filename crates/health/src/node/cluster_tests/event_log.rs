@@ -2,7 +2,7 @@
 
 use super::*;
 
-use crate::status::Event;
+use model::Event;
 
 /// The origin and the events that a host restored at its last start.
 fn restored(cluster: &TestCluster, at: usize) -> (Origin, &[Event]) {
@@ -71,7 +71,7 @@ fn the_event_stream_gets_a_new_origin_if_its_events_are_not_on_disk() {
     };
     disk.insert(
         Key::Origin.to_bytes(),
-        crate::targets::encoding::with_version(old, false),
+        crate::targets::with_version(old, false),
     );
     cluster.boot(0);
     let (origin, events) = restored(&cluster, 0);

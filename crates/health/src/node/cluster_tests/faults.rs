@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::alerts::{Act, End, Fault, Kind, Message, alert_name};
-use crate::targets::pause::{Pause, Selector};
+use crate::targets::{Pause, Selector};
 
 const WEEK_MS: i64 = 7 * 86_400_000;
 

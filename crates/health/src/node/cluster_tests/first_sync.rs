@@ -3,7 +3,7 @@
 use world::Link;
 
 use super::*;
-use crate::file::File;
+use model::File;
 
 /// The number of targets. They do not fit in one burst, so a new node's first store sync takes several steps.
 const TARGETS: usize = 300;

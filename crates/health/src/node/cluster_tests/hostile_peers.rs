@@ -6,9 +6,9 @@ use crate::cluster::{
     Manifest, Section, StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest, Watermark,
     definition_key, gone_key, manifest_key, origins_key, pack, status_key, unable_key,
 };
-use crate::status::Status;
-use crate::targets::status_entry::StatusEntry;
+use crate::targets::StatusEntry;
 use base::Rng;
+use model::Status;
 
 /// A random number of any magnitude, often close to 0 or `u64::MAX`.
 fn number(rng: &mut Rng) -> u64 {
@@ -36,7 +36,7 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
         0 => {
             let target = name(rng);
             let known = cluster.file.iter().find(|d| d.name == target);
-            let sum = known.map_or(1, |d| base::hash64(&crate::definition::encode(d)));
+            let sum = known.map_or(1, |d| base::hash64(&model::definition::encode(d)));
             let vote_round = number(rng);
             Section::VoteRequest(VoteRequest {
                 vote_round,
@@ -62,7 +62,7 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
                 .map(|_| Watermark {
                     owner: NodeId(rng.below(4)),
                     interval: Duration::from_millis(number(rng)),
-                    basis: crate::cluster::view::Basis::Settled,
+                    basis: crate::cluster::Basis::Settled,
                     age: Duration::from_millis(number(rng) % 1_000_000),
                     sum: number(rng),
                     version: Version {
@@ -107,7 +107,7 @@ fn entry(rng: &mut Rng, cluster: &TestCluster) -> (Vec<u8>, Option<Vec<u8>>) {
         definition.interval = Duration::from_secs(1 + rng.below(3));
     }
     let of_definition = Arc::clone(&definition.name);
-    let encoded = crate::definition::encode(&definition);
+    let encoded = model::definition::encode(&definition);
     let (key, mut value) = match rng.below(8) {
         0 | 1 => {
             let entry = StatusEntry {

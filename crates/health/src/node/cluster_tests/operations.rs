@@ -4,8 +4,7 @@ use store::Store;
 
 use super::*;
 use crate::alerts::{Plan, Sink};
-use crate::cluster::pack;
-use crate::cluster::view::ClusterView;
+use crate::cluster::{ClusterView, pack};
 
 /// Returns `count` targets named `t0`, `t1` and so on.
 pub(super) fn numbered(count: usize, confirm: u8) -> Vec<Arc<Definition>> {

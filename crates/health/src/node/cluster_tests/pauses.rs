@@ -1,8 +1,8 @@
 //! Pauses that operators set on any node.
 
 use super::*;
-use crate::definition::{DownIf, Locations, zone_check_name};
-use crate::targets::pause::{Pause, Pauses, Selector};
+use crate::targets::{Pause, Pauses, Selector};
+use model::{DownIf, Locations, zone_check_name};
 
 fn name(name: &str) -> Selector {
     Selector::Name(name.into())

@@ -3,8 +3,8 @@
 //! checked once per interval.
 
 use super::*;
-use crate::status::Status;
 use base::Rng;
+use model::Status;
 
 const HOSTS: usize = 3;
 

@@ -4,7 +4,7 @@
 use super::test_cluster::Agent;
 use super::*;
 
-use crate::section::{Item, Section};
+use model::section::{Item, Section};
 
 fn write(agent: &mut Agent, file: &str) {
     let item = |text: &str| Item {

@@ -20,7 +20,7 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
         }
     }
     let rows = node.shared.targets.rows();
-    let chunks = rows.iter().count().div_ceil(crate::targets::rows::CHUNK);
+    let chunks = rows.iter().count().div_ceil(crate::targets::CHUNK);
     if node.view().shared_with(rows) != chunks {
         duplicates.push("chunks".to_owned());
     }

@@ -1,8 +1,8 @@
 //! Work on all targets is split into slices, so that no single tick handles every target.
 
 use super::*;
-use crate::cluster::view::Basis;
-use crate::definition::{DownIf, Locations};
+use crate::cluster::Basis;
+use model::{DownIf, Locations};
 
 /// Returns a cluster with slices of 2 targets. A scan that changes nothing is cheaper, and visits 64 targets
 /// per tick. A target goes down only after 30 failures.

@@ -3,14 +3,14 @@
 use world::{Disk, Happened, Host, Link};
 
 use super::*;
-use crate::section::{Item, Section};
+use model::section::{Item, Section};
 
 /// An input that the fake agent delivers to its node after a delay.
 #[derive(Clone, Debug)]
 pub(super) enum Reply {
     Probed(Slot, Ticket, Arc<str>),
     Alerted(u64),
-    Connected(Box<crate::Dial>),
+    Connected(Box<model::Dial>),
     WallClock,
 }
 
@@ -230,7 +230,7 @@ impl TestCluster {
     }
 
     pub(super) fn reload(&mut self, at: usize, cause: Cause) {
-        let file = crate::file::File {
+        let file = model::File {
             sections: self.hosts[at].file_sections.clone(),
             cause,
             ..self.file.clone().into()
@@ -280,7 +280,7 @@ impl TestCluster {
         if self.world.node(host(at)).is_none() {
             return;
         }
-        if let Input::Load(crate::file::File {
+        if let Input::Load(model::File {
             targets: Some(targets),
             ..
         }) = &input
@@ -353,7 +353,7 @@ impl TestCluster {
             Output::Left => agent.has_left = true,
             Output::Refused { .. } => panic!("names are unique here"),
             Output::ReadFile => {
-                let file = crate::file::File {
+                let file = model::File {
                     cause: Cause::Wanted,
                     ..agent.file.clone().into()
                 };
@@ -403,7 +403,7 @@ impl TestCluster {
                 self.handle(at, Input::Alerted(id, answer));
             }
             Reply::Connected(server) => {
-                let connection = (Some([198, 19, 0, 1].into()), crate::Connection::Prompt);
+                let connection = (Some([198, 19, 0, 1].into()), model::Connection::Prompt);
                 self.handle(at, Input::Connected(server, connection));
             }
             Reply::Probed(slot, ticket, name) => {

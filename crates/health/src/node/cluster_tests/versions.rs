@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cluster::WIRE_OLDEST;
-use crate::definition::ProbeSpec;
+use model::ProbeSpec;
 
 /// The wire versions of the recorded packets between two hosts, in either direction.
 fn between(cluster: &TestCluster, a: usize, b: usize) -> BTreeSet<u8> {

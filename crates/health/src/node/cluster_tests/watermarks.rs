@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::cluster::{NodeOrigins, origins_key, status_key};
-use crate::targets::status_entry::StatusEntry;
+use crate::targets::StatusEntry;
 
 /// Runs for `ms`, and asserts throughout that no node shows the target as up with a check time later than
 /// `failed`, the time at which the target began to fail.

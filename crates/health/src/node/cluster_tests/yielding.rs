@@ -1,7 +1,7 @@
 //! Targets that some or all nodes are unable to probe.
 
 use super::*;
-use crate::definition::Locations;
+use model::Locations;
 
 const NO_DNS: CheckResult = CheckResult::Inconclusive(InconclusiveReason::NameServer);
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::alerts::Act;
-use crate::definition::{DownIf, Locations, zone_check_name};
+use model::{DownIf, Locations, zone_check_name};
 
 const SITES: [&str; 3] = ["ap", "eu", "us"];
 

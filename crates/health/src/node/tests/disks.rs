@@ -1,10 +1,9 @@
 //! How a standalone node starts from its own disk, from the disk of an earlier release, and after a crash.
 
 use super::*;
-use crate::definition::encode;
-use crate::status::Status;
-use crate::targets::encoding::{encode_status, with_version};
-use crate::targets::streak::Counters;
+use crate::targets::{Counters, encode_status, with_version};
+use model::Status;
+use model::definition::encode;
 
 /// A status that went up and then down, with these event sequence numbers.
 fn down(events: [u64; 2]) -> Status {

@@ -1,7 +1,7 @@
 //! Tests that the node treats a probe as opaque, and interprets it only through [`ProbeKinds`].
 
 use super::*;
-use crate::{ProbeKinds, ProbeSpec};
+use model::{ProbeKinds, ProbeSpec};
 
 /// A config that supports only probes with tag 2, and ignores all but their first byte.
 fn config() -> Config {
@@ -73,7 +73,7 @@ fn a_failing_registry_is_notified_only_after_six_hours() {
         harness.run_for(Duration::from_hours(1));
         assert_eq!(harness.state("domain"), State::Up);
 
-        let unavailable = crate::InconclusiveReason::RegistryUnavailable;
+        let unavailable = model::InconclusiveReason::RegistryUnavailable;
         harness.set("domain", CheckResult::Inconclusive(unavailable));
         harness.run_for(Duration::from_hours(6));
         assert_eq!(harness.alerts.len(), 0, "{:?}", harness.alerts);

@@ -7,15 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Slot, Time, Version};
+use model::alerting::after;
 
 use super::{Pause, Pauses, Selector};
-use crate::cluster::Cluster;
-use crate::cluster::commits::{Answer, Reply};
-use crate::cluster::pending::PendingWrites;
+use crate::cluster::{Answer, Cluster, PendingWrites, Reply};
 use crate::targets::Targets;
 use crate::targets::row::Row;
 use base::Wall;
-use model::alerting::after;
 
 /// The pauses in effect, and the changes to them that have not been applied to rows yet.
 #[derive(Debug, Default)]

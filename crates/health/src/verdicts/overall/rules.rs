@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::definition::DownIf;
-use crate::outcome::Reason;
-use crate::status::State;
+use model::{DownIf, Reason, State};
 
 /// How far a zone's last state can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,10 +14,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time};
+use model::{CheckResult, Reason, Zones};
 
-use crate::cluster::packet::VoteReply;
-use crate::definition::Zones;
-use crate::outcome::{CheckResult, Reason};
+use crate::cluster::VoteReply;
 use crate::timing::TICK;
 
 /// The maximum number of open rounds. At this limit, a target must wait for its next failure to open a round.
@@ -410,7 +409,7 @@ mod tests {
     fn missing_and_inconclusive_votes_do_not_reduce_the_number_of_failures_needed_for_down() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
-        let unable = CheckResult::Inconclusive(crate::outcome::InconclusiveReason::Unable);
+        let unable = CheckResult::Inconclusive(model::InconclusiveReason::Unable);
         cast_vote(&mut vote_rounds, 5, 1, id, unable);
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
         assert_eq!(

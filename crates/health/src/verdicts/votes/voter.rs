@@ -16,14 +16,12 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
+use model::outcome::Probed;
+use model::{Check, CheckResult, InconclusiveReason, State, definition};
 
 use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
-use crate::definition;
-use crate::outcome::{Check, CheckResult, InconclusiveReason, Probed};
-use crate::status::State;
-use crate::targets::active::Role;
-use crate::targets::streak;
+use crate::targets::{Role, streak};
 use crate::timing::VOTE_QUEUED;
 use crate::verdicts::{Effect, Verdicts};
 
@@ -89,7 +87,7 @@ impl ConfirmationProbes {
     }
 
     fn fill(&mut self, now: Time, rate: u64) {
-        let gained = crate::timing::clock::micros(now.since(self.filled)) * rate / 1_000_000;
+        let gained = crate::timing::micros(now.since(self.filled)) * rate / 1_000_000;
         // Advance `filled` only after a whole token is gained. Frequent calls would round every gain to zero.
         if gained > 0 {
             (self.tokens, self.filled) = ((self.tokens + gained).min(rate), now);

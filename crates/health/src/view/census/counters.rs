@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::view::overview::{ByFlags, Flags, Group, Overview};
-use crate::{Locations, Row, View};
+use crate::{Row, View};
+use model::Locations;
 
 /// A view, and the name of this node.
 type Shown<'a> = (&'a View, &'a str);

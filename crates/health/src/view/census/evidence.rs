@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
+use model::{Reason, State};
 
-use crate::cluster::view::{self, AcceptedWatermark, Basis, Owned};
+use crate::cluster::{AcceptedWatermark, Basis, Owned, view};
 use crate::view::overview::Flags;
-use crate::{Observer, Reason, Recency, Row, State, View};
+use crate::{Observer, Recency, Row, View};
 
 /// How far the wall clock may move against the monotonic clock before all [`Evidence`] is discarded.
 const DRIFT: Duration = Duration::from_millis(500);

@@ -3,13 +3,14 @@
 use std::cell::Cell;
 
 use base::{NodeId, Rng, Version, Wall, hash64};
+use model::{Definition, DownIf, Locations, Reason, Source, Status};
 
 use super::*;
-use crate::cluster::view::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
+use crate::cluster::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
 use crate::history::LastRun;
 use crate::targets::testing::definition;
 use crate::view::Group;
-use crate::{Counts, Definition, DownIf, Locations, OpenRow, Reason, Source, Status};
+use crate::{Counts, OpenRow};
 
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
 const ZONES: [&str; 2] = ["east", "west"];
@@ -155,7 +156,7 @@ fn change_row(node: &mut TestNode, rng: &mut Rng) {
     let zone = pick(rng, &ZONES);
     let only = Some(Locations::Only(Locations::zones([zone])));
     let (name, from) = match rng.below(8) {
-        0..3 => (crate::zone_check_name(&target, zone).to_string(), only),
+        0..3 => (model::zone_check_name(&target, zone).to_string(), only),
         3..5 => (target, Some(Locations::Each(None, DownIf::Any))),
         5 => (target, only),
         _ => (target, None),
@@ -371,7 +372,7 @@ fn unchanged_targets_with_several_zones_are_not_decoded_in_later_updates() {
     node.set_rows((0..TARGETS).map(|n| {
         let target = format!("t{}", n / 3);
         let definition = match ZONES.get(n as usize % 3) {
-            Some(zone) => plain(&crate::zone_check_name(&target, zone)),
+            Some(zone) => plain(&model::zone_check_name(&target, zone)),
             None => Definition {
                 from: Some(Locations::Each(None, DownIf::Any)),
                 ..plain(&target)

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
+use model::alerting::after;
 
 use super::{Notice, Progress, Update};
-use crate::cluster::commits::Answer;
-use model::alerting::after;
+use crate::cluster::Answer;
 
 /// The limit on unresolved notices.
 pub const OPEN_MAX: usize = 50;

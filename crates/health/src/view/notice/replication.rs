@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use super::{Change, Ledger, Update};
-use crate::cluster::Cluster;
-use crate::cluster::commits::{Answer, Reply};
+use crate::cluster::{Answer, Cluster, Reply};
 use base::{Time, Wall};
 
 /// The first wire protocol version in which nodes delete expired notices.

@@ -4,14 +4,13 @@
 //! else the time by which it would have marked the target as up.
 
 use base::{Duration, Slot, Time, Wall};
+use model::State;
 
 use super::covers::End;
 use super::{Effect, Holds, Sources};
 use crate::alerts::after;
 use crate::context::Context;
-use crate::status::State;
-use crate::targets::active::Role;
-use crate::targets::row::OpenRow;
+use crate::targets::{OpenRow, Role};
 use crate::timing::{RECHECK, RESTART, RETRY_AFTER};
 
 /// How much earlier than this node the owner may have learned that a cover was deleted, in milliseconds.
