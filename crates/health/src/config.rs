@@ -64,7 +64,7 @@ pub(crate) enum Effect {
 }
 
 /// Keeps the targets and sections in line with the config files and the API.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ConfigSync {
     probes: ProbeKinds,
     targets_max: u32,
@@ -86,15 +86,7 @@ impl ConfigSync {
         Self {
             probes,
             targets_max,
-            own_file: OwnFile::default(),
-            publisher: Publisher::default(),
-            sections: Sections::default(),
-            revisions: Revisions::default(),
-            loads: VecDeque::new(),
-            update: None,
-            in_flight: Vec::new(),
-            identity: None,
-            effects: Vec::new(),
+            ..Self::default()
         }
     }
 

@@ -37,7 +37,7 @@ impl Shared {
             freshness: FreshnessTracker::default(),
             active: ActiveChecks::default(),
             targets: Targets::default(),
-            staging: Staging::new(),
+            staging: Staging::default(),
             is_alone,
             is_booting: false,
             defect,

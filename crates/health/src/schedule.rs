@@ -71,7 +71,7 @@ pub(crate) enum Effect {
 }
 
 /// Decides which targets this node checks, and when each check starts.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Scheduler {
     schedule: Schedule,
     pace: Pace,
@@ -111,26 +111,11 @@ impl Scheduler {
         let (scan_max, mut drops) = (slice.saturating_mul(SLICES_PER_SCAN), Slice::default());
         drops.renew(scan_max);
         Self {
-            schedule: Schedule::default(),
             pace: Pace::new(in_flight_max),
-            overload: Overload::default(),
-            removals: Vec::new(),
-            additions: Vec::new(),
-            missed: Vec::new(),
-            jumped: Time::ZERO,
-            streaks: Streaks::default(),
-            handovers: Deadlines::default(),
-            stopped: Deadlines::default(),
-            reviews: VecDeque::new(),
-            hanging: Scan::default(),
-            progress: Progress::default(),
             slice,
             scan_max,
             drops,
-            suspects: BTreeSet::new(),
-            is_stopping: false,
-            totals: Totals::default(),
-            effects: VecDeque::new(),
+            ..Self::default()
         }
     }
 

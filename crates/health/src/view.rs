@@ -98,7 +98,7 @@ impl Placement {
 const CHUNK: usize = 2 * rows::CHUNK;
 
 /// A snapshot of all targets.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// The last write that this view reflects.
     pub version: Version,
@@ -122,19 +122,7 @@ impl View {
     /// A view of no targets.
     #[must_use]
     pub fn empty() -> Self {
-        Self {
-            version: Version::default(),
-            notices: Arc::new([]),
-            rows: Rows::default(),
-            by_name: Arc::new([]),
-            zone_checks: Arc::new([]),
-            index: index::Index::default(),
-            counts: Counts::default(),
-            pauses: Arc::default(),
-            owners: Vec::new(),
-            cluster_view: None,
-            placement: Placement::default(),
-        }
+        Self::default()
     }
 
     /// A view of these rows, each at its own `slot`.

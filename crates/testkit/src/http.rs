@@ -1,10 +1,10 @@
 //! A minimal HTTP server that parses its requests, and a minimal client.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 
-use crate::fixtures::serve_at;
+use crate::fixtures::{header, read_request, serve_at};
 
 /// The whole response to a GET request for `path`, with its head.
 pub fn get(address: SocketAddr, path: &str) -> io::Result<String> {
@@ -40,26 +40,15 @@ pub struct Request {
 
 impl Request {
     /// `None` if the request is incomplete, because its sender may have been killed.
-    fn read(stream: &TcpStream) -> Option<Self> {
-        let (mut reader, mut request) = (BufReader::new(stream), Self::default());
-        while !request.head.ends_with("\r\n\r\n") {
-            reader
-                .read_line(&mut request.head)
-                .ok()
-                .filter(|length| *length > 0)?;
-        }
-        request.line = request.head.split_once(" HTTP/1.")?.0.to_owned();
-        let mut body = vec![
-            0;
-            request
-                .header("content-length")
-                .unwrap_or("0")
-                .parse()
-                .ok()?
-        ];
-        reader.read_exact(&mut body).ok()?;
-        request.body = String::from_utf8(body).ok()?;
-        Some(request)
+    fn read(mut stream: &TcpStream) -> Option<Self> {
+        let text = read_request(&mut stream);
+        let (head, body) = text.split_at(text.find("\r\n\r\n")? + 4);
+        let length = header(head, "Content-Length").parse().unwrap_or(0);
+        Some(Self {
+            line: head.split_once(" HTTP/1.")?.0.to_owned(),
+            head: head.to_owned(),
+            body: body.get(..length)?.to_owned(),
+        })
     }
 
     /// The value of the first header with this name, in any case.

@@ -183,10 +183,7 @@ fn a_hundred_thousand_targets_behind_a_url_change_within_one_refresh() {
     ));
     let up_to_ten_minutes = |what: &str, condition: &dyn Fn() -> bool| {
         let began = Instant::now();
-        while !condition() {
-            assert!(began.elapsed() < Duration::from_mins(10), "{what}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        testkit::Wait::secs(600).until(what, condition, String::new);
         began.elapsed()
     };
     let found = up_to_ten_minutes("all are up", &|| node.count("up") == ALL);

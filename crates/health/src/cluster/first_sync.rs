@@ -20,9 +20,10 @@ use crate::defect::Defect;
 const SOURCES_MAX: usize = 5;
 
 /// The progress of a data directory's first sync; it survives a restart.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum FirstSync {
     /// No packet has arrived from any peer.
+    #[default]
     NoContact,
     Running,
     Done,

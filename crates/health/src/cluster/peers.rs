@@ -183,7 +183,7 @@ pub(super) struct Changed {
 }
 
 /// The known members, including those remembered from before the boot.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Peers {
     by_name: BTreeMap<Arc<str>, NodeId>,
     states: BTreeMap<NodeId, (State, Incarnation)>,
@@ -210,22 +210,14 @@ pub(super) struct Peers {
 impl Peers {
     pub(super) fn new(known: Known) -> Self {
         Self {
-            by_name: BTreeMap::new(),
-            states: BTreeMap::new(),
-            names: BTreeMap::new(),
-            addresses: BTreeMap::new(),
-            ids_by_name: BTreeMap::new(),
-            dead_since: BTreeMap::new(),
-            last_packet: BTreeMap::new(),
             never_had_peers: known.never_had_peers && known.others.is_empty(),
             remembered: known.others,
             former: known.former,
-            former_ids_by_node: BTreeMap::new(),
             aside: known.aside,
             departed: known.departed,
             met: known.met,
             first_sync: known.first_sync,
-            last_store_peers: (Vec::new(), Vec::new()),
+            ..Self::default()
         }
     }
 

@@ -42,7 +42,7 @@ const FIRST: u64 = 20_000_000;
 const OFF_SCHEDULE_EVERY: u8 = 16;
 
 /// The concurrency limit, the token bucket, and the queues of checks that wait for them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Pace {
     pub(super) in_flight: u32,
     in_flight_max: u32,
@@ -66,19 +66,10 @@ pub(super) struct Pace {
 }
 
 impl Pace {
-    pub(super) const fn new(in_flight_max: u32) -> Self {
+    pub(super) fn new(in_flight_max: u32) -> Self {
         Self {
-            in_flight: 0,
             in_flight_max,
-            due: BinaryHeap::new(),
-            due_in_a_row: 0,
-            missed: VecDeque::new(),
-            first: VecDeque::new(),
-            is_crowded: false,
-            steady: 0,
-            targets: 0,
-            bucket: 0,
-            filled: Time::ZERO,
+            ..Self::default()
         }
     }
 

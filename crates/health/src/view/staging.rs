@@ -75,7 +75,7 @@ impl Stage {
 }
 
 /// The changes that readers cannot see yet.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Staging {
     /// The changes of the current input.
     pub(crate) open: Stage,
@@ -95,20 +95,6 @@ pub(crate) struct Staging {
 }
 
 impl Staging {
-    pub(crate) fn new() -> Self {
-        Self {
-            open: Stage::default(),
-            unpersisted: VecDeque::new(),
-            ready: Stage::default(),
-            is_ready: false,
-            ready_version: Version::default(),
-            last_batch: Batch(0),
-            view: Arc::new(View::empty()),
-            pending_owners: BTreeMap::new(),
-            pending_by_chunk: BTreeMap::new(),
-        }
-    }
-
     /// Stages a change of the node's rows. Readers see it once all earlier writes are on disk.
     pub(crate) fn change(&mut self, slot: Slot, row: Option<Row>) {
         self.open.changes.push((slot, row));
@@ -294,7 +280,7 @@ mod tests {
 
     #[test]
     fn a_change_is_not_visible_before_it_is_on_disk() {
-        let mut staging = Staging::new();
+        let mut staging = Staging::default();
         staging
             .open
             .writes
@@ -315,7 +301,7 @@ mod tests {
             epoch,
             ..Owned::default()
         };
-        let mut staging = Staging::new();
+        let mut staging = Staging::default();
         for epoch in [1, 2, 1] {
             staging.open.writes.push(Write::Remove(Key::Origin));
             staging.own(Slot(3), owned(epoch));
@@ -351,7 +337,7 @@ mod tests {
 
     #[test]
     fn the_view_shares_a_chunk_of_rows_with_the_node_once_all_its_changes_are_on_disk() {
-        let (mut staging, mut rows) = (Staging::new(), Rows::default());
+        let (mut staging, mut rows) = (Staging::default(), Rows::default());
         let mut change = |staging: &mut Staging, slot, name| {
             let (origin, status) = ((Source::File, false), Status::new(Wall(0)));
             let row = OpenRow::new(slot, definition(name), origin, status, None);
@@ -382,7 +368,7 @@ mod tests {
 
     #[test]
     fn a_response_without_writes_waits_for_earlier_writes() {
-        let mut staging = Staging::new();
+        let mut staging = Staging::default();
         staging.open.writes.push(Write::Remove(Key::Origin));
         assert!(staging.seal(version(1)).is_some());
         answer(&mut staging, 2);
@@ -394,7 +380,7 @@ mod tests {
 
     #[test]
     fn persisting_a_batch_confirms_all_earlier_batches() {
-        let mut staging = Staging::new();
+        let mut staging = Staging::default();
         for seq in 1..=3 {
             staging.open.writes.push(Write::Remove(Key::Origin));
             answer(&mut staging, seq);

@@ -151,7 +151,7 @@ impl JsonCheck {
             }
         };
         let any = if rule.any { "any " } else { "" };
-        let description = format!("{any}{} {} {}", rule.path, sign(rule.compare), rule.value);
+        let description = format!("{any}{} {} {}", rule.path, rule.compare.sign(), rule.value);
         Ok(Self {
             path,
             condition,
@@ -225,17 +225,21 @@ fn expand_in(value: &mut Value, expand: Expand<'_>) -> Result<(), String> {
     Ok(())
 }
 
-const fn sign(compare: Compare) -> &'static str {
-    match compare {
-        Compare::Exists => "exists",
-        Compare::Absent => "is absent",
-        Compare::Equals => "==",
-        Compare::NotEquals => "!=",
-        Compare::Less => "<",
-        Compare::AtMost => "<=",
-        Compare::Greater => ">",
-        Compare::AtLeast => ">=",
-        Compare::Matches => "matches",
+impl Compare {
+    /// The comparison as errors and pages quote it.
+    #[must_use]
+    pub const fn sign(self) -> &'static str {
+        match self {
+            Self::Exists => "exists",
+            Self::Absent => "is absent",
+            Self::Equals => "==",
+            Self::NotEquals => "!=",
+            Self::Less => "<",
+            Self::AtMost => "<=",
+            Self::Greater => ">",
+            Self::AtLeast => ">=",
+            Self::Matches => "matches",
+        }
     }
 }
 
@@ -420,7 +424,7 @@ mod tests {
             ("true", Compare::Less, "5", false),
         ] {
             let found = passes(node, "$", compare, value, false);
-            assert_eq!(found, expected, "{node} {} {value}", sign(compare));
+            assert_eq!(found, expected, "{node} {} {value}", compare.sign());
         }
     }
 

@@ -7,7 +7,7 @@ use agent::telemetry::statistics::Reading;
 use health::{Audience, CheckResult, Definition, Reason};
 use maud::{Markup, html};
 use probes::Probe;
-use probes::http::{BodyRule, Compare, Expect, HeaderCondition, JsonRule};
+use probes::http::{BodyRule, Expect, HeaderCondition, JsonRule};
 
 use crate::api::last_detail;
 use crate::ui::common::format;
@@ -121,17 +121,7 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
 
 /// The rule without its value, as the probe's error quotes it.
 fn json_test(rule: &JsonRule) -> String {
-    let sign = match rule.compare {
-        Compare::Exists => "exists",
-        Compare::Absent => "is absent",
-        Compare::Equals => "==",
-        Compare::NotEquals => "!=",
-        Compare::Less => "<",
-        Compare::AtMost => "<=",
-        Compare::Greater => ">",
-        Compare::AtLeast => ">=",
-        Compare::Matches => "matches",
-    };
+    let sign = rule.compare.sign();
     format!(
         "{}{} {sign} ",
         if rule.any { "any " } else { "" },
