@@ -136,6 +136,11 @@ mod tests {
     }
 
     #[test]
+    fn a_span_is_one_word() {
+        assert_eq!(span(Duration::from_secs(200)), "3m20s");
+    }
+
+    #[test]
     fn milliseconds_have_three_digits() {
         let shown = [0.4, 9.99, 12.34, 850.0, 999.9, 3_210.0].map(millis);
         assert_eq!(

@@ -183,7 +183,9 @@ fn a_hundred_thousand_targets_behind_a_url_change_within_one_refresh() {
     ));
     let up_to_ten_minutes = |what: &str, condition: &dyn Fn() -> bool| {
         let began = Instant::now();
-        testkit::Wait::secs(600).until(what, condition, String::new);
+        testkit::Wait::secs(600)
+            .every_ms(100)
+            .until(what, condition, String::new);
         began.elapsed()
     };
     let found = up_to_ten_minutes("all are up", &|| node.count("up") == ALL);

@@ -110,7 +110,7 @@ impl Uplink {
             (_, Contact::Target(_)) if *result == Connection::Untestable => return,
             _ if *result == Connection::Untestable => (NOWHERE, witness.host),
             (Some(address), _) => self.locate(address).unwrap_or((NOWHERE, 0)),
-            // A name that has never resolved may have no IPv6 address.
+            // A server that has never responded over IPv6 may have no such address.
             (None, Contact::Server(_, true)) if !witness.has_passed => (NOWHERE, witness.host),
             (None, Contact::Server(server, _)) => {
                 let proxy = server.proxy.as_ref();

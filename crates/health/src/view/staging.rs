@@ -235,7 +235,7 @@ pub struct Diff {
     pub removed: Vec<Arc<str>>,
     /// The number of unchanged targets, which keep their counters.
     pub unchanged: usize,
-    /// Changes of the other sections, which the agent derives from [`Output::Section`].
+    /// Changes of the other sections, which the agent derives from `Output::Section`.
     pub sections: BTreeMap<Arc<str>, Changes>,
 }
 
