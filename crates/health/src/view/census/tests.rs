@@ -7,9 +7,9 @@ use model::{Definition, DownIf, Locations, Reason, Source, Status};
 
 use super::*;
 use crate::cluster::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
-use crate::history::LastRun;
 use crate::targets::testing::definition;
 use crate::view::Group;
+use crate::view::LastRun;
 use crate::{Counts, OpenRow};
 
 const NODES: [&str; 3] = ["n0", "n1", "n2"];
