@@ -2,7 +2,7 @@
 //!
 //! Every event (a probe result, an API request, a disk sync) arrives as a [`Message`] in one bounded
 //! queue. The driver passes it to the node, and `driver/outputs.rs` executes the node's outputs. The
-//! schedule wakes the thread at most once per [`TICK`], so that checks start in small groups.
+//! schedule wakes the thread at most once per `TICK`, so that checks start in small groups.
 
 mod alerts;
 mod auto_reload;
