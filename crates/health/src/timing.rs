@@ -34,7 +34,7 @@ pub(crate) const CLOCK_AHEAD: Duration = Duration::from_mins(10);
 
 // Absent peers
 
-/// A peer that sends nothing for this long is gone, and a node that hears from no peer is cut off.
+/// A peer that sends nothing for this long is gone, and a node that receives nothing is cut off.
 pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 /// For this long after a peer has returned, the writes that it sends may be old.
 pub(crate) const REJOIN: Duration = Duration::from_secs(10);
