@@ -10,10 +10,10 @@ mod config;
 mod continuity;
 pub(crate) mod disk;
 mod effect;
-mod files;
 mod first_sync;
 mod freshness;
 mod greeting;
+mod joining;
 pub(crate) mod keys;
 mod members;
 pub(crate) mod origins;
@@ -28,7 +28,7 @@ pub(crate) mod view;
 mod wire;
 mod zones;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -41,10 +41,6 @@ use store::Store;
 pub use config::{ClusterConfig, ClusterError};
 pub(crate) use effect::Effect;
 pub use effect::{Dropped, LogEvent};
-pub(crate) use files::checksums::{PartChecksums, Reading};
-#[cfg(test)]
-pub(crate) use files::revision::sum_of;
-pub(crate) use files::revision::{Manifest, RevisionTracker, Root};
 pub(crate) use freshness::assignments::Assignments;
 pub(crate) use freshness::rounds::{Rounds, Stamp};
 use freshness::watermarks::Scan;
@@ -59,7 +55,7 @@ pub use packet::contents;
 pub(crate) use packet::pack;
 pub(crate) use packet::{
     EXCEPTIONS_MAX, Greeting, Section, StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest,
-    Watermark,
+    Watermark, fixed,
 };
 pub(crate) use peers::Known;
 pub(crate) use quorum::Quorum;
@@ -71,56 +67,36 @@ use crate::timing::{Slice, TICK};
 pub(crate) use commits::{Answer, Batch, Commits, Reply, Request};
 pub(crate) use continuity::{Continuity, Interruption, Presence};
 pub(crate) use disk::{Key, Record, Write};
-use files::Files;
-use first_sync::FirstSync;
-use members::{SEEK_EVERY, Search};
+use first_sync::{FirstSync, Sources};
+pub(crate) use first_sync::{RevisionState, StoredConfig};
+use joining::{SEEK_EVERY, Search};
+pub(crate) use members::{Members, is_live};
 pub(crate) use origins::Origins;
 use outgoing::Outgoing;
 use packet::{PacketError, unpack};
-use peers::{Peers, StoredMember};
+use peers::Peers;
 pub(crate) use pending::PendingWrites;
 use roster::Roster;
-use view::Accusation;
 pub(crate) use view::{
     AcceptedWatermark, Basis, Carried, ClusterView, Dated, Freshness, MemberView, NOBODY, Owned,
     Vote, Votes, is_stale, recent_for,
 };
-use wire::PeerVersions;
 
 /// This node's state as a member of the cluster.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    pub(crate) me: NodeId,
-    pub(crate) name: Arc<str>,
-    /// The node runs alone and its data directory has never been part of a cluster.
-    pub(crate) is_sole: bool,
-    /// When the last packet arrived from a peer.
-    pub(crate) last_packet: Time,
-    /// The nodes that send notifications, and those that would replace them.
-    pub(crate) senders: BTreeSet<Arc<str>>,
-    pub(crate) membership: Membership,
+    members: Members,
     pub(crate) store: Store,
     pub(crate) ownership: Ownership,
     pub(crate) slice: Slice,
-    pub(crate) quorum: Quorum,
-    pub(crate) zones: zones::ZoneTable,
-    pub(crate) files: Files,
+    pub(crate) outgoing: Outgoing,
     pub(crate) search: Search,
-    outgoing: Outgoing,
-    peers: Peers,
-    peer_versions: PeerVersions,
+    pub(crate) revision: RevisionState,
+    /// The sync progress with each peer. Used only while a node with a new data directory first syncs.
+    sources: Sources,
     rng: Rng,
-    now: Time,
-    began: Option<Time>,
-    is_ready: bool,
-    /// The node is configured to run without peers.
-    is_alone: bool,
-    is_draining: bool,
-    live_addresses: BTreeMap<SocketAddr, NodeId>,
     housekeeping_at: Time,
     is_leaving: bool,
-    /// The number of members, including dead ones but not join addresses that never responded.
-    total: usize,
     /// Membership has changed since the last `count_members`.
     needs_recount: bool,
     effects: VecDeque<Effect>,
@@ -131,10 +107,6 @@ pub(crate) struct Cluster {
     /// Members that have joined or changed. They are collected, and passed to `ownership` in one call.
     joining: Vec<ownership::Member>,
     pub(crate) dropped: Dropped,
-    /// Recent reports by one member that another is unresponsive, newest last.
-    pub(crate) accusations: VecDeque<Accusation>,
-    /// A bug that a test has injected, to prove that the tests catch it.
-    pub(crate) defect: Option<Defect>,
 }
 
 impl Cluster {
@@ -168,22 +140,34 @@ impl Cluster {
             .filter(|_| known.first_sync == FirstSync::Running)
             .map(|other| (Arc::clone(&other.name), first_sync::Source::Serving))
             .collect();
-        let mut cluster = Self {
+        let mut members = Members {
             me,
             name: Arc::clone(&config.name),
-            last_packet: Time::ZERO,
-            senders: BTreeSet::new(),
             is_sole,
+            last_packet: Time::ZERO,
             membership,
+            quorum: Quorum::default(),
+            zones: BTreeMap::new(),
+            accusations: VecDeque::new(),
+            peers: Peers::new(known),
+            now: Time::ZERO,
+            began: None,
+            is_ready: false,
+            is_alone: config.is_alone,
+            is_draining: false,
+            total: 1,
+            defect: None,
+        };
+        // Targets are restored before any member is seen, but a target with `each: all` is checked from every
+        // zone and so needs the list of zones. Take the zones from the members remembered on disk.
+        let remembered = members.peers.unseen(&members.membership);
+        members.count_zones(remembered.into_iter().chain([me]));
+        Ok(Self {
+            members,
             store,
             ownership: Ownership::new(),
             slice: Slice::default(),
-            quorum: Quorum::default(),
-            zones: BTreeMap::new(),
-            files: Files {
-                sources,
-                ..Files::default()
-            },
+            outgoing: Outgoing::new(config.wire),
             search: Search {
                 expects_peers,
                 join,
@@ -191,47 +175,51 @@ impl Cluster {
                 roster: Roster::new(config.forget_unlisted_after),
                 ..Search::default()
             },
-            outgoing: Outgoing::default(),
-            peers: Peers::new(known),
-            peer_versions: PeerVersions::new(config.wire),
+            revision: RevisionState::default(),
+            sources,
             rng: Rng::new(config.seed ^ 0x0c1a),
-            now: Time::ZERO,
-            began: None,
-            is_ready: false,
-            is_alone: config.is_alone,
-            is_draining: false,
-            live_addresses: BTreeMap::new(),
             housekeeping_at: Time::ZERO,
             is_leaving: false,
-            total: 1,
             needs_recount: false,
             effects: VecDeque::new(),
             suspicions: VecDeque::new(),
             joining: Vec::new(),
             dropped: Dropped::default(),
-            accusations: VecDeque::new(),
-            defect: None,
-        };
-        // Targets are restored before any member is seen, but a target with `each: all` is checked from every
-        // zone and so needs the list of zones. Take the zones from the members remembered on disk.
-        let remembered = cluster.peers.unseen(&cluster.membership);
-        cluster.count_zones(remembered.into_iter().chain([me]));
-        Ok(cluster)
+        })
+    }
+
+    pub(crate) const fn members(&self) -> &Members {
+        &self.members
+    }
+
+    #[cfg(test)]
+    pub(crate) const fn membership_mut(&mut self) -> &mut Membership {
+        &mut self.members.membership
+    }
+
+    /// Injects a bug, for a test to catch.
+    pub(crate) const fn plant(&mut self, defect: Option<Defect>) {
+        self.members.defect = defect;
     }
 
     /// Runs the timers that are due.
     pub(crate) fn tick(&mut self, now: Time, freshness: &mut FreshnessTracker) {
         freshness.detect_stall(self, now);
-        self.now = now;
-        if self.began.is_none() {
-            self.began = Some(now);
+        self.members.now = now;
+        if self.members.began.is_none() {
+            self.members.began = Some(now);
             self.housekeeping_at = now;
             self.search.seek_at = now + SEEK_EVERY;
             let join = membership::Input::Join(self.search.join.clone());
-            self.membership.handle(now, join);
+            self.members.membership.handle(now, join);
         }
-        if self.membership.deadline().is_none_or(|due| due <= now) {
-            self.membership.handle(now, membership::Input::Tick);
+        if self
+            .members
+            .membership
+            .deadline()
+            .is_none_or(|due| due <= now)
+        {
+            self.members.membership.handle(now, membership::Input::Tick);
         }
         if self.store.deadline().is_none_or(|due| due <= now) {
             self.store.handle(now, store::Input::Tick);
@@ -256,8 +244,8 @@ impl Cluster {
         bytes: &[u8],
     ) {
         freshness.detect_stall(self, now);
-        (self.now, self.last_packet) = (now, now);
-        let (sender, sections) = match unpack(self.peer_versions.newest(), bytes) {
+        (self.members.now, self.members.last_packet) = (now, now);
+        let (sender, sections) = match unpack(self.outgoing.versions.newest(), bytes) {
             Ok(packet) => packet,
             Err(PacketError::TooNew(version)) => {
                 self.too_new(from, version);
@@ -268,7 +256,7 @@ impl Cluster {
                 return;
             }
         };
-        if sender == self.me {
+        if sender == self.members.me {
             self.dropped.from_myself += 1;
             self.handle_own_packet(&sections);
             return;
@@ -277,14 +265,14 @@ impl Cluster {
             return;
         }
         self.note_contact();
-        self.peer_versions.note_supported(from);
-        if self.membership.member(sender).is_none() {
+        self.outgoing.versions.note_supported(from);
+        if self.members.membership.member(sender).is_none() {
             // A new node is at this address, and may run another release than the previous one.
-            self.peer_versions.forget(from);
+            self.outgoing.versions.forget(from);
         }
-        self.quorum.record(sender, now);
-        self.peers.record(now, sender);
-        let member = self.membership.member(sender);
+        self.members.quorum.record(sender, now);
+        self.members.peers.record(now, sender);
+        let member = self.members.membership.member(sender);
         let member = member.filter(|_| way == Way::Datagram);
         self.outgoing.rewritten = member.map(|member| (from, member.address));
         for section in sections {
@@ -298,11 +286,11 @@ impl Cluster {
         self.dropped.too_new += 1;
         // The sender probably uses this wire version because a newer release once ran at this node's address.
         // If this node is alone, send a join request, which tells the sender this node's wire versions.
-        if self.search.expects_peers && self.membership.living() == 1 {
+        if self.search.expects_peers && self.members.membership.living() == 1 {
             self.add_join_address(from);
         }
-        if self.peer_versions.refuse(self.now, from) {
-            let ours = self.peer_versions.newest();
+        if self.outgoing.versions.refuse(self.members.now, from) {
+            let ours = self.outgoing.versions.newest();
             let log_event = LogEvent::TooNew {
                 from,
                 version,
@@ -319,11 +307,11 @@ impl Cluster {
         (from, way): (SocketAddr, Way),
         section: Section,
     ) {
-        let now = self.now;
+        let now = self.members.now;
         match section {
             Section::Membership(bytes) => {
                 let input = membership::Input::Received(from, way, bytes);
-                self.membership.handle(now, input);
+                self.members.membership.handle(now, input);
             }
             Section::Store(bytes) => {
                 let input = store::Input::Received(sender, way, bytes);
@@ -368,14 +356,14 @@ impl Cluster {
         let mut first = self.housekeeping_at;
         // `deadline` is called after every input, and this closure is faster than an iterator chain.
         let mut or = |due: Option<Time>| first = due.map_or(first, |due| due.min(first));
-        or(self.membership.deadline());
+        or(self.members.membership.deadline());
         or(self.store.deadline());
         first
     }
 
     /// Reports that the records of this [`Effect::Persist`] and of all earlier ones are on disk.
     pub(crate) fn persisted(&mut self, now: Time, flush: store::FlushId) {
-        self.now = now;
+        self.members.now = now;
         self.store.handle(now, store::Input::Persisted(flush));
         self.drain();
     }
@@ -399,74 +387,9 @@ impl Cluster {
         })
     }
 
-    /// The id of the live member with this name.
-    pub(crate) fn living(&self, name: &str) -> Option<NodeId> {
-        self.peers.living(name)
-    }
-
-    /// Whether any member has this name, alive or dead.
-    pub(crate) fn knows(&self, name: &str) -> bool {
-        self.peers.knows(name)
-    }
-
-    /// When the last packet arrived from any member with this name, alive or dead.
-    pub(crate) fn last_packet_at(&self, name: &str) -> Option<Time> {
-        self.peers.last_packet_at(name)
-    }
-
-    pub(crate) fn last_packet_from(&self, id: NodeId) -> Option<Time> {
-        self.peers.last_packet_from(id)
-    }
-
-    /// When this process had its first tick.
-    pub(crate) fn began(&self) -> Time {
-        self.began.unwrap_or_default()
-    }
-
-    /// A node's name, or its id if the name is unknown.
-    pub(crate) fn name_of(&self, id: NodeId) -> Arc<str> {
-        let member = self.membership.member(id);
-        let name = member.map(|member| Arc::clone(&member.name));
-        let name = name.or_else(|| self.peers.former_name(id));
-        name.unwrap_or_else(|| id.to_string().into())
-    }
-
-    /// In a cluster of exactly two members, the name of the other member if it has stopped sending packets.
-    /// If `zones` is given, only the members in those zones count. Silence before `stalled` does not.
-    pub(crate) fn lost_partner(
-        &self,
-        zones: Option<&Zones>,
-        stalled: Option<Time>,
-    ) -> Option<Arc<str>> {
-        let other = self
-            .quorum_in(zones)
-            .lost(self.now, stalled.unwrap_or_default())?;
-        Some(self.name_of(other))
-    }
-
-    /// Whether the node is configured to run without peers.
-    pub(crate) const fn is_alone(&self) -> bool {
-        self.is_alone
-    }
-
-    /// Whether this node may own targets.
-    pub(crate) const fn is_ready(&self) -> bool {
-        self.is_ready
-    }
-
-    /// Whether this node is handing its targets over, usually before it stops.
-    pub(crate) const fn is_draining(&self) -> bool {
-        self.is_draining
-    }
-
-    /// How many other members count towards the quorum: alive, suspect and dead ones.
-    pub(crate) fn others(&self) -> usize {
-        self.quorum.others()
-    }
-
     /// The counters of dropped input.
     pub(crate) const fn dropped(&self, freshness: &FreshnessTracker) -> Dropped {
-        let counted = self.membership.counters();
+        let counted = self.members.membership.counters();
         Dropped {
             members: counted.over_bounds,
             names: counted.names_refused,
@@ -476,49 +399,42 @@ impl Cluster {
         }
     }
 
-    /// Encodes the member list for storing on disk.
-    pub(crate) fn remembered(&self) -> Vec<u8> {
-        let home = StoredMember {
-            name: Arc::clone(&self.name),
-            address: self.membership.me().address,
-            zone: None,
-        };
-        self.peers.encode(self.me, &home, self.membership.members())
-    }
-
     pub(crate) fn own_target(&mut self, now: Time, input: ownership::Input) {
         self.ownership.handle(now, input);
         self.drain();
     }
 
+    /// How many members of `zones`, or of all zones if `None`, are alive or suspect, this node included.
+    pub(crate) fn living_in(&self, zones: Option<&Zones>) -> usize {
+        let members = self.ownership.members();
+        members.filter(|member| member.is_eligible(zones)).count()
+    }
+
     /// How many live members precede this node in name order.
     pub(crate) fn rank(&self) -> u32 {
-        let before = self.ownership.members().filter(|m| m.name < self.name);
+        let before = self
+            .ownership
+            .members()
+            .filter(|m| m.name < self.members.name);
         u32::try_from(before.count()).unwrap_or(u32::MAX)
     }
 
     /// Whether this node is ready and its name sorts first among the live members. That member does the work
     /// that only one node should do.
     pub(crate) fn is_first(&self) -> bool {
-        self.is_ready && !self.is_syncing() && self.rank() == 0
-    }
-
-    /// Live members whose newest wire version is below `wire`.
-    pub(crate) fn older_than(&self, wire: u8) -> Vec<Arc<str>> {
-        let older = self.living_members().filter(|m| m.meta.wire.1 < wire);
-        older.map(|m| Arc::clone(&m.name)).collect()
+        self.members.is_ready && !self.is_syncing() && self.rank() == 0
     }
 
     /// Whether this node is ready and its name sorts first among the live members that support version
     /// `wire`.
     pub(crate) fn is_first_since(&self, wire: u8) -> bool {
-        let mut newer = self.living_members().filter(|m| m.meta.wire.1 >= wire);
-        self.is_ready && self.peer_versions.newest() >= wire && newer.all(|m| m.name >= self.name)
-    }
-
-    pub(crate) fn living_members(&self) -> impl Iterator<Item = &membership::Member> {
-        let members = self.membership.members();
-        members.filter(|m| self.living(&m.name) == Some(m.id))
+        let mut newer = self
+            .members
+            .living_members()
+            .filter(|m| m.meta.wire.1 >= wire);
+        self.members.is_ready
+            && self.outgoing.versions.newest() >= wire
+            && newer.all(|m| m.name >= self.members.name)
     }
 
     fn release_of(&self, node: NodeId) -> Arc<str> {
@@ -526,9 +442,9 @@ impl Cluster {
         entry.and_then(Result::ok).unwrap_or_default().release
     }
 
-    /// All known members, sorted by name.
-    pub(crate) fn member_views(&self, sections: &[(&str, &Manifest)]) -> Vec<MemberView> {
-        let members = self.membership.members().map(|m| MemberView {
+    /// All known members, sorted by name. `file` returns [`MemberView::file`].
+    pub(crate) fn member_views(&self, file: impl Fn(NodeId) -> Option<bool>) -> Vec<MemberView> {
+        let members = self.members.membership.members().map(|m| MemberView {
             id: m.id,
             name: Arc::clone(&m.name),
             address: m.address,
@@ -537,29 +453,33 @@ impl Cluster {
             zone: Arc::clone(&m.meta.zone),
             weight: m.meta.weight,
             is_draining: m.meta.standing == Standing::Draining,
-            owned: if self.living(&m.name) == Some(m.id) {
+            owned: if self.members.living(&m.name) == Some(m.id) {
                 self.ownership.owned(&m.name)
             } else {
                 0
             },
             wire: m.meta.wire.1,
             release: self.release_of(m.id),
-            file: self.is_file_in_effect(m.id, sections),
+            file: file(m.id),
         });
-        let remembered = self.peers.remembered().map(|(id, other)| MemberView {
-            id: NodeId(0),
-            name: Arc::clone(&other.name),
-            address: other.address,
-            state: "dead",
-            incarnation: 0,
-            zone: "".into(),
-            weight: 1,
-            is_draining: false,
-            owned: 0,
-            wire: 0,
-            release: self.release_of(*id),
-            file: None,
-        });
+        let remembered = self
+            .members
+            .peers
+            .remembered()
+            .map(|(id, other)| MemberView {
+                id: NodeId(0),
+                name: Arc::clone(&other.name),
+                address: other.address,
+                state: "dead",
+                incarnation: 0,
+                zone: "".into(),
+                weight: 1,
+                is_draining: false,
+                owned: 0,
+                wire: 0,
+                release: self.release_of(*id),
+                file: None,
+            });
         let mut member_views: Vec<MemberView> = members.chain(remembered).collect();
         member_views.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         member_views
@@ -567,7 +487,7 @@ impl Cluster {
 
     /// Retires an origin (a writer id in the store) that no longer writes. Its entries move to a live origin.
     pub(crate) fn retire(&mut self, now: Time, origin: base::Origin) {
-        self.now = now;
+        self.members.now = now;
         self.store.handle(now, store::Input::Retire(origin));
         self.drain();
     }
@@ -575,7 +495,7 @@ impl Cluster {
     /// Routes the outputs of membership, store and ownership until none is left.
     fn drain(&mut self) {
         loop {
-            if let Some(output) = self.membership.poll() {
+            if let Some(output) = self.members.membership.poll() {
                 self.handle_membership_output(output);
             } else if !self.joining.is_empty() {
                 self.flush_joining();

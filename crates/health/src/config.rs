@@ -9,6 +9,7 @@
 
 mod api;
 mod file;
+pub(crate) mod files;
 pub(crate) mod items;
 mod loads;
 mod manifests;
@@ -20,14 +21,17 @@ mod update;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Version};
+use base::{Duration, NodeId, Slot, Time, Version};
+use model::file::TARGETS;
 use model::{Definition, ProbeKinds, Source};
 
-use crate::cluster::{LogEvent, Manifest, Reply, Request};
+use crate::cluster::{LogEvent, Reply, Request};
 use crate::context::Context;
 use crate::targets::Row;
 use crate::view::Diff;
 use file::OwnFile;
+use files::Files;
+use files::revision::Manifest;
 pub(crate) use items::{ApiItem, ItemId, Items};
 use loads::Load;
 use publish::Publisher;
@@ -68,6 +72,7 @@ pub(crate) enum Effect {
 pub(crate) struct ConfigSync {
     probes: ProbeKinds,
     targets_max: u32,
+    files: Files,
     own_file: OwnFile,
     publisher: Publisher,
     sections: Sections,
@@ -100,9 +105,16 @@ impl ConfigSync {
         self.publisher.deadline()
     }
 
-    /// The newest revision of every section.
-    pub(crate) fn section_manifests(&self) -> impl Iterator<Item = (&str, &Manifest)> {
-        self.sections.manifests()
+    pub(crate) const fn files(&self) -> &Files {
+        &self.files
+    }
+
+    /// Whether a member's file matches all revisions in effect; `None` if its file is unknown.
+    pub(crate) fn is_file_in_effect(&self, id: NodeId) -> Option<bool> {
+        let targets = (TARGETS, self.files.revisions.manifest());
+        let parts = self.sections.manifests().chain([targets]);
+        let agrees = parts.filter_map(|(part, manifest)| self.files.agrees(id, part, manifest));
+        agrees.min()
     }
 }
 

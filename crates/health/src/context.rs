@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use base::{Slot, Time, Wall};
 use model::Zones;
 
-use crate::cluster::{Cluster, Continuity, FreshnessTracker, Owned, Quorum};
+use crate::cluster::{Cluster, Continuity, FreshnessTracker, Members, Owned, Quorum};
 use crate::defect::Defect;
 use crate::targets::{ActiveChecks, Entry, Role, Row, Targets};
 use crate::timing::NodeClock;
@@ -44,6 +44,10 @@ impl Shared {
         }
     }
 
+    pub(crate) const fn members(&self) -> &Members {
+        self.cluster.members()
+    }
+
     pub(crate) const fn context(&mut self) -> Context<'_> {
         Context {
             now: self.now,
@@ -61,8 +65,8 @@ impl Shared {
     }
 }
 
-/// The shared state that a component borrows for one call. The component may change `cluster`, `freshness`
-/// and `active`, and returns every other change as an effect.
+/// The shared state that a component borrows for one call. The component may write to the store, send
+/// packets and change `freshness` and `active`. It returns every other change as an effect.
 pub(crate) struct Context<'a> {
     pub(crate) now: Time,
     pub(crate) continuity: &'a Continuity,
@@ -82,6 +86,10 @@ pub(crate) struct Context<'a> {
 impl<'a> Context<'a> {
     pub(crate) fn wall(&self) -> Wall {
         self.clock.wall(self.now)
+    }
+
+    pub(crate) const fn members(&self) -> &Members {
+        self.cluster.members()
     }
 
     pub(crate) fn row(&self, slot: Slot) -> &'a Row {
@@ -118,13 +126,13 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn quorum_of(&self, slot: Slot) -> Cow<'_, Quorum> {
-        self.cluster.quorum_in(self.zones_of(slot))
+        self.cluster.members().quorum_in(self.zones_of(slot))
     }
 
     /// Whether this node may probe a target that it does not own.
     pub(crate) fn may_probe(&self, slot: Slot) -> bool {
         let row = self.row(slot);
-        let is_eligible = self.cluster.is_eligible(self.zones_of(slot))
+        let is_eligible = self.cluster.members().is_eligible(self.zones_of(slot))
             || Defect::OtherZonesVote.is_in(self.defect);
         is_eligible && !row.is_paused() && !row.is_overall()
     }

@@ -218,7 +218,7 @@ impl Node {
                 let (slot, explanation) = (query.slot, self.explain(query.slot));
                 let cx = &mut self.shared.context();
                 let stats = explanation.map(|explanation| OwnerStats {
-                    by: Arc::clone(&cx.cluster.name),
+                    by: Arc::clone(&cx.members().name),
                     explanation,
                     results: *results,
                     unable: (self.verdicts.yields().nodes(cx.row(slot).name()).cloned()).collect(),
@@ -228,7 +228,7 @@ impl Node {
                 (self.outputs).extend(requests::complete(cx, query, stats).map(Output::from));
             }
             Input::Post(to, bytes) => {
-                if let Some(peer) = cx.cluster.living(&to) {
+                if let Some(peer) = cx.members().living(&to) {
                     cx.cluster.send_any_size(peer, &Section::History(bytes));
                 }
             }
@@ -317,7 +317,7 @@ impl Node {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
         self.delete_entries_of(name);
-        if !self.shared.cluster.knows(name) {
+        if !self.shared.members().knows(name) {
             self.incidents(|it, cx| it.delete_faults_of(cx, name));
         }
         let answer = if is_known {
@@ -393,7 +393,6 @@ impl Node {
         let Shared {
             now,
             clock,
-            cluster,
             staging,
             ..
         } = &self.shared;
@@ -404,7 +403,7 @@ impl Node {
         or(self.snapshot.deadline());
         or(self.snapshot.view_deadline(staging));
         or(self.verdicts.deadline(*now));
-        or(cluster.files.revisions.deadline());
+        or(self.config_sync.files().revisions.deadline());
         or(self.config_sync.deadline());
         or(self.stats.deadline());
         or(self.incidents.deadline());
@@ -425,7 +424,7 @@ impl Node {
     /// Whether sliced work, such as a reload, is left for a later tick.
     fn has_bulk_work(&self) -> bool {
         self.shared.cluster.ownership.has_moves()
-            || self.shared.cluster.files.revisions.is_applying()
+            || self.shared.cluster.revision.is_applying
             || self.config_sync.has_bulk_work()
             || self.scheduler.is_reviewing()
             || self.shared.targets.is_reviewing_zones()
@@ -508,8 +507,8 @@ impl Node {
     /// The hash of the config text that defined the cluster's targets; see [`model::Targets::written`].
     #[must_use]
     pub fn targets_written(&self) -> Option<u64> {
-        let manifest = self.shared.cluster.files.revisions.manifest();
-        (!self.shared.cluster.is_sole && manifest.revision > 0).then_some(manifest.written)
+        let manifest = self.config_sync.files().revisions.manifest();
+        (!self.shared.members().is_sole && manifest.revision > 0).then_some(manifest.written)
     }
 
     /// How many previously known targets go unchecked because this standalone node started with a config file

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use base::Slot;
 use model::{Definition, Source, definition};
 
-use crate::cluster::{Cluster, definition_key};
+use crate::cluster::definition_key;
 pub(crate) use active::{ActiveCheck, ActiveChecks, Role};
 use catalogue::Catalogue;
 pub(crate) use catalogue::{Entry, Winner};
@@ -36,6 +36,7 @@ pub(crate) use row::{AFTER_MAINTENANCE, FIRST_HEARTBEAT, OpenRow, Row};
 pub(crate) use rows::CHUNK;
 pub(crate) use rows::{Rows, place};
 pub(crate) use status_entry::{StatusEntry, is_outage};
+use store::Store;
 pub(crate) use streak::Counters;
 use zones::ZoneIndex;
 pub(crate) use zones::zone_check;
@@ -98,12 +99,12 @@ impl Targets {
 
 /// Encodes a definition for a row. If the store holds the same bytes, the row shares the store's buffer. If
 /// the store has no definition or a newer one, the row gets its own copy.
-pub(crate) fn encode(cluster: &mut Cluster, winner: &Winner) -> Arc<[u8]> {
+pub(crate) fn encode(store: &mut Store, winner: &Winner) -> Arc<[u8]> {
     let key = definition_key(winner.source, &winner.definition.name);
     let content = definition::encode(&winner.definition);
-    let stored = cluster.store.get(&key);
+    let stored = store.get(&key);
     let is_stored = stored.is_some_and(|it| definition::is_stored_as(&content, it));
-    let shared = is_stored.then(|| cluster.store.share(&key)).flatten();
+    let shared = is_stored.then(|| store.share(&key)).flatten();
     // A row needs the value at offset 0, so it cannot share a buffer that begins with the store key. Such
     // buffers are rare, because the store omits the key if the value contains the key.
     let shared = shared.filter(|(_, from)| *from == 0);

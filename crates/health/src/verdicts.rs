@@ -155,7 +155,7 @@ impl Verdicts {
 
     /// Repeats the checks and evaluations that had no result. Call it once a second.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
-        let peers = cx.cluster.peer_addresses();
+        let peers = cx.members().peer_addresses();
         self.uplink.handle(cx.now, uplink::Input::Peers(peers));
         self.expire_unproven(cx);
         self.update_contact(cx);

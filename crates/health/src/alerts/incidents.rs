@@ -221,7 +221,7 @@ impl Incidents {
                 }
             }
         }
-        if cx.cluster.is_ready() {
+        if cx.members().is_ready() {
             self.handle(cx, alerts::Input::Complete);
         }
     }
@@ -231,7 +231,7 @@ impl Incidents {
         let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
         self.core.handle(cx.now, wall, input);
         if has_new_senders {
-            cx.cluster.senders = self.core.senders().cloned().collect();
+            cx.cluster.outgoing.senders = self.core.senders().cloned().collect();
         }
     }
 
@@ -262,8 +262,7 @@ impl Incidents {
             return;
         }
         let wall = cx.wall();
-        self.core
-            .await_targets(cx.cluster.files.revisions.is_pending());
+        self.core.await_targets(cx.cluster.revision.is_pending);
         self.core.needs_zones = cx.targets.has_zones();
         self.core.turn(cx.now, wall, &|| fails(cx));
         while let Some(output) = self.core.poll() {
@@ -310,7 +309,7 @@ impl Incidents {
         let cluster = &*cx.cluster;
         let is_here =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
-        let all = cluster.membership.members();
+        let all = cluster.members().membership.members();
         let incarnations: BTreeMap<&str, u64> = all
             .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
             .map(|member| (&*member.name, member.incarnation.0))
@@ -401,14 +400,14 @@ impl Incidents {
                 self.members_are_old();
             }
             Key::Faults(node) => self.apply_faults(cx, node, &live),
-            Key::Gaps(node) if cx.is_booting && *node == cx.cluster.name => {
+            Key::Gaps(node) if cx.is_booting && *node == cx.members().name => {
                 self.gaps
                     .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
             }
-            Key::Gaps(node) if !cx.is_booting && *node != cx.cluster.name => {
+            Key::Gaps(node) if !cx.is_booting && *node != cx.members().name => {
                 let mut gaps = Gaps::default();
                 gaps.restore(cx.now, live.last().map_or(&[], Vec::as_slice));
-                let key = zone_loss(&cx.cluster.membership.me().meta.zone);
+                let key = zone_loss(&cx.members().membership.me().meta.zone);
                 self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
             }
             // A node has notified a sink about this target. The next notification may be this node's job, so

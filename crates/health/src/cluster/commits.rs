@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use base::{Duration, Time, Version};
 use store::FlushId;
 
-use super::Cluster;
+use super::Members;
 use super::disk::{Key, Write};
 
 /// How long a response waits for a peer to confirm the write before the local disk suffices.
@@ -99,8 +99,8 @@ impl Commits {
     }
 
     /// The disk write that saves the member list, if the list has changed.
-    pub(crate) fn take_members(&mut self, cluster: &Cluster) -> Option<Write> {
-        let members = std::mem::take(&mut self.are_members_old).then(|| cluster.remembered())?;
+    pub(crate) fn take_members(&mut self, members: &Members) -> Option<Write> {
+        let members = std::mem::take(&mut self.are_members_old).then(|| members.remembered())?;
         (members != self.members).then(|| {
             self.members.clone_from(&members);
             Write::Set(Key::Members, members)

@@ -10,6 +10,7 @@ use base::{Duration, Time, hash64};
 use membership::State;
 
 use super::Cluster;
+use super::Members;
 use crate::timing::{CATCH_UP, FLAPPING_FOR, REJOIN, SLEEP, STALL, UNSTEADY_FOR};
 
 /// Why this node may have missed something since its previous turn.
@@ -83,11 +84,11 @@ impl Continuity {
     pub(crate) fn turn(&mut self, now: Time, cluster: &Cluster) -> Option<Interruption> {
         let idle = now.since(std::mem::replace(&mut self.last_turn, now));
         let is_interrupted = idle > STALL || cluster.store.is_resetting();
-        self.started = cluster.began();
-        if is_interrupted || !cluster.is_ready() {
+        self.started = cluster.members.began();
+        if is_interrupted || !cluster.members.is_ready() {
             self.behind = now;
             // Peers that have started too may be about to write what they know.
-            self.disturbed = Some(now).filter(|_| is_interrupted || !cluster.is_alone());
+            self.disturbed = Some(now).filter(|_| is_interrupted || !cluster.members.is_alone());
         }
         if idle > STALL {
             self.stalled = Some(now);
@@ -105,21 +106,21 @@ impl Continuity {
     }
 
     /// Records who is reachable. Call it once a second.
-    pub(crate) fn review(&mut self, now: Time, cluster: &Cluster, suspects: &BTreeSet<Arc<str>>) {
-        let living = cluster.membership.living();
-        if living * 2 <= cluster.others() + 1 {
+    pub(crate) fn review(&mut self, now: Time, members: &Members, suspects: &BTreeSet<Arc<str>>) {
+        let living = members.membership.living();
+        if living * 2 <= members.others() + 1 {
             self.behind = now;
         }
         let has_grown = (1..living).contains(&std::mem::replace(&mut self.living, living));
-        if has_grown || living > 1 && now.since(cluster.last_packet) > STALL {
+        if has_grown || living > 1 && now.since(members.last_packet) > STALL {
             self.disturbed = Some(now);
         }
-        let members = cluster.membership.members();
-        let left = members.filter(|it| it.state == State::Left);
-        let missing = cluster.missing().map(|(name, _)| name).chain(suspects);
+        let listed = members.membership.members();
+        let left = listed.filter(|it| it.state == State::Left);
+        let missing = members.missing().map(|(name, _)| name).chain(suspects);
         // Of several members with one name, the last one here counts.
         let all = (left.map(|it| (&it.name, State::Left)))
-            .chain(cluster.living_members().map(|it| (&it.name, State::Alive)))
+            .chain(members.living_members().map(|it| (&it.name, State::Alive)))
             .chain(missing.map(|name| (name, State::Dead)));
         let mut before = std::mem::take(&mut self.members);
         for (name, state) in BTreeMap::from_iter(all) {

@@ -10,9 +10,8 @@ use std::sync::Arc;
 
 use base::NodeId;
 use membership::{Member, Standing};
-use model::file::TARGETS;
 
-use super::members::ALONE_AFTER;
+use super::joining::ALONE_AFTER;
 use super::{Cluster, Effect};
 use crate::defect::Defect;
 
@@ -43,12 +42,41 @@ pub(super) enum Source {
 /// The sync state of each peer, by name. An entry stays even if `membership` drops the peer after a timeout.
 pub(super) type Sources = BTreeMap<Arc<str>, Source>;
 
+/// The facts about the newest revision of the targets that modules other than `config` depend on. The node
+/// updates them after every call of that component.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RevisionState {
+    /// The cluster's id; 0 until one is assigned.
+    pub(crate) cluster_id: u64,
+    /// The cluster's recorded member count; 0 while the cluster is new.
+    pub(crate) cluster_size: u64,
+    pub(crate) exists: bool,
+    /// A revision is still being written, received or applied, so targets may be missing.
+    pub(crate) is_pending: bool,
+    pub(crate) is_applying: bool,
+    /// No revision is in effect yet, because this node started while one was being written.
+    pub(crate) lacks_targets: bool,
+    /// A live member is writing the cluster's first revision.
+    pub(crate) is_first_announced: bool,
+}
+
+/// How much of a config the store holds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoredConfig {
+    /// The stored targets match the newest revision.
+    pub(crate) is_complete: bool,
+    /// They are complete, and the store has the checksums of some node's file that matches them.
+    pub(crate) has_file: bool,
+    /// They are exactly the targets that this node published from its present file.
+    pub(crate) is_own: bool,
+}
+
 impl Cluster {
     fn first_sync(&self) -> FirstSync {
-        if self.is_alone || Defect::ChoosesBeforeSync.is_in(self.defect) {
+        if self.members.is_alone || Defect::ChoosesBeforeSync.is_in(self.members.defect) {
             return FirstSync::Done;
         }
-        self.peers.first_sync
+        self.members.peers.first_sync
     }
 
     /// Whether this node has had contact with a peer, and has not finished its first sync.
@@ -63,7 +91,7 @@ impl Cluster {
 
     /// Whether this node may publish a revision.
     pub(crate) fn may_publish(&self) -> bool {
-        !self.is_syncing() && (self.is_ready || !self.awaits_contact())
+        !self.is_syncing() && (self.members.is_ready || !self.awaits_contact())
     }
 
     /// Whether the store or the target list may be incomplete. This is the case during the first sync, while
@@ -73,27 +101,27 @@ impl Cluster {
     }
 
     fn is_merging(&self) -> bool {
-        self.files.revisions.is_applying()
-            || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.defect)
+        self.revision.is_applying
+            || self.store.is_catching_up() && !Defect::ChoosesBeforeSync.is_in(self.members.defect)
     }
 
     /// Whether this node may write the missing store entries of the current revision again. This is safe once
     /// no newer revision can be in transit. The first sync waits for a complete revision, so repairs must be
     /// possible before that sync ends.
-    pub(crate) fn may_repair(&self) -> bool {
-        !self.is_merging() && (!self.is_syncing() || self.has_all_sources())
+    pub(crate) fn may_repair(&self, config: StoredConfig) -> bool {
+        !self.is_merging() && (!self.is_syncing() || self.has_all_sources(config))
     }
 
     /// Whether this node may delete the store entries of targets that no longer exist. Only the live member
     /// whose name sorts first may do so, and only while it knows all targets.
     pub(crate) fn may_sweep(&self) -> bool {
-        self.is_first() && !self.is_store_partial() && !self.files.revisions.is_pending()
+        self.is_first() && !self.is_store_partial() && !self.revision.is_pending
     }
 
     fn set_first_sync(&mut self, next: FirstSync) {
-        self.peers.first_sync = next;
+        self.members.peers.first_sync = next;
         if next != FirstSync::Running {
-            self.files.sources.clear();
+            self.sources.clear();
         }
         self.effects.push_back(Effect::FirstSync);
     }
@@ -106,7 +134,7 @@ impl Cluster {
     }
 
     pub(super) fn note_source(&mut self, member: &Member) {
-        if self.is_syncing() && member.name != self.name {
+        if self.is_syncing() && member.name != self.members.name {
             let is_starting = member.meta.standing == Standing::Draining
                 && member.state != membership::State::Left;
             let seen = if is_starting {
@@ -114,11 +142,7 @@ impl Cluster {
             } else {
                 Source::Serving
             };
-            let source = self
-                .files
-                .sources
-                .entry(Arc::clone(&member.name))
-                .or_insert(seen);
+            let source = self.sources.entry(Arc::clone(&member.name)).or_insert(seen);
             *source = seen.max(*source);
         }
     }
@@ -128,63 +152,63 @@ impl Cluster {
         if !self.is_syncing() {
             return;
         }
-        let peers = &self.peers;
-        self.files.sources.retain(|source, _| {
+        let peers = &self.members.peers;
+        self.sources.retain(|source, _| {
             peers.living(source).is_some() || name.is_some_and(|name| **source != *name)
         });
-        if self.files.sources.is_empty() {
+        if self.sources.is_empty() {
             self.set_first_sync(FirstSync::NoContact);
         }
     }
 
     /// Ends the first sync if it is complete. Call it only after the node has applied all effects.
-    pub(crate) fn advance_first_sync(&mut self) {
+    pub(crate) fn advance_first_sync(&mut self, config: StoredConfig) {
         if !self.is_syncing() {
             return;
         }
         let has_live_sources = self.sync_with_live_sources();
-        if self.files.revisions.is_pending() {
+        if self.revision.is_pending {
             return;
         }
-        let is_alone = self.membership.living() == 1;
-        if self.has_all_sources() || self.has_established_config() {
+        let is_alone = self.members.membership.living() == 1;
+        if self.has_all_sources(config) || self.has_established_config(config) {
             self.set_first_sync(FirstSync::Done);
             self.set_ready();
-        } else if is_alone && self.has_own_config() {
+        } else if is_alone && config.is_own {
             // All peers went away before they sent a config, and this node has already published its own
             // config. Continue as if no peer had ever made contact.
             self.set_first_sync(FirstSync::NoContact);
-        } else if has_live_sources
-            && self.has_waited()
-            && self.files.revisions.manifest().revision > 0
-        {
+        } else if has_live_sources && self.has_waited() && self.revision.exists {
             // Become ready before the sync ends, so that the targets received so far are checked.
             self.set_ready();
         }
     }
 
     fn has_waited(&self) -> bool {
-        self.now.since(self.began()) >= ALONE_AFTER
+        self.members.now.since(self.members.began()) >= ALONE_AFTER
     }
 
     /// Whether this node has synced with every peer that it needs.
-    fn has_all_sources(&self) -> bool {
+    fn has_all_sources(&self, config: StoredConfig) -> bool {
         // Two new nodes may find each other before the existing cluster responds. A node without a config
         // therefore waits until all join addresses have responded, or until a timeout.
         let has_met_all = self.search.unmet.is_empty() || self.has_waited();
         self.pending_source().is_none()
-            && self.files.sources.values().any(|it| *it == Source::Synced)
-            && (self.has_config() || !self.lacks_source() && has_met_all)
+            && self.sources.values().any(|it| *it == Source::Synced)
+            && (config.has_file || !self.lacks_source(config) && has_met_all)
     }
 
     /// Records the peers whose sync has finished, and returns whether no live peer is left to sync with.
     fn sync_with_live_sources(&mut self) -> bool {
-        let peers = self.living_members().filter(|member| member.id != self.me);
+        let peers = self
+            .members
+            .living_members()
+            .filter(|member| member.id != self.members.me);
         let synced = peers.filter(|peer| self.store.has_synced(peer.id));
         let synced = Vec::from_iter(synced.map(|peer| (Arc::clone(&peer.name), Source::Synced)));
-        self.files.sources.extend(synced);
+        self.sources.extend(synced);
         let pending = self.pending_source();
-        if let Some(peer) = pending.filter(|_| self.membership.living() > SOURCES_MAX + 1) {
+        if let Some(peer) = pending.filter(|_| self.members.membership.living() > SOURCES_MAX + 1) {
             // In a large cluster, the next regular sync with this peer may be minutes away.
             self.store.pull_next_from(peer);
         }
@@ -193,59 +217,41 @@ impl Cluster {
 
     /// The next peer to sync with, among the [`SOURCES_MAX`] live ones that are most likely to have a config.
     fn pending_source(&self) -> Option<NodeId> {
-        let mut peers = Vec::from_iter(self.living_members().filter(|it| it.id != self.me));
+        let mut peers = Vec::from_iter(
+            self.members
+                .living_members()
+                .filter(|it| it.id != self.members.me),
+        );
         // Prefer peers that accept targets. Among those, prefer the peer that has run longest, which has the
         // lowest incarnation number because that number starts as the boot time.
         peers.sort_by_key(|peer| (peer.meta.standing == Standing::Draining, peer.incarnation));
-        let is_pending =
-            |peer: &&Member| self.files.sources.get(&peer.name) != Some(&Source::Synced);
+        let is_pending = |peer: &&Member| self.sources.get(&peer.name) != Some(&Source::Synced);
         let pending = peers.into_iter().take(SOURCES_MAX).find(is_pending);
         pending.map(|peer| peer.id)
     }
 
     /// Whether a peer that is still needed went away before this node had synced with it. A peer is needed if
     /// it may have a config, or may have entries that are missing from the current revision.
-    fn lacks_source(&self) -> bool {
-        self.files.sources.iter().any(|(name, source)| {
+    fn lacks_source(&self, config: StoredConfig) -> bool {
+        self.sources.iter().any(|(name, source)| {
             let is_needed = match source {
-                Source::Starting => !self.files.revisions.is_complete(),
+                Source::Starting => !config.is_complete,
                 Source::Serving => true,
                 Source::Synced => false,
             };
-            is_needed && self.living(name).is_none()
+            is_needed && self.members.living(name).is_none()
         })
-    }
-
-    /// Whether the store has a complete revision, and the checksums of some node's file that matches it.
-    fn has_config(&self) -> bool {
-        let manifest = self.files.revisions.manifest();
-        let mut files = self.files.readings.values();
-        let has_no_targets = manifest.revision == 0 && manifest.root.id != 0;
-        self.files.revisions.is_complete()
-            && (has_no_targets
-                || files.any(|file| file.parts.get(TARGETS).is_some_and(|it| it.is_in(manifest))))
     }
 
     /// Whether this node has the complete config of a cluster with several members, and has synced with a
     /// live peer that accepts targets. If so, the first sync need not wait for unreachable peers.
-    fn has_established_config(&self) -> bool {
+    fn has_established_config(&self, config: StoredConfig) -> bool {
         let has_delivered = |peer: &Member| {
             peer.meta.standing == Standing::Usable
-                && self.files.sources.get(&peer.name) == Some(&Source::Synced)
+                && self.sources.get(&peer.name) == Some(&Source::Synced)
         };
-        self.files.revisions.manifest().root.size > 1
-            && self.has_config()
-            && self.living_members().any(has_delivered)
-    }
-
-    /// Whether the store has exactly the targets that this node published from its present file.
-    fn has_own_config(&self) -> bool {
-        let manifest = self.files.revisions.manifest();
-        let file = self.files.readings.get(&self.me);
-        let is_own = match file.and_then(|file| file.parts.get(TARGETS)) {
-            Some(targets) => manifest.by == self.name && targets.is_in(manifest),
-            None => manifest.revision == 0 && self.is_ready,
-        };
-        is_own && self.files.revisions.is_complete()
+        self.revision.cluster_size > 1
+            && config.has_file
+            && self.members.living_members().any(has_delivered)
     }
 }

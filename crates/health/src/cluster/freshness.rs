@@ -63,7 +63,7 @@ impl FreshnessTracker {
     /// Detects a stall of this process. Packets read afterwards may have waited in the socket for all of it.
     pub(super) fn detect_stall(&mut self, cluster: &Cluster, now: Time) {
         let idle = now.since(std::mem::replace(&mut self.last_active, now));
-        let is_late = cluster.began.is_some() && now > cluster.housekeeping_at + STALL_MIN;
+        let is_late = cluster.members.began.is_some() && now > cluster.housekeeping_at + STALL_MIN;
         if is_late && idle > STALL_MIN {
             self.last_stall = (now + TICK, idle);
         }
@@ -75,8 +75,11 @@ impl FreshnessTracker {
     }
 
     pub(super) fn tick(&mut self, cluster: &mut Cluster) {
-        if self.deadline().is_some_and(|due| due <= cluster.now) {
-            self.relay_at = cluster.now + RELAY_EVERY;
+        if self
+            .deadline()
+            .is_some_and(|due| due <= cluster.members.now)
+        {
+            self.relay_at = cluster.members.now + RELAY_EVERY;
             self.relay(cluster);
         }
     }
@@ -84,20 +87,26 @@ impl FreshnessTracker {
     pub(super) fn received(&mut self, cluster: &mut Cluster, watermarks: Vec<Watermark>) {
         // Add a stall of this process to each age, so that no watermark looks more recent than it is.
         let (until, span) = self.last_stall;
-        let waited = span * u32::from(cluster.now < until);
-        for mut watermark in watermarks.into_iter().filter(|it| it.owner != cluster.me) {
+        let waited = span * u32::from(cluster.members.now < until);
+        for mut watermark in watermarks
+            .into_iter()
+            .filter(|it| it.owner != cluster.members.me)
+        {
             watermark.age += waited;
-            self.watermarks.record(cluster.now, watermark);
+            self.watermarks.record(cluster.members.now, watermark);
         }
         self.accept(cluster, Scan::New);
     }
 
     pub(super) fn accept(&mut self, cluster: &mut Cluster, scan: Scan) {
-        let (store, assignments, membership) =
-            (&cluster.store, &self.assignments, &cluster.membership);
+        let (store, assignments, membership) = (
+            &cluster.store,
+            &self.assignments,
+            &cluster.members.membership,
+        );
         // A watermark is accepted only once this node has the owner's writes up to its `version`. The writes
         // must be on disk, because the API and the web UI do not show them before that.
-        let defect = Defect::of(cluster.defect);
+        let defect = Defect::of(cluster.members.defect);
         let is_here = |version: Version| match defect {
             _ if version.seq == 0 => true,
             Some(Defect::WatermarkSkipsGaps) => {
@@ -125,7 +134,7 @@ impl FreshnessTracker {
 
     /// Sends new watermarks to all peers in a small cluster, or to a few random peers in a large one.
     fn relay(&mut self, cluster: &mut Cluster) {
-        let living = cluster.membership.others();
+        let living = cluster.members.membership.others();
         if living.is_empty() || !self.watermarks.has_news() {
             return;
         }
@@ -140,10 +149,10 @@ impl FreshnessTracker {
         } else {
             (COPIES, WATERMARKS_AT_ONCE)
         };
-        let mut outgoing = self.watermarks.news(cluster.now, times, limit);
+        let mut outgoing = self.watermarks.news(cluster.members.now, times, limit);
         if is_small {
             // No relaying is needed: every owner reaches all peers itself.
-            outgoing.retain(|watermark| watermark.owner == cluster.me);
+            outgoing.retain(|watermark| watermark.owner == cluster.members.me);
         }
         for section in packet::watermarks_in_sections(outgoing) {
             for &to in &chosen {
@@ -155,14 +164,16 @@ impl FreshnessTracker {
     /// Sends this node's watermarks at once to a member that may have lost them in a restart. This saves the
     /// member from waiting for the periodic resend, which takes a few seconds if a watermark is unchanged.
     pub(crate) fn repeat(&self, cluster: &mut Cluster, to: NodeId) {
-        for section in packet::watermarks_in_sections(self.watermarks.of(cluster.now, cluster.me)) {
+        for section in packet::watermarks_in_sections(
+            self.watermarks.of(cluster.members.now, cluster.members.me),
+        ) {
             cluster.send_section(to, &section);
         }
     }
 
     /// The minimum time between two watermarks that an owner sends.
     pub(crate) fn spacing(&self, cluster: &Cluster) -> Duration {
-        let others = cluster.membership.living().saturating_sub(1);
+        let others = cluster.members.membership.living().saturating_sub(1);
         self.watermarks
             .spacing((others <= DIRECT_MAX).then_some(others))
     }
@@ -183,14 +194,14 @@ impl FreshnessTracker {
             except,
         } in watermarks
         {
-            let (count, sum) = self.assignments.of(&cluster.name, interval);
+            let (count, sum) = self.assignments.of(&cluster.members.name, interval);
             if count != total {
                 // While targets change owners, the scheduler's `total` can differ from the `count` of targets
                 // in the checksum `sum`. Skip this watermark, because `sum` would describe the wrong targets.
                 continue;
             }
             let watermark = Watermark {
-                owner: cluster.me,
+                owner: cluster.members.me,
                 interval,
                 basis,
                 age: at.age(now),
@@ -205,10 +216,10 @@ impl FreshnessTracker {
 
     /// Whether the named node currently writes to the store as `origin`, judging by its watermarks.
     pub(crate) fn writes_as(&self, cluster: &Cluster, name: &str, origin: Origin) -> bool {
-        if *name == *cluster.name {
+        if *name == *cluster.members.name {
             return cluster.store.origin() == Some(origin);
         }
-        let id = cluster.peers.living(name);
+        let id = cluster.members.peers.living(name);
         id.is_some_and(|id| self.watermarks.writes_as(id, origin))
     }
 }

@@ -22,26 +22,21 @@ const FOREIGN_MAX: usize = 64;
 const OWN_MAX: usize = 16;
 
 impl Cluster {
-    /// The cluster's id; 0 until one is assigned.
-    const fn root(&self) -> u64 {
-        self.files.revisions.manifest().root.id
-    }
-
     /// The section that tells the node at `to` this cluster's id; `None` if a live member is known at `to`.
     pub(super) fn greeting(&self, to: SocketAddr) -> Option<Section> {
         let greeting = Greeting {
-            cluster: self.root(),
+            cluster: self.revision.cluster_id,
             is_open: self.is_open_to(to),
             to,
         };
-        (!self.live_addresses.contains_key(&to)).then_some(Section::Greeting(greeting))
+        (!self.search.live_addresses.contains_key(&to)).then_some(Section::Greeting(greeting))
     }
 
     fn is_open_to(&self, address: SocketAddr) -> bool {
-        let is_alone = self.membership.living() == 1;
-        let has_nothing = self.files.revisions.manifest().root.size == 0;
-        let is_long_alone = self.now.since(self.began()) >= LONG_ALONE;
-        let has_lost_all = self.peers.has_had_peers() && is_long_alone;
+        let is_alone = self.members.membership.living() == 1;
+        let has_nothing = self.revision.cluster_size == 0;
+        let is_long_alone = self.members.now.since(self.members.began()) >= LONG_ALONE;
+        let has_lost_all = self.members.peers.has_had_peers() && is_long_alone;
         is_alone && (has_nothing || has_lost_all) || self.search.unmet.contains(&address)
     }
 
@@ -52,14 +47,14 @@ impl Cluster {
         from: SocketAddr,
         sections: &[Section],
     ) -> bool {
-        if self.membership.member(sender).is_some() {
+        if self.members.membership.member(sender).is_some() {
             return true;
         }
         let greetings = sections.iter().find_map(|section| match section {
             Section::Greeting(greeting) => Some(*greeting),
             _ => None,
         });
-        let (ours, Some(greeting)) = (self.root(), greetings) else {
+        let (ours, Some(greeting)) = (self.revision.cluster_id, greetings) else {
             return true;
         };
         if ours == 0 || greeting.cluster == 0 || greeting.is_open {
@@ -83,10 +78,10 @@ impl Cluster {
 
     /// Sends a join request to `from`, which belongs to this cluster but is not a known member.
     fn rejoin_through(&mut self, from: SocketAddr) {
-        if self.now.since(self.search.greeted_at) >= GREETED_EVERY && !self.is_leaving {
-            self.search.greeted_at = self.now;
+        if self.members.now.since(self.search.greeted_at) >= GREETED_EVERY && !self.is_leaving {
+            self.search.greeted_at = self.members.now;
             let join = membership::Input::Join(vec![from]);
-            self.membership.handle(self.now, join);
+            self.members.membership.handle(self.members.now, join);
         }
     }
 
@@ -109,16 +104,16 @@ impl Cluster {
     }
 
     pub(super) fn update_live_address(&mut self, member: &membership::Member, is_live: bool) {
-        if member.id == self.me {
+        if member.id == self.members.me {
             return;
         }
         if is_live {
-            self.live_addresses.insert(member.address, member.id);
+            self.search.live_addresses.insert(member.address, member.id);
             if self.search.unmet.remove(&member.address) {
-                self.peers.met_at(member.address);
+                self.members.peers.met_at(member.address);
             }
-        } else if self.live_addresses.get(&member.address) == Some(&member.id) {
-            self.live_addresses.remove(&member.address);
+        } else if self.search.live_addresses.get(&member.address) == Some(&member.id) {
+            self.search.live_addresses.remove(&member.address);
         }
     }
 }

@@ -1,428 +1,140 @@
-//! Joining, leaving and rejoining.
-//!
-//! Translates membership changes into owners, quorum members and store peers.
+//! What this node knows about the members, itself included. Components only read it.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Time, Way};
-use membership::{Member, Standing, State};
+use base::{Duration, NodeId, Time};
+use membership::{Member, Membership, State};
+use model::Zones;
 
-use super::freshness::DIRECT_MAX;
-use super::roster::Roster;
+use super::Quorum;
+use super::peers::{Peers, StoredMember};
 use super::view::Accusation;
-use super::{Cluster, Effect, LogEvent, Section, state_name, status_key};
+use super::zones::ZoneTable;
 use crate::defect::Defect;
 
-/// A joining node proceeds alone if no peer responds within this time.
-pub(super) const ALONE_AFTER: Duration = Duration::from_secs(5);
-/// How often to contact members remembered on disk but not seen since boot. This is how a node that booted
-/// during a partition notices that the partition has healed.
-pub(super) const SEEK_EVERY: Duration = Duration::from_secs(2);
-/// Replaces [`SEEK_EVERY`] in a cluster of more than a dozen members.
-const SEEK_SLOWLY: Duration = Duration::from_secs(30);
-/// How long after boot this node remembers members that left before the boot. The `membership` crate keeps
-/// departed members equally long.
-const DEPARTED_FOR: Duration = Duration::from_hours(24);
-/// The most join addresses that are kept for retries. Any further ones are only passed on to `membership`.
-const JOIN_MAX: usize = 1_024;
-/// How many accusations are kept. An accusation is one member's report that another is unresponsive.
-const ACCUSATIONS_MAX: usize = 64;
-/// How long a dead member delays the store's garbage collection.
-const GC_WAIT_FOR_DEAD: Duration = Duration::from_mins(10);
-/// In a new cluster, ready members wait for the others before they take targets, so that targets need not
-/// move later. The wait is at most `START_PER_ENTRY` times the number of store entries. A wait shorter than
-/// `START_WAIT_MIN` is skipped, because moving so few targets is cheap.
-const START_PER_ENTRY: Duration = Duration::from_micros(200);
-const START_WAIT_MIN: Duration = Duration::from_secs(1);
+/// In a two-node cluster, a node may choose a config file alone once the other has been away this long.
+const PAIR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The search for peers at the addresses of the join list, and the start of a new cluster.
-#[derive(Debug, Default)]
-pub(crate) struct Search {
-    pub(super) expects_peers: bool,
-    /// Addresses to join, contacted from the first tick on.
-    pub(super) join: Vec<SocketAddr>,
-    /// The latest result of resolving the join list, and when to try its addresses again.
-    pub(super) resolved: BTreeSet<SocketAddr>,
-    pub(super) rejoin_at: Time,
-    /// Join addresses at which no member has ever responded.
-    pub(super) unmet: BTreeSet<SocketAddr>,
-    /// Join addresses that lead back to this node, as through NAT, most recent last.
-    pub(crate) own_addresses: Vec<SocketAddr>,
-    pub(super) roster: Roster,
-    /// Addresses at which a different cluster has responded, so that each is logged only once.
-    pub(super) foreign_addresses: BTreeSet<SocketAddr>,
-    pub(super) greeted_at: Time,
-    pub(super) seek_at: Time,
-    /// The deadline until which a new cluster waits for all members to be ready, so that the first ready
-    /// member does not take all targets. `None` if the cluster is not waiting.
-    pub(super) start_together: Option<Time>,
+/// The members, their zones and the quorum, as of the latest input.
+#[derive(Debug)]
+pub(crate) struct Members {
+    pub(crate) me: NodeId,
+    pub(crate) name: Arc<str>,
+    /// The node runs alone and its data directory has never been part of a cluster.
+    pub(crate) is_sole: bool,
+    /// When the last packet arrived from a peer.
+    pub(crate) last_packet: Time,
+    pub(crate) membership: Membership,
+    pub(crate) quorum: Quorum,
+    pub(crate) zones: ZoneTable,
+    /// Recent reports by one member that another is unresponsive, newest last.
+    pub(crate) accusations: VecDeque<Accusation>,
+    pub(super) peers: Peers,
+    pub(super) now: Time,
+    pub(super) began: Option<Time>,
+    pub(super) is_ready: bool,
+    pub(super) is_alone: bool,
+    pub(super) is_draining: bool,
+    /// The number of members, including dead ones but not join addresses that never responded.
+    pub(super) total: usize,
+    pub(super) defect: Option<Defect>,
 }
 
-impl Cluster {
-    /// Contacts the members that are remembered on disk but have not been seen since boot. While this node is
-    /// alone, also contacts the join addresses.
-    pub(super) fn seek(&mut self) {
-        if self.now < self.search.seek_at || self.is_leaving {
-            return;
-        }
-        if self.now.since(self.began()) >= DEPARTED_FOR && self.peers.forget_departed() {
-            self.needs_recount = true;
-            self.effects.push_back(Effect::Members);
-        }
-        let living = self.membership.living();
-        let is_small = living <= DIRECT_MAX;
-        self.search.seek_at = self.now + if is_small { SEEK_EVERY } else { SEEK_SLOWLY };
-        let mut addresses = self.peers.unseen_at(&self.membership);
-        if living == 1 {
-            addresses.extend(&self.search.join);
-        }
-        if !addresses.is_empty() {
-            let join = membership::Input::Join(addresses);
-            self.membership.handle(self.now, join);
-            self.drain();
-        }
+pub(crate) const fn is_live(member: &Member) -> bool {
+    matches!(member.state, State::Alive | State::Suspect)
+}
+
+impl Members {
+    /// The members that are alive or suspect.
+    pub(crate) fn live(&self) -> impl Iterator<Item = &Member> {
+        self.membership.members().filter(|member| is_live(member))
     }
 
-    /// Replaces the addresses that the join list resolves to, and contacts those without a live member.
-    pub(crate) fn join(&mut self, now: Time, mut addresses: Vec<SocketAddr>) {
-        let before = std::mem::replace(
-            &mut self.search.resolved,
-            addresses.iter().copied().collect(),
-        );
-        // A join address that never responded may count towards the quorum size. Forget such an address once
-        // the join list no longer resolves to it.
-        for gone in before.difference(&self.search.resolved) {
-            self.search.join.retain(|address| address != gone);
-            self.needs_recount |= self.search.unmet.remove(gone);
-        }
-        let mine = self.membership.me().address;
-        addresses.retain(|address| *address != mine && !self.live_addresses.contains_key(address));
-        // `join` is called after every DNS lookup. Contact unchanged addresses again only at `rejoin_at`.
-        let is_due = before != self.search.resolved || now >= self.search.rejoin_at;
-        if addresses.is_empty() || self.is_leaving || !is_due {
-            return;
-        }
-        self.search.rejoin_at = now + SEEK_SLOWLY;
-        self.search.expects_peers = true;
-        for &address in &addresses {
-            self.add_join_address(address);
-        }
-        self.membership
-            .handle(now, membership::Input::Join(addresses));
-        self.now = now;
-        self.drain();
+    /// The id of the live member with this name.
+    pub(crate) fn living(&self, name: &str) -> Option<NodeId> {
+        self.peers.living(name)
     }
 
-    /// Announces a new address of this node.
-    pub(crate) fn move_to(&mut self, now: Time, address: SocketAddr) {
-        self.now = now;
-        self.search.join.retain(|other| *other != address);
-        self.needs_recount |= self.search.unmet.remove(&address);
-        self.membership
-            .handle(now, membership::Input::Moved(address));
-        self.drain();
+    /// Whether any member has this name, alive or dead.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        self.peers.knows(name)
     }
 
-    /// Adds an address to retry while this node is alone.
-    pub(super) fn add_join_address(&mut self, address: SocketAddr) {
-        if self.search.join.len() < JOIN_MAX && !self.search.join.contains(&address) {
-            self.search.join.push(address);
-            if !self.search.own_addresses.contains(&address) {
-                self.search.unmet.insert(address);
-            }
-            self.needs_recount = true;
-        }
+    /// When the last packet arrived from any member with this name, alive or dead.
+    pub(crate) fn last_packet_at(&self, name: &str) -> Option<Time> {
+        self.peers.last_packet_at(name)
     }
 
-    /// Records that `node` has given up the ids in `former`, so that those ids stop counting as members.
-    pub(crate) fn gives_up(&mut self, node: NodeId, former: Vec<NodeId>) {
-        self.peers.gives_up(node, former);
-        self.needs_recount = true;
+    pub(crate) fn last_packet_from(&self, id: NodeId) -> Option<Time> {
+        self.peers.last_packet_from(id)
     }
 
-    /// Forgets dead members whose data directory is now used under another node id.
-    pub(crate) fn forget_the_succeeded(&mut self, now: Time) {
-        let is_over = |m: &&Member| m.state == State::Dead && self.peers.is_former_id(m.id);
-        let over = self.membership.members().filter(is_over);
-        let over: Vec<NodeId> = over.map(|member| member.id).collect();
-        for id in over {
-            self.membership.handle(now, membership::Input::Forget(id));
-        }
-        self.drain();
+    /// When this process had its first tick.
+    pub(crate) fn began(&self) -> Time {
+        self.began.unwrap_or_default()
     }
 
-    /// Hands all targets over to other members while this node keeps running.
-    pub(crate) fn drain_away(&mut self, now: Time) {
-        self.now = now;
-        self.is_draining = true;
-        self.advertise_standing();
-        self.drain();
+    /// A node's name, or its id if the name is unknown.
+    pub(crate) fn name_of(&self, id: NodeId) -> Arc<str> {
+        let member = self.membership.member(id);
+        let name = member.map(|member| Arc::clone(&member.name));
+        let name = name.or_else(|| self.peers.former_name(id));
+        name.unwrap_or_else(|| id.to_string().into())
     }
 
-    /// Whether at least one live member accepts targets.
-    pub(crate) fn is_anybody_usable(&self) -> bool {
-        let usable = |m: &ownership::Member| m.standing == ownership::Standing::Usable;
-        self.ownership.members().any(usable)
+    /// In a cluster of exactly two members, the name of the other member if it has stopped sending packets.
+    /// If `zones` is given, only the members in those zones count. Silence before `stalled` does not.
+    pub(crate) fn lost_partner(
+        &self,
+        zones: Option<&Zones>,
+        stalled: Option<Time>,
+    ) -> Option<Arc<str>> {
+        let other = self
+            .quorum_in(zones)
+            .lost(self.now, stalled.unwrap_or_default())?;
+        Some(self.name_of(other))
     }
 
-    /// Announces that this node leaves.
-    pub(crate) fn leave(&mut self, now: Time) {
-        self.now = now;
-        self.is_leaving = true;
-        self.membership.handle(now, membership::Input::Leave);
-        self.drain();
+    /// Whether the node is configured to run without peers.
+    pub(crate) const fn is_alone(&self) -> bool {
+        self.is_alone
     }
 
-    /// Forgets the dead or departed members with this name and returns their ids.
-    pub(crate) fn forget(&mut self, now: Time, name: &str) -> Vec<NodeId> {
-        let is_match =
-            |m: &&Member| &*m.name == name && matches!(m.state, State::Dead | State::Left);
-        let mut ids: Vec<NodeId> = self
-            .membership
-            .members()
-            .filter(is_match)
-            .map(|m| m.id)
-            .collect();
-        for &id in &ids {
-            self.membership.handle(now, membership::Input::Forget(id));
-        }
-        self.now = now;
-        self.drain();
-        ids.extend(self.peers.forget(name));
-        self.stop_waiting_for(Some(name));
-        self.count_members();
-        self.effects.push_back(Effect::Members);
-        ids
+    /// Whether this node may own targets.
+    pub(crate) const fn is_ready(&self) -> bool {
+        self.is_ready
     }
 
-    /// Removes `id` from the members remembered on disk, after another node has forgotten that member. The
-    /// `membership` crate cannot report the removal if it has not seen the member since this node started.
-    pub(crate) fn forget_remembered(&mut self, id: NodeId) {
-        if self.peers.forget_remembered(id) {
-            self.needs_recount = true;
-            self.effects.push_back(Effect::Members);
-        }
+    /// Whether this node is handing its targets over, usually before it stops.
+    pub(crate) const fn is_draining(&self) -> bool {
+        self.is_draining
     }
 
-    /// Advertises whether this node accepts targets, if that has changed.
-    pub(super) fn advertise_standing(&mut self) {
-        let mut meta = self.membership.me().meta.clone();
-        meta.standing = if self.is_ready && !self.is_draining {
-            Standing::Usable
-        } else {
-            Standing::Draining
+    /// How many other members count towards the quorum: alive, suspect and dead ones.
+    pub(crate) fn others(&self) -> usize {
+        self.quorum.others()
+    }
+
+    /// Encodes the member list for storing on disk.
+    pub(crate) fn remembered(&self) -> Vec<u8> {
+        let home = StoredMember {
+            name: Arc::clone(&self.name),
+            address: self.membership.me().address,
+            zone: None,
         };
-        if meta != self.membership.me().meta {
-            let input = membership::Input::Describe(meta);
-            self.membership.handle(self.now, input);
-        }
+        self.peers.encode(self.me, &home, self.membership.members())
     }
 
-    /// Starts accepting targets once the store has synced with a peer, or no peer has appeared. A node with a
-    /// new data directory follows the stricter rules in `first_sync.rs`.
-    pub(super) fn become_ready(&mut self) {
-        if self.is_ready || self.is_syncing() {
-            return;
-        }
-        let began = self.began.expect("the first tick has been");
-        let has_met = if Defect::ChoosesBeforeSync.is_in(self.defect) {
-            self.store.has_met()
-        } else {
-            self.living_members().any(|m| self.store.has_synced(m.id))
-        };
-        let is_alone = self.now.since(began) >= ALONE_AFTER && self.membership.living() == 1;
-        // Peers hand over targets once this node is ready, so wait until it has the targets' definitions.
-        if has_met && !self.files.revisions.lacks_targets()
-            || is_alone
-            || !self.search.expects_peers
-        {
-            self.set_ready();
-        }
+    /// Live members whose newest wire version is below `wire`.
+    pub(crate) fn older_than(&self, wire: u8) -> Vec<Arc<str>> {
+        let older = self.living_members().filter(|m| m.meta.wire.1 < wire);
+        older.map(|m| Arc::clone(&m.name)).collect()
     }
 
-    pub(super) fn set_ready(&mut self) {
-        if !std::mem::replace(&mut self.is_ready, true) {
-            self.advertise_standing();
-            self.drain();
-            self.effects.push_back(Effect::Ready);
-        }
-    }
-
-    pub(super) fn handle_membership_output(&mut self, output: membership::Output) {
-        use membership::Output;
-        match output {
-            Output::Send(to, way, bytes) => {
-                let to = match self.outgoing.rewritten {
-                    Some((source, advertised)) if way == Way::Stream && to == source => advertised,
-                    _ => to,
-                };
-                let greeting = self.greeting(to).map(|greeting| greeting.encode());
-                let mut sections = greeting.unwrap_or_default();
-                sections.extend(Section::Membership(bytes).encode());
-                self.put_encoded(to, way, sections);
-            }
-            Output::Changed(member) => self.member_changed(&member),
-            Output::Forgotten(id) => {
-                let of = self.peers.name(id);
-                let dropped = of.clone().filter(|_| !self.membership.is_forgotten(id));
-                self.effects.extend(dropped.map(Effect::Dropped));
-                if let Some((name, holder)) = self.peers.gone(id) {
-                    self.update_holder(name, holder);
-                }
-                self.effects.push_back(Effect::Gone(id));
-                self.live_addresses.retain(|_, holder| *holder != id);
-                self.needs_recount = true;
-                self.effects.push_back(Effect::Members);
-                let forgotten = of.map(|name| Effect::Forgotten(id, name));
-                self.effects.extend(forgotten);
-            }
-            Output::Refused { name, at, .. } => {
-                self.effects.push_back(Effect::Refused(name, at));
-            }
-            Output::Left => self.effects.push_back(Effect::Left),
-            Output::Accused { member, by, .. } => {
-                let (member, by) = (self.name_of(member), self.name_of(by));
-                self.remember_accusation(&member, &by);
-                let log_event = LogEvent::Accused { member, by };
-                self.effects.push_back(Effect::Log(log_event));
-            }
-            Output::MassLoss { lost, of } => {
-                let log_event = LogEvent::MassLoss { lost, of };
-                self.effects.push_back(Effect::Log(log_event));
-            }
-        }
-    }
-
-    pub(super) fn remember_accusation(&mut self, member: &Arc<str>, by: &Arc<str>) {
-        if self.accusations.len() == ACCUSATIONS_MAX {
-            self.accusations.pop_front();
-        }
-        self.accusations.push_back(Accusation {
-            member: Arc::clone(member),
-            by: Arc::clone(by),
-            at: self.now,
-        });
-        self.effects.push_back(Effect::Members);
-    }
-
-    pub(super) fn member_changed(&mut self, member: &Member) {
-        let state = member.state;
-        if Defect::FormerAddress.is_in(self.defect) {
-            let former = self.outgoing.former.entry(Arc::clone(&member.name));
-            former.or_insert(member.address);
-        }
-        self.note_source(member);
-        let change = self.peers.changed(self.now, member);
-        if let Some(before) = change.moved_from
-            && self.live_addresses.get(&before) == Some(&member.id)
-        {
-            self.live_addresses.remove(&before);
-        }
-        self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
-        // Several node ids may have used this name. Record the wire versions only for the id that has it now.
-        if change.holder == Some(member.id) {
-            let members = self.membership.known();
-            let (peers, membership) = (&self.peers, &self.membership);
-            let is_live_there = |other: NodeId| {
-                let other = membership.member(other);
-                other.is_some_and(|other| {
-                    other.address == member.address && peers.living(&other.name) == Some(other.id)
-                })
-            };
-            let at = (member.address, member.id);
-            self.peer_versions
-                .learn(at, member.meta.wire, members, is_live_there);
-        }
-        if change.holder_changed || change.holder == Some(member.id) {
-            self.update_holder(Arc::clone(&member.name), change.holder);
-        }
-        if state == State::Alive && member.meta.standing == Standing::Usable && member.id != self.me
-        {
-            self.effects.push_back(Effect::Usable(member.id));
-        }
-        self.needs_recount = true;
-        self.effects.push_back(Effect::Members);
-        if change.state {
-            let log_event = LogEvent::Member {
-                member: Arc::clone(&member.name),
-                state: state_name(state),
-                incarnation: member.incarnation.0,
-            };
-            self.effects.push_back(Effect::Log(log_event));
-        }
-    }
-
-    /// Runs once a second to make the members of a new cluster take targets at the same time. It reports all
-    /// members to `ownership` as draining until all are ready. The node that writes the first revision would
-    /// otherwise take all targets and soon hand most of them over, which is slow and needs much memory.
-    pub(super) fn review_joint_start(&mut self) {
-        let wait = START_PER_ENTRY * u32::try_from(self.store.len()).unwrap_or(u32::MAX);
-        let is_first = self.files.revisions.manifest().revision == 0
-            && (self.files.revisions.announced()).is_some_and(|it| it.past.is_empty())
-            // Do not wait if any target has a status. A node already checks targets, and would have to stop.
-            && self.names_under(status_key("")).next().is_none();
-        let until = (is_first && wait >= START_WAIT_MIN).then(|| self.now + wait);
-        let is_starting = |it: &Member| it.meta.standing == Standing::Draining;
-        let lasts = |until: &Time| *until > self.now && self.living_members().any(is_starting);
-        let until = until.or(self.search.start_together).filter(lasts);
-        if std::mem::replace(&mut self.search.start_together, until).is_some() == until.is_some() {
-            return;
-        }
-        let names = self.ownership.members().map(|it| Arc::clone(&it.name));
-        for name in names.collect::<Vec<_>>() {
-            let holder = self.living(&name).and_then(|id| self.membership.member(id));
-            if let Some(member) = holder {
-                self.joining.push(self.as_owner(name, member));
-            }
-        }
-        self.drain();
-    }
-
-    /// Tells `ownership` that the member `holder` now has the name `name`, or that no live member has it.
-    pub(super) fn update_holder(&mut self, name: Arc<str>, holder: Option<NodeId>) {
-        let member = holder.and_then(|id| self.membership.member(id));
-        let is_suspect = member.is_some_and(|member| member.state == State::Suspect);
-        // Emit the effect even if `is_suspect` is false, because an earlier node with this name may have been
-        // suspected, and that suspicion must end.
-        let suspicion = Effect::Suspect(Arc::clone(&name), is_suspect);
-        self.suspicions.push_back(suspicion);
-        if member.is_some() {
-            self.effects.push_back(Effect::Seated(Arc::clone(&name)));
-        }
-        match member {
-            Some(member) => self.joining.push(self.as_owner(name, member)),
-            None => {
-                // Pass on the pending joins first, so that `ownership` sees joins and leaves in order.
-                self.flush_joining();
-                self.own(ownership::Input::Left(name));
-            }
-        }
-    }
-
-    fn as_owner(&self, name: Arc<str>, member: &Member) -> ownership::Member {
-        ownership::Member {
-            name,
-            zone: Arc::clone(&member.meta.zone),
-            weight: u32::from(member.meta.weight),
-            supports_zones: super::zones::zone_of(member).is_some(),
-            standing: match member.meta.standing {
-                Standing::Usable if self.search.start_together.is_none() => {
-                    ownership::Standing::Usable
-                }
-                Standing::Usable | Standing::Draining => ownership::Standing::Draining,
-            },
-        }
-    }
-
-    pub(super) fn flush_joining(&mut self) {
-        let joining = std::mem::take(&mut self.joining);
-        self.own(ownership::Input::AllJoined(joining));
-    }
-
-    pub(super) fn own(&mut self, input: ownership::Input) {
-        self.ownership.handle(self.now, input);
+    pub(crate) fn living_members(&self) -> impl Iterator<Item = &Member> {
+        let members = self.membership.members();
+        members.filter(|m| self.living(&m.name) == Some(m.id))
     }
 
     /// Whether a member counts towards the quorum. A dead member that has returned under a new id does not.
@@ -450,15 +162,8 @@ impl Cluster {
         members.filter(|(_, name)| self.living(name).is_none())
     }
 
-    /// Whether a peer that is now the target's owner or standby was running while this node was down.
-    pub(crate) fn was_covered(&self, slot: Slot) -> bool {
-        let owners = self.ownership.owners(slot);
-        let mut members = owners.filter_map(|it| self.membership.member(self.living(&it.name)?));
-        members.any(|it| self.is_senior(it))
-    }
-
     /// Whether a member started more than 10 s before this node.
-    fn is_senior(&self, member: &Member) -> bool {
+    pub(super) fn is_senior(&self, member: &Member) -> bool {
         // An incarnation number starts as the member's boot time, in wall-clock milliseconds.
         member.incarnation.0 + 10_000 < self.membership.me().incarnation.0
     }
@@ -476,33 +181,34 @@ impl Cluster {
             .unwrap_or_else(|| self.began())
     }
 
-    /// Passes the current members to the quorum and the store.
-    pub(super) fn count_members(&mut self) {
-        let known: Vec<NodeId> = self
-            .membership
-            .members()
-            .filter(|m| self.counts(m))
-            .map(|m| m.id)
-            .collect();
-        let unseen = self.peers.unseen(&self.membership);
-        self.total = known.len() + unseen.len();
-        self.count_zones(known.iter().chain(&unseen).copied());
-        let is_alone = known.iter().all(|id| *id == self.me);
-        // A node that has never had peers must not form a quorum by itself, so it counts each join address
-        // that has not responded as a member.
-        let unmet = if self.peers.has_never_had_peers(is_alone) {
-            self.search.unmet.len()
-        } else {
-            0
+    /// Whether more than half of the members are alive, or the other of two has been away for a while.
+    pub(crate) fn is_majority(&self) -> bool {
+        let living = self.membership.living();
+        let is_long_alone = || {
+            let others = self.membership.members().filter(|member| !is_live(member));
+            let last = others.filter_map(|member| self.peers.away_since(member.id));
+            let last = last.max().unwrap_or_default().max(self.began());
+            living == 1 && self.total == 2 && self.now.since(last) >= PAIR_TIMEOUT
         };
-        self.quorum
-            .count(self.me, known.into_iter().chain(unseen), unmet);
-        let (live, frontier) =
-            self.peers
-                .store_peers(self.me, self.now, &self.membership, GC_WAIT_FOR_DEAD);
-        if self.peers.have_store_peers_changed(&live, &frontier) {
-            let input = store::Input::Peers { live, frontier };
-            self.store.handle(self.now, input);
-        }
+        living * 2 > self.total || is_long_alone()
+    }
+
+    /// The node ids that this data directory had before.
+    pub(crate) fn former_ids(&self) -> impl Iterator<Item = &NodeId> {
+        self.peers.former()
+    }
+
+    /// The peers that are not alive but may return, each with whether it has left, and how long it has been
+    /// away. Those that this node has not seen since it started come last.
+    pub(crate) fn away(&self) -> impl Iterator<Item = (NodeId, bool, Duration)> {
+        let members = self.membership.members();
+        let gone = members.filter(|it| !is_live(it) && !self.peers.is_replaced(it));
+        let unseen = self.peers.unseen(&self.membership).into_iter();
+        let gone = gone.map(|it| (it.id, it.state == State::Left));
+        let all = gone.chain(unseen.map(|id| (id, false)));
+        all.map(|(id, has_left)| {
+            let since = self.peers.away_since(id).unwrap_or_else(|| self.began());
+            (id, has_left, self.now.since(since))
+        })
     }
 }

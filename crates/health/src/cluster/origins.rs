@@ -39,7 +39,7 @@ pub(crate) struct Origins {
 impl Origins {
     /// Records a stored status if this node wrote it before a restart.
     pub(crate) fn status_stored(&mut self, cluster: &Cluster, by: &str, version: Version) {
-        if *by == *cluster.name && cluster.store.origin() != Some(version.origin) {
+        if *by == *cluster.members.name && cluster.store.origin() != Some(version.origin) {
             let (last, is_published) = self.found.entry(version.origin).or_default();
             if version.seq > *last {
                 (*last, *is_published) = (version.seq, false);
@@ -81,7 +81,7 @@ impl Origins {
         let origin = store.origin();
         let due = self.due(store);
         let is_published = !self.is_lost && due.is_empty();
-        if self.origin == origin && (is_published || !cluster.is_ready()) {
+        if self.origin == origin && (is_published || !cluster.members.is_ready()) {
             return;
         }
         let found = self.mark_published(due);
@@ -90,7 +90,7 @@ impl Origins {
             .into_iter()
             .chain(earlier_origins(cluster, now))
             .collect();
-        let former = cluster.former_ids().copied().collect();
+        let former = cluster.members.former_ids().copied().collect();
         let written = NodeOrigins {
             origins,
             found,
@@ -98,7 +98,7 @@ impl Origins {
             release: release.into(),
         };
         let written = written.encode();
-        let key = origins_key(cluster.me);
+        let key = origins_key(cluster.members.me);
         self.written = Some(written.clone());
         if cluster.store.get(&key) != Some(&written) {
             cluster.write(now, key, Some(written));
@@ -109,7 +109,7 @@ impl Origins {
     /// node with peers, `publish` retires those origins.
     pub(crate) fn retire_earlier(&mut self, cluster: &mut Cluster, now: Time) {
         let origin = cluster.store.origin();
-        if cluster.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
+        if cluster.members.is_sole && std::mem::replace(&mut self.origin, origin) != origin {
             earlier_origins(cluster, now);
         }
     }
@@ -131,7 +131,7 @@ impl Origins {
             }
             None => drop(freshness.found.remove(&node)),
         }
-        if node == cluster.me {
+        if node == cluster.members.me {
             let written = cluster.store.get(key);
             self.is_lost |= written != self.written.as_deref();
         }
@@ -192,10 +192,10 @@ fn earlier_origins(cluster: &mut Cluster, now: Time) -> Vec<Origin> {
 /// Deletes the store entries of this node's former IDs. If this node's name sorts first among the live nodes,
 /// also removes the old ID of each member that now runs under a new ID.
 pub(crate) fn delete_former_identities(cluster: &mut Cluster, now: Time) {
-    if !cluster.is_ready() {
+    if !cluster.members.is_ready() {
         return;
     }
-    let former: Vec<NodeId> = cluster.former_ids().copied().collect();
+    let former: Vec<NodeId> = cluster.members.former_ids().copied().collect();
     let keys = former
         .into_iter()
         .flat_map(|id| [origins_key(id), reading_key(id)]);

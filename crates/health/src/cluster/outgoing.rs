@@ -7,18 +7,35 @@ use std::sync::Arc;
 use base::{NodeId, Slot, Way};
 
 use super::packet::{PAYLOAD_MAX, pack};
+use super::wire::PeerVersions;
 use super::{Cluster, Section, Streak};
 
 /// The packets that wait to be sent.
-#[derive(Debug, Default)]
-pub(super) struct Outgoing {
-    pub(super) outbox: BTreeMap<SocketAddr, Vec<u8>>,
-    pub(super) sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
+#[derive(Debug)]
+pub(crate) struct Outgoing {
+    /// The nodes that send notifications, and those that would replace them.
+    pub(crate) senders: BTreeSet<Arc<str>>,
+    pub(super) versions: PeerVersions,
+    outbox: BTreeMap<SocketAddr, Vec<u8>>,
+    sends: VecDeque<(SocketAddr, Way, Vec<u8>)>,
     /// The source address of the datagram that is being handled, and the address that its sender advertises.
     /// They differ if NAT has rewritten the source. A reply over TCP must go to the advertised address.
     pub(super) rewritten: Option<(SocketAddr, SocketAddr)>,
     /// The first address seen for each member. Used only when a test injects `Defect::FormerAddress`.
     pub(super) former: BTreeMap<Arc<str>, SocketAddr>,
+}
+
+impl Outgoing {
+    pub(super) fn new(wire: u8) -> Self {
+        Self {
+            senders: BTreeSet::new(),
+            versions: PeerVersions::new(wire),
+            outbox: BTreeMap::new(),
+            sends: VecDeque::new(),
+            rewritten: None,
+            former: BTreeMap::new(),
+        }
+    }
 }
 
 impl Cluster {
@@ -28,8 +45,8 @@ impl Cluster {
             return Some(first);
         }
         let (to, sections) = self.outgoing.outbox.pop_first()?;
-        let wire = self.peer_versions.to(to);
-        Some((to, Way::Datagram, pack(wire, self.me, &sections)))
+        let wire = self.outgoing.versions.to(to);
+        Some((to, Way::Datagram, pack(wire, self.members.me, &sections)))
     }
 
     /// Sends a section to a node, if its address is known.
@@ -49,22 +66,22 @@ impl Cluster {
     }
 
     pub(super) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        let member = self.membership.member(id)?;
+        let member = self.members.membership.member(id)?;
         let former = self.outgoing.former.get(&member.name);
         Some(former.copied().unwrap_or(member.address))
     }
 
     pub(super) fn put(&mut self, to: SocketAddr, way: Way, section: &Section) {
-        let bytes = section.encode_for(self.peer_versions.to(to));
+        let bytes = section.encode_for(self.outgoing.versions.to(to));
         self.put_encoded(to, way, bytes);
     }
 
     pub(super) fn put_encoded(&mut self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
-        let wire = self.peer_versions.to(to);
+        let wire = self.outgoing.versions.to(to);
         if way == Way::Stream {
             self.outgoing
                 .sends
-                .push_back((to, way, pack(wire, self.me, &bytes)));
+                .push_back((to, way, pack(wire, self.members.me, &bytes)));
             return;
         }
         // Sections for one peer are collected, so that they share a datagram.
@@ -73,7 +90,7 @@ impl Cluster {
             let full = std::mem::take(waiting);
             self.outgoing
                 .sends
-                .push_back((to, way, pack(wire, self.me, &full)));
+                .push_back((to, way, pack(wire, self.members.me, &full)));
         }
         self.outgoing.outbox.entry(to).or_default().extend(bytes);
     }
@@ -82,16 +99,16 @@ impl Cluster {
     /// get the streak too.
     pub(crate) fn send_streak(&mut self, slot: Slot, streak: &Streak, to_senders: bool) {
         let standbys = self.ownership.owners(slot).map(|it| &it.name);
-        let others = standbys.chain(self.senders.iter().filter(|_| to_senders));
-        let others = others.filter(|name| **name != self.name);
-        for id in BTreeSet::from_iter(others.filter_map(|name| self.living(name))) {
+        let others = standbys.chain(self.outgoing.senders.iter().filter(|_| to_senders));
+        let others = others.filter(|name| **name != self.members.name);
+        for id in BTreeSet::from_iter(others.filter_map(|name| self.members.living(name))) {
             self.send_section(id, &Section::Streak(streak.clone()));
         }
     }
 
     /// Sends a target's streak to the member `to`, if that member is the target's owner or standby.
     pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
-        let is_it = |it: &ownership::Member| self.living(&it.name) == Some(to);
+        let is_it = |it: &ownership::Member| self.members.living(&it.name) == Some(to);
         if self.ownership.owners(slot).any(is_it) {
             self.send_section(to, &Section::Streak(streak));
         }

@@ -349,7 +349,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
     }))
 }
 
-pub(super) fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
+pub(crate) fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
     let bytes = r.raw(8)?.try_into().expect("the slice has eight bytes");
     Ok(u64::from_le_bytes(bytes))
 }

@@ -51,9 +51,9 @@ impl Responder {
 impl Cluster {
     pub(crate) fn responder(&self) -> Option<Responder> {
         Some(Responder {
-            me: self.me,
-            wire: self.peer_versions.newest(),
-            membership: self.membership.responder()?,
+            me: self.members.me,
+            wire: self.outgoing.versions.newest(),
+            membership: self.members.membership.responder()?,
         })
     }
 }

@@ -44,13 +44,13 @@ impl Cluster {
     /// Handles a new DNS lookup of the join list. `listed` holds the other nodes' addresses, or is `None` if
     /// the lookup was incomplete.
     pub(crate) fn listed(&mut self, now: Time, listed: Option<Vec<SocketAddr>>) {
-        self.now = now;
+        self.members.now = now;
         let before = std::mem::take(&mut self.search.roster.unlisted_since);
         let (Some(after), Some(listed)) = (self.search.roster.after, listed) else {
             return;
         };
         let mut vacant: BTreeSet<SocketAddr> = listed.into_iter().collect();
-        vacant.remove(&self.membership.me().address);
+        vacant.remove(&self.members.membership.me().address);
         let counted = self.counted();
         let ids: BTreeSet<NodeId> = counted.iter().map(|member| member.id).collect();
         self.search.roster.external.retain(|id| ids.contains(id));
@@ -71,14 +71,14 @@ impl Cluster {
             // zone.
             let is_sibling =
                 member.is_in_own_zone && !self.search.roster.external.contains(&member.id);
-            if self.peers.was_met_at(member.address) || is_dead && is_sibling {
+            if self.members.peers.was_met_at(member.address) || is_dead && is_sibling {
                 listed_once.insert(member.address);
                 gone.extend(is_dead.then_some((member, is_due)));
             } else if is_due && member.state == State::Alive {
                 self.search.roster.external.insert(member.id);
             }
         }
-        if self.peers.replace_met(listed_once) {
+        if self.members.peers.replace_met(listed_once) {
             self.effects.push_back(Effect::Members);
         }
         // A listed address without a known member may be a replacement node on the other side of a partition.
@@ -95,9 +95,9 @@ impl Cluster {
     /// peer's address. Dead peers follow by id, so that all nodes agree on their order. Peers that this node
     /// knows only from its disk come last.
     fn counted(&self) -> Vec<Counted> {
-        let zone = &self.membership.me().meta.zone;
-        let members = self.membership.members();
-        let members = members.filter(|m| m.id != self.me && self.counts(m));
+        let zone = &self.members.membership.me().meta.zone;
+        let members = self.members.membership.members();
+        let members = members.filter(|m| m.id != self.members.me && self.members.counts(m));
         let mut counted: Vec<Counted> = members
             .map(|m| Counted {
                 id: m.id,
@@ -108,8 +108,8 @@ impl Cluster {
             })
             .collect();
         counted.sort_by_key(|member| (member.state == State::Dead, member.id));
-        for id in self.peers.unseen(&self.membership) {
-            counted.extend(self.peers.remembered_as(id).map(|other| Counted {
+        for id in self.members.peers.unseen(&self.members.membership) {
+            counted.extend(self.members.peers.remembered_as(id).map(|other| Counted {
                 id,
                 name: Arc::clone(&other.name),
                 address: other.address,
@@ -124,11 +124,12 @@ impl Cluster {
         let Counted {
             id, name, address, ..
         } = member;
-        if self.membership.member(id).is_some() {
-            self.membership
-                .handle(self.now, membership::Input::Forget(id));
+        if self.members.membership.member(id).is_some() {
+            self.members
+                .membership
+                .handle(self.members.now, membership::Input::Forget(id));
         } else {
-            self.peers.forget(&name);
+            self.members.peers.forget(&name);
             self.needs_recount = true;
             self.effects.push_back(Effect::Members);
             self.effects

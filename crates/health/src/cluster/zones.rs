@@ -9,7 +9,7 @@ use base::NodeId;
 use membership::{Member, State};
 use model::{Locations, Zones};
 
-use super::{Cluster, Quorum};
+use super::{Members, Quorum};
 use crate::defect::Defect;
 
 /// Every known zone with the members that count for its quorum: alive, suspect and dead ones. A zone whose
@@ -21,7 +21,7 @@ pub(super) fn zone_of(member: &Member) -> Option<&Arc<str>> {
     (member.meta.wire.1 >= Locations::WIRE).then_some(&member.meta.zone)
 }
 
-impl Cluster {
+impl Members {
     /// Rebuilds the [`ZoneTable`] from the members that count for the quorum of the whole cluster.
     pub(super) fn count_zones(&mut self, counted: impl Iterator<Item = NodeId>) {
         let left = self.membership.members().filter(|m| m.state == State::Left);
@@ -57,12 +57,6 @@ impl Cluster {
     pub(crate) fn is_eligible(&self, zones: Option<&Zones>) -> bool {
         let mine = zone_of(self.membership.me());
         zones.is_none_or(|zones| mine.is_some_and(|mine| zones.contains(mine)))
-    }
-
-    /// How many members of `zones`, or of all zones if `None`, are alive or suspect, this node included.
-    pub(crate) fn living_in(&self, zones: Option<&Zones>) -> usize {
-        let members = self.ownership.members();
-        members.filter(|member| member.is_eligible(zones)).count()
     }
 
     /// The other members with their addresses, live ones first.

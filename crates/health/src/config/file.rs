@@ -12,10 +12,12 @@ use base::{NodeId, Wall};
 use model::file::TARGETS;
 use model::{Cause, File, Targets};
 
+use super::files::checksums::PartChecksums;
+use super::files::checksums::Reading;
 use super::loads::Load;
 use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, wall_ms};
-use crate::cluster::{PartChecksums, Reading, reading_key};
+use crate::cluster::reading_key;
 use crate::context::Context;
 use crate::defect::Defect;
 
@@ -43,9 +45,8 @@ pub(super) struct OwnFile {
 impl ConfigSync {
     /// Restores the checksums that this node last published, under its current or a former node id.
     pub(crate) fn restore_checksums(&mut self, cx: &mut Context<'_>, past: Option<Wall>) {
-        let cluster = &cx.cluster;
-        let ids = std::iter::once(&cluster.me).chain(cluster.former_ids());
-        let mut readings = ids.filter_map(|id| cluster.files.readings.get(id));
+        let ids = std::iter::once(&cx.members().me).chain(cx.members().former_ids());
+        let mut readings = ids.filter_map(|id| self.files.readings.get(id));
         self.own_file.reading = readings.next().cloned().unwrap_or_default();
         self.own_file.past = past;
     }
@@ -57,7 +58,7 @@ impl ConfigSync {
             let sum = self.sections.keep(&name, items);
             checksums.insert(name, (sum, sum));
         }
-        if cx.cluster.is_sole {
+        if cx.members().is_sole {
             self.record_checksums(cx, &checksums);
             self.sections.due = cx.now;
             return self.load_without_revision(file.targets);
@@ -94,12 +95,12 @@ impl ConfigSync {
             cx.cluster.stop_waiting_for(None);
         }
         let parts = self.parts_to_write(cx, checksums, cause);
-        let is_first = self.manifest(cx, TARGETS).revision == 0;
+        let is_first = self.manifest(TARGETS).revision == 0;
         let changes = targets
             .clone()
             .filter(|_| is_first || parts.contains(TARGETS));
         if let Some(targets) = &targets {
-            self.hold_for_repair(cx, targets);
+            self.hold_for_repair(targets);
             self.resume_revision(cx, interrupted, targets);
         }
         self.own_file.targets = targets;
@@ -112,7 +113,7 @@ impl ConfigSync {
             }
         }
         self.files_changed(cx);
-        let awaits_targets = !is_boot && self.is_in_effect(cx, TARGETS);
+        let awaits_targets = !is_boot && self.is_in_effect(TARGETS);
         self.loads.push_back(Load::new(changes, awaits_targets));
         if !is_boot {
             self.effects.push(Effect::Reloaded);
@@ -133,16 +134,16 @@ impl ConfigSync {
         let mut changed = self.record_checksums(cx, checksums);
         changed.retain(|part| !behind.contains(part));
         if changed.contains(TARGETS) && !cx.is_booting {
-            let announced = cx.cluster.files.revisions.announced().cloned();
-            self.publisher.awaited = announced.filter(|_| self.is_in_effect(cx, TARGETS));
+            let announced = self.files.revisions.announced().cloned();
+            self.publisher.awaited = announced.filter(|_| self.is_in_effect(TARGETS));
         }
         let was_alone = self.own_file.past.is_some();
         let overrules = Defect::BootOverrules.is_in(cx.defect);
         let takes_effect = |part: &&Arc<str>| match (cause, cx.is_booting) {
             (Cause::Forced, _) => true,
             // At boot, the file may be outdated, so it must not override a revision that the cluster has.
-            (_, true) => overrules || was_alone && self.manifest(cx, part).revision == 0,
-            (_, false) => changed.contains(*part) && !self.is_in_effect(cx, part),
+            (_, true) => overrules || was_alone && self.manifest(part).revision == 0,
+            (_, false) => changed.contains(*part) && !self.is_in_effect(part),
         };
         checksums.keys().filter(takes_effect).cloned().collect()
     }
@@ -156,8 +157,7 @@ impl ConfigSync {
         let wall = wall_ms(cx);
         let mut changed = BTreeSet::new();
         let old = &self.own_file.reading;
-        let is_upgrade =
-            !old.shares_sections && cx.cluster.files.readings.contains_key(&cx.cluster.me);
+        let is_upgrade = !old.shares_sections && self.files.readings.contains_key(&cx.members().me);
         let mut reading = Reading {
             shares_sections: true,
             unusable: old.unusable.clone(),
@@ -169,7 +169,7 @@ impl ConfigSync {
             let now = PartChecksums {
                 written,
                 sum,
-                since: wall.max(self.manifest(cx, part).revision.saturating_add(1)),
+                since: wall.max(self.manifest(part).revision.saturating_add(1)),
             };
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
@@ -202,10 +202,10 @@ impl ConfigSync {
     pub(super) fn publish_checksums(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.own_file.reading.publishing = self.publishing().cloned();
-        let (me, reading) = (cx.cluster.me, &self.own_file.reading);
-        if cx.cluster.files.readings.get(&me) != Some(reading) {
+        let (me, reading) = (cx.members().me, &self.own_file.reading);
+        if self.files.readings.get(&me) != Some(reading) {
             let content = reading.encode();
-            cx.cluster.files.readings.insert(me, reading.clone());
+            self.files.readings.insert(me, reading.clone());
             cx.cluster.write(now, reading_key(me), Some(content));
         }
     }
@@ -214,23 +214,23 @@ impl ConfigSync {
     pub(crate) fn checksums_stored(&mut self, cx: &mut Context<'_>, node: NodeId, key: &[u8]) {
         let held = cx.cluster.store.get(key).map(Reading::decode);
         match held.and_then(Result::ok) {
-            Some(reading) => drop(cx.cluster.files.readings.insert(node, reading)),
-            None => drop(cx.cluster.files.readings.remove(&node)),
+            Some(reading) => drop(self.files.readings.insert(node, reading)),
+            None => drop(self.files.readings.remove(&node)),
         }
         self.files_changed(cx);
     }
 
-    pub(super) fn is_in_effect(&self, cx: &Context<'_>, part: &str) -> bool {
+    pub(super) fn is_in_effect(&self, part: &str) -> bool {
         let own = self.own_file.reading.parts.get(part);
-        own.is_some_and(|own| own.is_in(&self.manifest(cx, part)))
+        own.is_some_and(|own| own.is_in(&self.manifest(part)))
     }
 
     /// Whether this part of the file, as it was before the reload, may differ from the revision in effect.
     fn is_behind(&self, cx: &Context<'_>, part: &str) -> bool {
-        if !cx.cluster.may_publish() && !self.is_in_effect(cx, part) {
+        if !cx.cluster.may_publish() && !self.is_in_effect(part) {
             return true;
         }
-        let manifest = self.manifest(cx, part);
+        let manifest = self.manifest(part);
         match self.own_file.reading.parts.get(part) {
             Some(checksums) => manifest.revision > 0 && !checksums.is_in(&manifest),
             None => manifest.count > 0,

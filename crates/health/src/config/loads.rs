@@ -81,7 +81,7 @@ impl Comparison {
         }
         let row = file_row(cx, self.next_slot);
         if let Some(row) = row.filter(|row| !self.targets.contains(row.name())) {
-            match cx.cluster.is_sole && row.shadowed() {
+            match cx.members().is_sole && row.shadowed() {
                 true => self.uncovered.insert(row.title()),
                 false => self.removed.insert(row.title()),
             };
@@ -93,7 +93,7 @@ impl Comparison {
     /// Compares the file's next target with its current definition. Returns `false` if no target is left. In
     /// a cluster, a target that was so far defined only through the API counts as added.
     fn visit_target(&mut self, cx: &Context<'_>) -> bool {
-        let is_sole = cx.cluster.is_sole;
+        let is_sole = cx.members().is_sole;
         let order = if is_sole { Order::File } else { Order::Name };
         let Some((name, content)) = self.targets.get(order, self.next_target) else {
             return false;
@@ -119,7 +119,7 @@ impl ConfigSync {
     pub(crate) fn report_loads(&mut self, cx: &mut Context<'_>) {
         let is_changing = self.update.is_some()
             || self.publisher.awaited.is_some()
-            || cx.cluster.files.revisions.is_pending();
+            || self.files.revisions.is_pending();
         let is_done = |load: &mut Load| {
             if load.is_comparing() || load.awaits_targets && is_changing {
                 return false;

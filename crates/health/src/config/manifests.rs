@@ -5,8 +5,10 @@ use std::sync::Arc;
 use base::Duration;
 use model::file::TARGETS;
 
+use super::files::revision::Manifest;
+use super::files::revision::Root;
 use super::{ConfigSync, wall_ms};
-use crate::cluster::{Manifest, Root, manifest_key};
+use crate::cluster::manifest_key;
 use crate::context::Context;
 
 /// How long the member count must be stable before it is recorded in the manifest.
@@ -17,9 +19,9 @@ const COLLAPSE: Duration = Duration::from_secs(3);
 
 impl ConfigSync {
     /// The newest known manifest for this part of the config file. Its entries may not all be written yet.
-    pub(super) fn manifest(&self, cx: &Context<'_>, part: &str) -> Manifest {
+    pub(super) fn manifest(&self, part: &str) -> Manifest {
         if part == TARGETS {
-            let revisions = &cx.cluster.files.revisions;
+            let revisions = &self.files.revisions;
             return revisions
                 .announced()
                 .unwrap_or(revisions.manifest())
@@ -41,8 +43,8 @@ impl ConfigSync {
         // The store reports a peer's manifest only once it is on disk, so read the store directly. The new
         // manifest overwrites the peer's, and must therefore get a higher revision number.
         self.manifest_stored(cx, part, &manifest_key(part));
-        let before = self.manifest(cx, part);
-        let by = Arc::clone(&cx.cluster.name);
+        let before = self.manifest(part);
+        let by = Arc::clone(&cx.members().name);
         let mut next = before.next(wall, written, sum, by);
         if next.root.id == 0 && before.revision == 0 {
             let past = self.own_file.past.map(|past| past.0.max(0).unsigned_abs());
@@ -56,7 +58,7 @@ impl ConfigSync {
         if is_reload && next.root.size == 0 {
             // While a cluster's `size` is 0, the config file that most nodes have wins. Set the size now, so
             // that such a file cannot override this reload.
-            next.root.size = cx.cluster.membership.living() as u64;
+            next.root.size = cx.members().membership.living() as u64;
         }
         self.mark_provisional(cx, before.root, &mut next.root);
         next
@@ -83,7 +85,7 @@ impl ConfigSync {
             return;
         };
         if part == TARGETS {
-            cx.cluster.files.revisions.record(now, manifest);
+            self.files.revisions.record(now, manifest);
         } else {
             self.sections.receive(now, part, manifest);
         }
@@ -95,7 +97,7 @@ impl ConfigSync {
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
         let (now, wall) = (cx.now, wall_ms(cx));
         // Skip the update while a revision is being written, because its manifest would overwrite the update.
-        if !cx.cluster.is_first() || cx.cluster.files.revisions.announced().is_some() {
+        if !cx.cluster.is_first() || self.files.revisions.announced().is_some() {
             self.identity = None;
             return;
         }
@@ -106,19 +108,19 @@ impl ConfigSync {
             .filter_map(|held| Manifest::decode(held.value?).ok());
         let last = revisions.map(|one| one.revision).max().unwrap_or(0);
         let siblings = held.len();
-        let manifest = cx.cluster.files.revisions.manifest();
+        let manifest = self.files.revisions.manifest();
         let mut next = manifest.clone();
         // Keep the highest revision number, because older releases ignore the cluster id and pick by number.
         next.revision = next.revision.max(last);
         if next.root.id == 0 && next.revision == 0 {
-            (next.root.id, next.root.since) = (cx.cluster.me.0 | 1, wall);
+            (next.root.id, next.root.since) = (cx.members().me.0 | 1, wall);
         } else if next.root.id == 0 {
             // An older release wrote this manifest without a cluster id. Derive the id from the content, so
             // that both sides of a partition get the same id.
             next.root.id = (next.revision.rotate_left(32) ^ next.sum) | 1;
         }
         if !next.root.is_young(wall) {
-            next.root.size = cx.cluster.membership.living() as u64;
+            next.root.size = cx.members().membership.living() as u64;
         }
         let is_first_size = manifest.root.size == 0 && next.root.size > 0;
         self.mark_provisional(cx, manifest.root, &mut next.root);
@@ -140,12 +142,12 @@ impl ConfigSync {
         // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         let described = manifest.clone();
         self.manifest_stored(cx, TARGETS, &key);
-        let newest = cx.cluster.files.revisions.manifest();
+        let newest = self.files.revisions.manifest();
         if newest.outranks(&described) {
             return;
         }
         cx.cluster.write(now, key, Some(next.encode()));
-        cx.cluster.files.revisions.record(now, next);
+        self.files.revisions.record(now, next);
     }
 
     /// Copies the cluster's size and age into the manifests of the sections. When two clusters merge, the
@@ -165,7 +167,7 @@ impl ConfigSync {
             // `self.sections` learns of a peer's manifest only once it is on disk. Read the store directly,
             // so that the write below does not overwrite a newer manifest.
             self.manifest_stored(cx, &part, &key);
-            let mut next = self.manifest(cx, &part);
+            let mut next = self.manifest(&part);
             (next.root.size, next.root.since) = (cluster.size, cluster.since);
             cx.cluster.write(cx.now, key, Some(next.encode()));
             self.sections.receive(cx.now, &part, next);

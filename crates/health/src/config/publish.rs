@@ -1,6 +1,6 @@
 //! Publishes this node's file when the cluster chooses it, or when a deferred reload may proceed.
 //!
-//! `cluster/files/choice.rs` picks a file. Its holders write it to the store, in the order of their names.
+//! `files/choice.rs` picks a file. Its holders write it to the store, in the order of their names.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,8 +9,9 @@ use base::{Duration, Time};
 use model::Cause;
 use model::file::TARGETS;
 
+use super::files::revision::Manifest;
 use super::{ConfigSync, Effect, RANK, wall_ms};
-use crate::cluster::{LogEvent, Manifest};
+use crate::cluster::LogEvent;
 use crate::context::Context;
 
 /// Nodes that have the same file wait in name order before they write it. A large file takes longer to write
@@ -80,20 +81,20 @@ impl ConfigSync {
     /// Compares the files of all nodes, and publishes this node's if it is chosen.
     pub(crate) fn choose_files(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        if !cx.cluster.is_ready() || now < self.publisher.compare_at {
+        if !cx.members().is_ready() || now < self.publisher.compare_at {
             return;
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
-        if self.update.is_none() && cx.cluster.files.readings.contains_key(&cx.cluster.me) {
+        if self.update.is_none() && self.files.readings.contains_key(&cx.members().me) {
             // Before a restart, this node may have published checksums that a full disk failed to save. Peers
             // can send those outdated checksums back, so publish the current ones again.
             self.publish_checksums(cx);
         }
         if let Some(awaited) = self.publisher.awaited.take() {
-            if awaited.outranks(&self.manifest(cx, TARGETS)) {
+            if awaited.outranks(&self.manifest(TARGETS)) {
                 // The peer that was writing the same targets has died, so this node must publish them itself.
                 self.publisher.defer(TARGETS.into(), Cause::Requested);
-            } else if cx.cluster.files.revisions.announced().is_some() {
+            } else if self.files.revisions.announced().is_some() {
                 self.publisher.awaited = Some(awaited);
             }
         }
@@ -102,7 +103,7 @@ impl ConfigSync {
         }
         for (part, cause) in std::mem::take(&mut self.publisher.deferred) {
             let is_in_file = self.own_file.reading.parts.contains_key(&part);
-            if is_in_file && (cause == Cause::Forced || !self.is_in_effect(cx, &part)) {
+            if is_in_file && (cause == Cause::Forced || !self.is_in_effect(&part)) {
                 self.write_part(cx, &part, Some(cause));
             }
         }
@@ -115,10 +116,10 @@ impl ConfigSync {
 
     fn choose_part(&mut self, cx: &mut Context<'_>, part: &Arc<str>) {
         let (now, wall) = (cx.now, wall_ms(cx));
-        let manifest = self.manifest(cx, part);
+        let manifest = self.manifest(part);
         let own = &mut self.own_file;
         let mine = own.reading.parts.get(part);
-        let chosen = cx.cluster.chosen(part, &manifest, wall);
+        let chosen = self.files.chosen(cx.members(), part, &manifest, wall);
         let Some(chosen) = chosen.filter(|it| mine.is_some_and(|mine| mine.is_same(it))) else {
             self.publisher.due.remove(part);
             if **part == *TARGETS && manifest.revision > 0 && self.publisher.awaited.is_none() {
@@ -128,7 +129,8 @@ impl ConfigSync {
             return;
         };
         // Nodes with this file wait in name order, so that usually only the first one writes it.
-        let latest = now + delay_per_rank(part, own.bytes) * cx.cluster.before_me(part, &chosen);
+        let latest = now
+            + delay_per_rank(part, own.bytes) * self.files.before_me(cx.members(), part, &chosen);
         let due = self.publisher.due.entry(Arc::clone(part)).or_insert(latest);
         // Shorten the wait if a preceding node has failed, or turned out to have another file.
         *due = latest.min(*due);
@@ -170,11 +172,11 @@ impl ConfigSync {
     /// Logs when this node's file stops being in effect, and when it is in effect again.
     fn log_divergence(&mut self, cx: &mut Context<'_>, part: &Arc<str>) {
         let now = cx.now;
-        let manifest = self.manifest(cx, part);
+        let manifest = self.manifest(part);
         if manifest.revision == 0 {
             return;
         }
-        let is_in_effect = self.is_in_effect(cx, part);
+        let is_in_effect = self.is_in_effect(part);
         let (logged, since) = self
             .publisher
             .logged
@@ -188,7 +190,7 @@ impl ConfigSync {
             return;
         }
         (*logged, *since) = (is_in_effect, None);
-        let holders = cx.cluster.holders(part, &manifest);
+        let holders = self.files.holders(cx.members(), part, &manifest);
         let log_event = LogEvent::File {
             part: Arc::clone(part),
             is_in_effect,

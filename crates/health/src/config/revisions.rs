@@ -10,9 +10,12 @@ use base::{Duration, Time, hash64};
 use model::file::TARGETS;
 use model::{Definition, Source, Targets, definition};
 
+use super::files::revision::Manifest;
 use super::update::{Goal, Update};
 use super::{ConfigSync, Effect, RANK};
-use crate::cluster::{LogEvent, Manifest, definition_key, manifest_key};
+use crate::cluster::LogEvent;
+use crate::cluster::definition_key;
+use crate::cluster::manifest_key;
 use crate::context::Context;
 use crate::targets::Row;
 use crate::timing::Slice;
@@ -94,11 +97,12 @@ impl ConfigSync {
     /// Applies as many targets of a complete revision as this turn allows. Call [`Self::finish_slice`] next.
     pub(crate) fn apply_revision(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        let cluster = &mut cx.cluster;
-        let is_vouched = cluster.files.revisions.has_news()
-            && cluster.is_vouched(TARGETS, cluster.files.revisions.manifest());
-        let was_applying = cluster.files.revisions.is_applying();
-        let effective = cluster.files.revisions.take(now, is_vouched);
+        let is_vouched = self.files.revisions.has_news()
+            && self
+                .files
+                .is_vouched(cx.members(), TARGETS, self.files.revisions.manifest());
+        let was_applying = self.files.revisions.is_applying();
+        let effective = self.files.revisions.take(now, is_vouched);
         let has_work = was_applying || effective.is_some();
         if let Some(effective) = effective {
             let manifest = effective.manifest;
@@ -116,13 +120,8 @@ impl ConfigSync {
             return;
         }
         let mut names = Vec::new();
-        while cx.cluster.files.revisions.is_applying() && cx.cluster.slice.take() {
-            let name = cx
-                .cluster
-                .files
-                .revisions
-                .next_entry()
-                .expect("one is left");
+        while self.files.revisions.is_applying() && cx.cluster.slice.take() {
+            let name = self.files.revisions.next_entry().expect("one is left");
             self.apply(cx, Source::File, &name);
             names.push(name);
         }
@@ -134,9 +133,9 @@ impl ConfigSync {
         if let Some(names) = self.revisions.slice.take() {
             for name in names {
                 let row = self.row_hash(cx, &name);
-                cx.cluster.files.revisions.settle(&name, row);
+                self.files.revisions.settle(&name, row);
             }
-            let revisions = &cx.cluster.files.revisions;
+            let revisions = &self.files.revisions;
             if revisions.is_in_effect() {
                 self.revisions
                     .hold(Held::Stored(revisions.manifest().sum, Overwritten::new()));
@@ -169,7 +168,7 @@ impl ConfigSync {
         interrupted: Option<Manifest>,
         targets: &Targets,
     ) {
-        let newest = cx.cluster.files.revisions.manifest();
+        let newest = self.files.revisions.manifest();
         if let Some(own) = interrupted.filter(|it| it.sum == targets.sum() && it.outranks(newest)) {
             self.update = Some(Update::new(Goal::Publish(Box::new(own)), targets.clone()));
             self.update_announced(cx);
@@ -186,19 +185,19 @@ impl ConfigSync {
         let key = manifest_key(TARGETS);
         // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         self.manifest_stored(cx, TARGETS, &key);
-        if cx.cluster.files.revisions.manifest().outranks(&manifest) {
+        if self.files.revisions.manifest().outranks(&manifest) {
             return;
         }
         cx.cluster.write(cx.now, key, Some(manifest.encode()));
         // Record the manifest before it is on disk, so that the next revision gets a higher number.
-        cx.cluster.files.revisions.record(cx.now, manifest);
+        self.files.revisions.record(cx.now, manifest);
         self.revisions.hold(Held::Whole(targets));
     }
 
     /// Keeps a copy of `targets` if they match a revision that is not yet in effect, so that this node can
     /// rewrite any entries of it that go missing.
-    pub(super) fn hold_for_repair(&mut self, cx: &Context<'_>, targets: &Targets) {
-        let revisions = &cx.cluster.files.revisions;
+    pub(super) fn hold_for_repair(&mut self, targets: &Targets) {
+        let revisions = &self.files.revisions;
         if revisions.manifest().sum == targets.sum() && !revisions.is_in_effect() {
             self.revisions.hold(Held::Whole(targets.clone()));
         }
@@ -206,7 +205,7 @@ impl ConfigSync {
 
     /// Restores the newest revision's entries if another revision overwrote them and this node holds a copy.
     fn repair_revision(&mut self, cx: &Context<'_>) {
-        let revisions = &cx.cluster.files.revisions;
+        let revisions = &self.files.revisions;
         let manifest = revisions.manifest();
         let is_damaged = !revisions.is_complete() && manifest.revision > 0;
         // Do not repair while a member is writing a newer revision. The unexpected entries may belong to that
@@ -214,7 +213,7 @@ impl ConfigSync {
         let needs_repair = is_damaged
             && self.revisions.held_sum() == Some(manifest.sum)
             && revisions.announced().is_none()
-            && cx.cluster.may_repair();
+            && cx.cluster.may_repair(self.files.stored(cx.members()));
         if !needs_repair {
             self.update.take_if(|it| matches!(it.goal, Goal::Repair));
         }
@@ -260,9 +259,8 @@ impl ConfigSync {
                 let row = entry.map(|entry| cx.row(entry.slot));
                 self.revisions.save_overwritten(name, row);
                 let row = row.map(|row| hash64(row.packed()));
-                let cluster = &mut cx.cluster;
-                let content = cluster.store.get(key);
-                cluster.files.revisions.entry(now, name, content, row);
+                let content = cx.cluster.store.get(key);
+                self.files.revisions.entry(now, name, content, row);
             }
             Source::Api => self.apply(cx, Source::Api, name),
         }

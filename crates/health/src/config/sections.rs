@@ -12,8 +12,12 @@ use base::{Duration, Time, hash64};
 use model::section::{Item, MAINTENANCE, Section};
 use model::{Cause, section};
 
+use super::files::checksums::Reading;
+use super::files::peers_with_files;
+use super::files::revision::Manifest;
 use super::{ConfigSync, Effect, RANK};
-use crate::cluster::{Manifest, Reading, chunk_key, manifest_key};
+use crate::cluster::chunk_key;
+use crate::cluster::manifest_key;
 use crate::context::Context;
 
 /// An encoded section is stored in chunks of this size, each of which must fit one entry of the store.
@@ -107,7 +111,7 @@ impl ConfigSync {
         };
         let mut next = self.next_revision(cx, part, sum, (sum, 1), reload.is_some());
         let last = self.sections.manifest(part);
-        let readings = cx.cluster.files.readings.values();
+        let readings = self.files.readings.values();
         let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
         // By default, the revision replaces only earlier versions from this node's file, because other nodes'
         // files may differ on purpose.
@@ -115,7 +119,7 @@ impl ConfigSync {
         if reload == Some(Cause::Forced) {
             replaced.extend(files.iter().chain([&last.sum]));
         } else if replaced.is_empty()
-            && (reload.is_some() || cx.cluster.holders(part, &last).is_empty())
+            && (reload.is_some() || self.files.holders(cx.members(), part, &last).is_empty())
         {
             replaced.push(last.sum);
         }
@@ -131,7 +135,7 @@ impl ConfigSync {
                     .iter()
                     .any(|old| next.latest(*old) == sum)
             };
-            let edits = cx.cluster.files.readings.values().filter(is_edit);
+            let edits = self.files.readings.values().filter(is_edit);
             let edits: Vec<u64> = edits.filter_map(|file| file.sum(part)).collect();
             next.replace(&edits, sum);
         }
@@ -146,10 +150,9 @@ impl ConfigSync {
     /// Writes an empty revision for each section that was deleted from this node's file and that no peer has.
     fn end_deleted_sections(&mut self, cx: &mut Context<'_>) {
         let is_in_no_file = |name: &str| {
-            let mut peers = cx.cluster.peers_with_files().into_iter();
+            let mut peers = peers_with_files(cx.members()).into_iter();
             peers.all(|(id, is_live)| {
-                cx.cluster
-                    .files
+                self.files
                     .readings
                     .get(&id)
                     .map_or(!is_live, |file| file.sum(name).is_none())
@@ -231,7 +234,7 @@ impl ConfigSync {
             return;
         }
         self.sections.due = cx.now + EVALUATE_EVERY;
-        if !cx.cluster.is_sole && cx.cluster.is_ready() {
+        if !cx.members().is_sole && cx.members().is_ready() {
             self.publish_checksums(cx);
             if cx.cluster.may_publish() {
                 self.end_deleted_sections(cx);
@@ -241,8 +244,8 @@ impl ConfigSync {
         for (name, mut part) in std::mem::take(&mut self.sections.parts) {
             let newest = &part.newest;
             if part.effective != *newest {
-                let is_ready =
-                    self.has_content(cx, newest.sum) && cx.cluster.is_vouched(&name, newest);
+                let is_ready = self.has_content(cx, newest.sum)
+                    && self.files.is_vouched(cx.members(), &name, newest);
                 if is_ready || newest.count == 0 || cx.now.since(part.since) >= HOLD_BACK {
                     part.effective = newest.clone();
                 }
@@ -280,7 +283,9 @@ impl ConfigSync {
             ..Section::default()
         };
         let unusable = self.own_file.reading.unusable.clone();
-        section.nodes.insert(Arc::clone(&cx.cluster.name), unusable);
+        section
+            .nodes
+            .insert(Arc::clone(&cx.members().name), unusable);
         if cx.is_alone {
             section.items.clone_from(self.sections.contents.get(&own?)?);
             return Some(section);
@@ -291,15 +296,15 @@ impl ConfigSync {
             (checksums.since > revision.revision).then_some(checksums.sum)
         };
         let mut newer = BTreeSet::from_iter(changed_since(&self.own_file.reading));
-        for (id, is_live) in cx.cluster.peers_with_files() {
-            match cx.cluster.files.readings.get(&id) {
+        for (id, is_live) in peers_with_files(cx.members()) {
+            match self.files.readings.get(&id) {
                 Some(file) if file.shares_sections => {
                     files.extend(file.sum(part));
                     newer.extend(changed_since(file));
                     if is_live {
                         section
                             .nodes
-                            .insert(cx.cluster.name_of(id), file.unusable.clone());
+                            .insert(cx.members().name_of(id), file.unusable.clone());
                     }
                 }
                 None if !is_live => {}
@@ -371,8 +376,7 @@ impl ConfigSync {
         let now = cx.now;
         self.sections.contents.retain(|sum, _| used.contains(sum));
         self.sections.repair_at.retain(|sum, _| used.contains(sum));
-        let files = cx
-            .cluster
+        let files = self
             .files
             .readings
             .values()
@@ -392,7 +396,7 @@ impl ConfigSync {
             }
             !stored.chunks.is_empty()
         });
-        if cx.is_alone || !cx.cluster.is_ready() {
+        if cx.is_alone || !cx.members().is_ready() {
             return;
         }
         for &sum in used {

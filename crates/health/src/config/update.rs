@@ -11,9 +11,11 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use super::files::revision::Manifest;
+use super::files::revision::RevisionTracker;
 use super::revisions::Overwritten;
 use super::{ConfigSync, Effect, file_row, is_durable};
-use crate::cluster::{Manifest, definition_key};
+use crate::cluster::definition_key;
 use crate::context::Context;
 use model::file::{Order, decode_entry};
 use model::{Source, Targets};
@@ -78,8 +80,12 @@ impl Update {
     }
 
     /// Advances the cursor by one target, and returns the change that this target needs, if any.
-    fn step(&mut self, cx: &Context<'_>, overwritten: Option<&Overwritten>) -> Option<Change> {
-        let revisions = &cx.cluster.files.revisions;
+    fn step(
+        &mut self,
+        cx: &Context<'_>,
+        revisions: &RevisionTracker,
+        overwritten: Option<&Overwritten>,
+    ) -> Option<Change> {
         let removal =
             |name: &str| (!self.targets.contains(name)).then(|| change(cx, name, None))?;
         let (next, change) = match &self.cursor {
@@ -125,7 +131,7 @@ fn excluding(name: &Arc<str>) -> Bound<Arc<str>> {
 
 /// The change that sets a target's file definition to `content`; `None` if it already has that content.
 fn change(cx: &Context<'_>, name: &str, content: Option<&[u8]>) -> Option<Change> {
-    let current = if cx.cluster.is_sole {
+    let current = if cx.members().is_sole {
         let entry = cx.known(name).filter(|entry| entry.in_file);
         entry.map(|entry| cx.row(entry.slot).packed())
     } else {
@@ -159,7 +165,7 @@ impl ConfigSync {
     /// compare with the targets as they were before the update.
     pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
         self.in_flight.retain(|last| !is_durable(cx, *last));
-        let newest = cx.cluster.files.revisions.manifest();
+        let newest = self.files.revisions.manifest();
         if self.publishing().is_some_and(|own| newest.outranks(own)) {
             // A newer revision has won over the one that this node is writing, so stop writing. The nodes
             // that have the newer revision restore any of its entries that this node overwrote.
@@ -180,11 +186,13 @@ impl ConfigSync {
         update.has_begun = true;
         let mut last_write = None;
         while !matches!(update.cursor, Cursor::End) && cx.cluster.slice.take_read() {
-            let Some((name, content)) = update.step(cx, self.revisions.overwritten()) else {
+            let Some((name, content)) =
+                update.step(cx, &self.files.revisions, self.revisions.overwritten())
+            else {
                 continue;
             };
             cx.cluster.slice.take();
-            if cx.cluster.is_sole {
+            if cx.members().is_sole {
                 let definition = content.as_deref().map(decode_entry);
                 self.effects
                     .push(Effect::Define(name, Source::File, definition));
@@ -222,11 +230,14 @@ impl ConfigSync {
     }
 
     /// Finds the newest revision that a live member, perhaps this one, is still writing.
-    pub(super) fn update_announced(&self, cx: &mut Context<'_>) {
-        let all = cx.cluster.announced_revisions().chain(self.publishing());
+    pub(super) fn update_announced(&mut self, cx: &Context<'_>) {
+        let all = self
+            .files
+            .announced_revisions(cx.members())
+            .chain(self.publishing());
         let newest = all
             .reduce(|a, b| if b.outranks(a) { b } else { a })
             .cloned();
-        cx.cluster.files.revisions.set_announced(newest);
+        self.files.revisions.set_announced(newest);
     }
 }

@@ -107,8 +107,8 @@ impl StatsRequests {
             .next()
             .map(|it| Arc::clone(&it.name));
         let name = name.ok_or(Missing::Unowned)?;
-        let owner = cluster.living(&name).ok_or(Missing::Unowned)?;
-        if owner == cluster.me {
+        let owner = cluster.members().living(&name).ok_or(Missing::Unowned)?;
+        if owner == cluster.members().me {
             return Err(Missing::Disowned(name));
         }
         if self.waiting.len() >= WAITING_MAX {
@@ -136,7 +136,7 @@ impl StatsRequests {
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) -> Vec<Effect> {
         let now = cx.now;
         let late = self.waiting.extract_if(.., |_, it| it.until <= now);
-        let silent = |it: &Waiting| Missing::Silent(cx.cluster.name_of(it.owner));
+        let silent = |it: &Waiting| Missing::Silent(cx.members().name_of(it.owner));
         let failed =
             Vec::from_iter(late.map(|(_, it)| Effect::Response(it.request, Err(silent(&it)))));
         for (number, waiting) in self.waiting.iter_mut().filter(|(_, it)| it.retry_at <= now) {
@@ -190,7 +190,7 @@ impl StatsRequests {
             return None;
         };
         self.waiting.remove(&response.number);
-        let disowned = || Missing::Disowned(cx.cluster.name_of(from));
+        let disowned = || Missing::Disowned(cx.members().name_of(from));
         Some(Effect::Response(
             request,
             stats.map(Box::new).ok_or_else(disowned),

@@ -211,7 +211,7 @@ impl Heartbeats {
         if !job.is_due(push, now) || Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
             return Proof::Given;
         }
-        let previous = job.arrived(now).filter(|at| *at >= cx.cluster.began());
+        let previous = job.arrived(now).filter(|at| *at >= cx.members().began());
         let since = cx.now - cx.active[slot.index()].interval - TICK;
         let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
         // Rate-limit the uplink tests, because a heartbeat can stay due for a long time: throughout the grace

@@ -37,7 +37,7 @@ impl Heartbeats {
         match Defect::of(cx.defect) {
             Some(Defect::RestartResetsDeadline) => true,
             Some(Defect::StampsAreTrusted) => false,
-            _ => cx.cluster.is_ready() && cx.continuity.is_current(cx.now),
+            _ => cx.members().is_ready() && cx.continuity.is_current(cx.now),
         }
     }
 
@@ -55,7 +55,8 @@ impl Heartbeats {
         // The API rejects a job's heartbeats until the view shows the job's target. Count that time as
         // downtime too, and extend the deadlines only afterwards.
         let is_hidden = |name: &Arc<str>| cx.known(name).is_some() && cx.view().get(name).is_none();
-        if cx.is_booting || !cx.cluster.is_ready() || self.restored.first().is_some_and(is_hidden) {
+        if cx.is_booting || !cx.members().is_ready() || self.restored.first().is_some_and(is_hidden)
+        {
             return;
         }
         for name in std::mem::take(&mut self.restored) {
@@ -80,21 +81,21 @@ impl Heartbeats {
         // A member's incarnation number starts as its boot time in ms. Use that to tell whether all members
         // booted at about the same time as this node, or later.
         let booted = cx
-            .cluster
+            .members()
             .membership
             .me()
             .incarnation
             .0
             .saturating_sub(micros(REJOIN) / 1_000);
         let is_all_new = cx
-            .cluster
+            .members()
             .living_members()
             .all(|it| it.incarnation.0 >= booted);
         self.refresh_job(cx, name);
         let Some(job) = self.jobs.get_mut(name).filter(|_| is_watched) else {
             return;
         };
-        let me = hash64(cx.cluster.name.as_bytes());
+        let me = hash64(cx.members().name.as_bytes());
         let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
         let may_be_lost = match is_restart {
             // If the job is long overdue, all nodes must have been down, because a running owner would have

@@ -40,9 +40,9 @@ impl Heartbeats {
             None => Record::after(None, heartbeat, now.wall),
         };
         record.received_by(
-            hash64(cx.cluster.name.as_bytes()),
+            hash64(cx.members().name.as_bytes()),
             job.map(|job| &job.record),
-            cx.cluster.missing().next().is_none(),
+            cx.members().missing().next().is_none(),
         );
         if cx.row(slot).is_paused() || Defect::SuccessHidesFailure.is_in(cx.defect) {
             record.settle_failure();
@@ -93,7 +93,7 @@ impl Heartbeats {
         self.unstamped.insert(Arc::clone(target));
         // A record that arrives during startup may be old, and its timestamps may be wrong. Treat it like a
         // record from disk: `allow_for_restart` extends the deadlines in `restored` for this node's downtime.
-        let is_starting = !cx.is_alone && cx.now.since(cx.cluster.began()) < REJOIN;
+        let is_starting = !cx.is_alone && cx.now.since(cx.members().began()) < REJOIN;
         if cx.is_booting || is_starting && !is_marked_late {
             self.restored.push(Arc::clone(target));
         }
@@ -166,7 +166,7 @@ impl Heartbeats {
     /// If a heartbeat's timestamps disagree with this node's clock, adds a timestamp by that clock to the
     /// record. Runs once a second.
     pub(crate) fn add_timestamps(&mut self, cx: &mut Context<'_>) {
-        if cx.is_booting || !cx.cluster.is_ready() {
+        if cx.is_booting || !cx.members().is_ready() {
             return;
         }
         let now = self.clocks(cx);
@@ -174,7 +174,7 @@ impl Heartbeats {
             // Only the owner and its standbys add timestamps, which bounds the writes in a large cluster.
             let is_responsible = cx.known(&name).is_some_and(|entry| {
                 let mut owners = cx.cluster.ownership.owners(entry.slot);
-                owners.any(|member| member.name == cx.cluster.name)
+                owners.any(|member| member.name == cx.members().name)
             });
             let job = self.jobs.get_mut(&name);
             if is_responsible && job.is_some_and(|job| job.add_own_stamp(now)) {

@@ -48,7 +48,7 @@ impl Heartbeats {
             Some(schedule) => Some(self.calendar.0(schedule, Wall(at.0.saturating_sub(1)))?.1),
             None => Some(after(at, push.every)),
         };
-        let running = i64::try_from(cx.now.since(cx.cluster.began()).as_millis()).ok()?;
+        let running = i64::try_from(cx.now.since(cx.members().began()).as_millis()).ok()?;
         let (started, first) = (Wall(cx.wall().0.saturating_sub(running)), due(end)?);
         let (row, deadline) = (cx.row(slot), after(first, push.grace));
         if row.is_outage() && row.since() >= deadline {

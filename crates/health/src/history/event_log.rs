@@ -136,7 +136,7 @@ impl EventLog {
         stored: Vec<Event>,
         statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
     ) -> Vec<Event> {
-        if self.version.seq == 0 && !cx.cluster.is_sole {
+        if self.version.seq == 0 && !cx.members().is_sole {
             // Start at `KEPT`, so that the lower numbers are free for earlier events that peers report later.
             self.version.seq = KEPT;
         }
@@ -186,7 +186,7 @@ impl EventLog {
         if cx.is_booting || row.transition() == 0 {
             return;
         }
-        let boot = cx.clock.wall(cx.cluster.began());
+        let boot = cx.clock.wall(cx.members().began());
         let start = Wall(boot.0.saturating_sub(BEFORE_BOOT_MS));
         let after = emitted.max(cx.cluster.is_syncing().then_some(start));
         self.emit_transitions(name, &row.entry(), |it| Some(it.at) > after);
@@ -241,7 +241,7 @@ impl EventLog {
     /// Finds the events lost in a crash after a status was written but before its event was. These are the
     /// transitions that follow their target's last stored event and do not predate the oldest stored event.
     fn lost_events(&self, cx: &Context<'_>, stored: &[Event]) -> Vec<Event> {
-        let is_whole = cx.cluster.is_sole && self.version.seq == stored.len() as u64;
+        let is_whole = cx.members().is_sole && self.version.seq == stored.len() as u64;
         let Some(since) = (match stored.first() {
             _ if is_whole => Some(Wall(i64::MIN)),
             first => first.map(|event| event.transition.at),

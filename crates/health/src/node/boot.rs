@@ -24,7 +24,7 @@ impl Node {
         self.lifecycle.count_unreadable(saved.unreadable);
         let (mut cluster, event) = saved.take_cluster(self.config.cluster.clone());
         cluster.slice.renew(usize::MAX);
-        cluster.defect = self.shared.defect;
+        cluster.plant(self.shared.defect);
         let oldest = is_first_boot
             .then(|| saved.oldest_status(&cluster))
             .flatten();
@@ -63,7 +63,7 @@ impl Node {
         }
         let entry = StatusEntry {
             status: status.clone(),
-            by: Arc::clone(&cluster.name),
+            by: Arc::clone(&cluster.members().name),
             votes: None,
             is_chosen: false,
         };
@@ -140,7 +140,7 @@ impl Node {
     /// Loads the config file. The first load ends the boot.
     pub(super) fn load(&mut self, file: File) {
         self.config_sync(|it, cx| it.load(cx, file));
-        if self.shared.cluster.is_sole {
+        if self.shared.members().is_sole {
             // The slice size is unlimited during the boot, so this call loads all targets and ends the boot.
             self.continue_loads();
         } else if self.shared.is_booting {

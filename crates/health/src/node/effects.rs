@@ -144,6 +144,7 @@ impl Node {
 
     fn apply_config_effects(&mut self) {
         use config::Effect;
+        self.shared.cluster.revision = self.config_sync.files().state();
         self.apply_effects();
         // Take all effects at once, because defining a target calls `config_sync` again.
         for effect in self.config_sync.take_effects() {

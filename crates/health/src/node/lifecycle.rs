@@ -67,7 +67,7 @@ impl Lifecycle {
             return;
         };
         self.housekeeping_at = cx.now + LEAVING_EVERY;
-        let is_alone = cx.cluster.membership.living() <= 1;
+        let is_alone = cx.members().membership.living() <= 1;
         // If all nodes stop together, no node can take over the targets. Wait `SUCCESSOR_TIMEOUT` in case a
         // node is just starting, and then stop waiting for a handover.
         let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();

@@ -42,8 +42,8 @@ impl LogLimiter {
         let (Some(before), Some(after)) = (change.before.first(), change.after.first()) else {
             return;
         };
-        let me = &cx.cluster.name;
-        if before == after || (before != me && after != me) || !cx.cluster.is_ready() {
+        let me = &cx.members().name;
+        if before == after || (before != me && after != me) || !cx.members().is_ready() {
             return;
         }
         let row = cx.row(change.slot);

@@ -132,7 +132,7 @@ impl Orphans {
             return Vec::new();
         }
         let is_due = |_: &Arc<str>, since: &mut Time| {
-            cx.cluster.is_sole || cx.now.since(*since) > ORPHAN_TTL
+            cx.members().is_sole || cx.now.since(*since) > ORPHAN_TTL
         };
         self.entries
             .extract_if(.., is_due)

@@ -95,7 +95,7 @@ impl Snapshot {
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
-                .member_views(&Vec::from_iter(config.section_manifests()))
+                .member_views(|id| config.is_file_in_effect(id))
                 .into();
             self.watermarks.clear();
             let held = freshness.watermarks.held();
@@ -104,7 +104,7 @@ impl Snapshot {
         let fresh = freshness.watermarks.fresh();
         updates.extend(fresh.map(|(place, held)| (place, held.clone())));
         for ((owner, interval, basis), held) in updates {
-            let name = cluster.name_of(owner);
+            let name = cluster.members().name_of(owner);
             let place = freshness.assignments.place(&name);
             let watermark = AcceptedWatermark {
                 at: held.at,
@@ -150,11 +150,11 @@ impl Snapshot {
         self.take_watermarks(cx, config);
         let accepted = self.watermarks.iter();
         let cluster_view = ClusterView {
-            me: Arc::clone(&cx.cluster.name),
+            me: Arc::clone(&cx.members().name),
             is_alone: cx.is_alone,
             members: Arc::clone(&self.members),
-            is_ready: cx.cluster.is_ready(),
-            accusations: cx.cluster.accusations.iter().cloned().collect(),
+            is_ready: cx.members().is_ready(),
+            accusations: cx.members().accusations.iter().cloned().collect(),
             own_addresses: cx.cluster.search.own_addresses.clone(),
             names: Arc::clone(cx.freshness.assignments.names()),
             watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),

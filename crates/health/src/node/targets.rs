@@ -39,7 +39,7 @@ impl Node {
         self.unmask(slot);
         if from != was_from {
             let (targets, cluster) = (&mut self.shared.targets, &self.shared.cluster);
-            let zones = targets.relocate(cluster, slot, was_from.as_ref(), from.as_ref());
+            let zones = targets.relocate(cluster.members(), slot, was_from.as_ref(), from.as_ref());
             if after.is_some() {
                 self.restrict(slot, zones);
             }
@@ -69,7 +69,7 @@ impl Node {
             .ownership
             .owners(slot)
             .nth(1)
-            .is_some_and(|it| it.name == cluster.name)
+            .is_some_and(|it| it.name == cluster.members().name)
     }
 
     /// Whether the agent holds a prepared probe for this slot.
@@ -93,7 +93,7 @@ impl Node {
 
     fn add(&mut self, slot: Slot, winner: &Winner) {
         let name = &winner.definition.name;
-        let bytes = targets::encode(&mut self.shared.cluster, winner);
+        let bytes = targets::encode(&mut self.shared.cluster.store, winner);
         let status = self.orphans.take_migrated(name);
         let status = status.unwrap_or_else(|| Status::new(self.shared.context().wall()));
         let row = Row::new(
@@ -128,7 +128,7 @@ impl Node {
         if *before == after && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
-        let bytes = targets::encode(&mut self.shared.cluster, &after);
+        let bytes = targets::encode(&mut self.shared.cluster.store, &after);
         // The store may have rewritten an unchanged definition into a new allocation. Return if the row
         // already shares that allocation. If not, the row is updated below, which frees the old allocation.
         if *before == after && self.row(slot).keeps(&bytes) {
@@ -157,7 +157,7 @@ impl Node {
         }
         // Discard any votes being collected, because they are about the old definition.
         self.verdicts(|it, _| it.drop_vote_round(slot));
-        let bytes = targets::encode(&mut self.shared.cluster, &after);
+        let bytes = targets::encode(&mut self.shared.cluster.store, &after);
         let row = self.pauses.apply(
             self.row(slot)
                 .with_definition(bytes, (after.source, after.shadowed)),
@@ -376,7 +376,7 @@ impl Node {
     /// Restricts a target's checks to `zones`, or lifts the restriction. Call this before the row changes.
     fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
-        if !self.shared.cluster.is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
+        if !self.shared.members().is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
             self.scheduler(|it, cx| it.stop_checking(cx, slot));
         }
         self.verdicts(|it, _| it.drop_vote_round(slot));
@@ -398,8 +398,9 @@ impl Node {
             .map(|row| (row.definition(), row.source))
             .map(|(definition, source)| {
                 let named = definition.from.as_ref().and_then(Locations::named).cloned();
-                let zones =
-                    named.unwrap_or_else(|| self.shared.targets.all_zones(&self.shared.cluster));
+                let zones = named.unwrap_or_else(|| {
+                    self.shared.targets.all_zones(self.shared.cluster.members())
+                });
                 let checks = zones
                     .iter()
                     .map(|zone| targets::zone_check(&definition, zone));
@@ -443,8 +444,12 @@ impl Node {
             self.shared.targets.update_zones(&self.shared.cluster);
         }
         if self.shared.targets.is_reviewing_zones() {
-            while let Some(slot) = self.shared.targets.next_to_define(&mut self.shared.cluster) {
-                let all = self.shared.targets.all_zones(&self.shared.cluster);
+            while let Some(slot) = self
+                .shared
+                .targets
+                .next_to_define(&mut self.shared.cluster.slice)
+            {
+                let all = self.shared.targets.all_zones(self.shared.cluster.members());
                 self.restrict(slot, Some(all));
                 self.define_zone_checks(slot);
             }

@@ -63,10 +63,11 @@ impl Node {
         }
         self.end_handovers();
         let is_housekeeping_due = self.lifecycle.start_housekeeping(now);
-        if !self.shared.cluster.is_sole {
+        if !self.shared.members().is_sole {
             self.apply_revision();
             if is_housekeeping_due {
-                self.shared.cluster.advance_first_sync();
+                let config = self.config_sync.files().stored(self.shared.members());
+                self.shared.cluster.advance_first_sync(config);
                 self.apply_cluster_effects();
             }
             self.config_sync(ConfigSync::choose_files);
@@ -102,11 +103,15 @@ impl Node {
     /// Runs the periodic work of all components, once a second.
     fn housekeeping(&mut self) {
         let now = self.shared.now;
-        if !self.shared.cluster.is_sole {
+        if !self.shared.members().is_sole {
             self.cluster_housekeeping();
         }
         self.verdicts(Verdicts::retry);
-        (self.shared.continuity).review(now, &self.shared.cluster, self.scheduler.suspects());
+        (self.shared.continuity).review(
+            now,
+            self.shared.cluster.members(),
+            self.scheduler.suspects(),
+        );
         self.update_absences();
         let cx = &mut self.shared.context();
         self.incidents.review(cx, &self.verdicts);
@@ -187,7 +192,7 @@ impl Node {
     }
 
     fn save_members(&mut self) {
-        let write = self.commits.take_members(&self.shared.cluster);
+        let write = self.commits.take_members(self.shared.members());
         self.shared.staging.open.writes.extend(write);
     }
 
@@ -241,7 +246,7 @@ impl Node {
                 .extend(self.stats.receive(cx, from, &response).map(Output::from)),
             Effect::History(from, bytes) => self
                 .outputs
-                .push_back(Output::Posted(cx.cluster.name_of(from), bytes)),
+                .push_back(Output::Posted(cx.members().name_of(from), bytes)),
             Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
             Effect::Suspect(name, is_suspect) => {
                 if self.scheduler.set_suspect(&name, is_suspect) {
@@ -303,14 +308,17 @@ impl Node {
             Kind::Status(name) => self.status_stored(&name),
             Kind::Manifest(part) => self.config_sync(|it, cx| it.manifest_stored(cx, &part, key)),
             Kind::Chunk(sum, index) => self.config_sync(|it, cx| it.chunk_stored(cx, sum, index)),
-            Kind::Update(id, update) => self
-                .notices
-                .update_stored(cx.cluster, cx.now, &id, update, key),
+            Kind::Update(id, update) => {
+                self.notices
+                    .update_stored(&cx.cluster.store, cx.now, &id, update, key)
+            }
             Kind::Reading(node) => self.config_sync(|it, cx| it.checksums_stored(cx, node, key)),
             Kind::Unable(node, target) => {
                 self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
             }
-            Kind::Pause(selector) => self.pauses.pause_stored(cx.cluster, cx.now, selector),
+            Kind::Pause(selector) => self
+                .pauses
+                .pause_stored(&cx.cluster.store, cx.now, selector),
             Kind::Item(id) => {
                 let item = self.items.item_stored(cx, &id);
                 self.outputs.push_back(Output::Item(id, item));
@@ -343,7 +351,7 @@ impl Node {
     /// Deletes a removed node's store entries about its yields and gaps, unless a current member has the same
     /// name. The node's fault warnings stay for a while, because it may have returned with a new ID.
     pub(super) fn delete_entries_of(&mut self, node: &str) {
-        if !self.shared.cluster.knows(node) {
+        if !self.shared.members().knows(node) {
             self.incidents(|it, cx| it.delete_gaps_of(cx, node));
             self.verdicts
                 .delete_yields_of(&mut self.shared.context(), node);
@@ -385,7 +393,7 @@ impl Node {
     }
 
     pub(super) fn update_role(&mut self, slot: Slot, lapse: Option<Lapse>) {
-        if self.shared.cluster.is_ready() {
+        if self.shared.members().is_ready() {
             self.mask(slot);
             self.scheduler
                 .update_role(&mut self.shared.context(), &self.verdicts, slot, lapse);
@@ -457,7 +465,7 @@ impl Node {
         if !self.incidents.is_due(self.shared.now) {
             return;
         }
-        if self.incidents.take_member_change() && !self.shared.cluster.is_sole {
+        if self.incidents.take_member_change() && !self.shared.members().is_sole {
             self.update_absences();
             self.incidents(Incidents::update_senders);
         }
@@ -477,7 +485,7 @@ impl Node {
             late: self
                 .verdicts
                 .late_owners()
-                .map(|id| cluster.name_of(id))
+                .map(|id| cluster.members().name_of(id))
                 .collect(),
             live_zones: targets.live_zones(),
             lost_zones: targets.lost_zones(cluster).into_iter().collect(),

@@ -35,21 +35,30 @@ impl Lapse {
         former: Option<&Arc<str>>,
     ) -> Self {
         let cluster = &*cx.cluster;
-        let (now, began) = (cx.clock.node(cx.now), cx.clock.node(cluster.began()));
+        let (now, began) = (
+            cx.clock.node(cx.now),
+            cx.clock.node(cluster.members().began()),
+        );
         let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
-        let (from, until) = match former.filter(|name| **name != cluster.name) {
+        let (from, until) = match former.filter(|name| **name != cluster.members().name) {
             // No other node owned the targets, so they have not been checked since this node went down.
             None => (before(began, PEER_TIMEOUT), now),
             // A live former owner keeps checking during the handover. Checks can have been missed only around
             // this node's own restart, while peers still regarded this node as the owner.
-            Some(former) if cluster.living(former).is_some() && !suspects.contains(former) => (
-                before(began, PEER_TIMEOUT),
-                NodeTime(began.0 + micros(TICK)),
-            ),
+            Some(former)
+                if cluster.members().living(former).is_some() && !suspects.contains(former) =>
+            {
+                (
+                    before(began, PEER_TIMEOUT),
+                    NodeTime(began.0 + micros(TICK)),
+                )
+            }
             // A dead or suspected owner may have stopped right after it sent its last packet.
             Some(former) => {
-                let (long_ago, last_packet) =
-                    (before(now, SILENT_MAX), cluster.last_packet_at(former));
+                let (long_ago, last_packet) = (
+                    before(now, SILENT_MAX),
+                    cluster.members().last_packet_at(former),
+                );
                 let sent = last_packet.map(|at| before(cx.clock.node(at), TRANSIT));
                 (sent.map_or(long_ago, |sent| sent.max(long_ago)), now)
             }

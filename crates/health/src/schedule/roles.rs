@@ -26,7 +26,7 @@ pub(super) struct Review {
 }
 
 fn my_place(cx: &mut Context<'_>) -> u16 {
-    cx.freshness.assignments.place(&cx.cluster.name)
+    cx.freshness.assignments.place(&cx.cluster.members().name)
 }
 
 impl Scheduler {
@@ -40,7 +40,7 @@ impl Scheduler {
     ) -> Option<Lapse> {
         let (slot, former) = (change.slot, change.before.first());
         let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
-            && former.is_some_and(|name| cx.cluster.living(name).is_none());
+            && former.is_some_and(|name| cx.members().living(name).is_none());
         let is_concerned = cx.owned(slot).three[..2].contains(&my_place(cx))
             || cx.active[slot.index()].role != Role::None
             || verdicts.must_retry(cx, slot);
@@ -54,10 +54,10 @@ impl Scheduler {
         // link, the owner may have been declared dead before its yield arrived.
         let has_given_up = |node: &Arc<str>| {
             has_yielded(node)
-                || cx.cluster.living(node).is_none() && yields.nodes(row.name()).next().is_some()
+                || cx.members().living(node).is_none() && yields.nodes(row.name()).next().is_some()
         };
         if former.is_some_and(has_given_up)
-            && !has_yielded(&cx.cluster.name)
+            && !has_yielded(&cx.members().name)
             && (row.pace().0 > PEER_TIMEOUT || yields.nodes(row.name()).count() > 2)
         {
             // The previous owner yielded the target, so its last check had no result. Widen `lapse` to force
@@ -84,7 +84,7 @@ impl Scheduler {
         let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
         match role {
             // This node is outside the target's zones, so its results do not count, even during a handover.
-            _ if !cx.cluster.is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
+            _ if !cx.members().is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
             Role::Owner if first == me => {}
             _ if first == me => {
                 self.set_role(cx, slot, Role::Owner, lapse);
@@ -125,7 +125,7 @@ impl Scheduler {
         let definition = row.scheduled();
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
         let last_start = self.stopped.remove(slot);
-        let is_starting = last_start.is_none() && cx.now.since(cx.cluster.began()) < SILENT_MAX;
+        let is_starting = last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
         let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
         let active = ActiveCheck {
             counters: self.inherit_streak(cx, row, is_uncovered),
@@ -172,7 +172,7 @@ impl Scheduler {
         self.leave_round(cx, cx.row(slot));
         // Delete the saved streak if the target has a new owner. A draining node, which hands over all its
         // targets, keeps the streak instead, because the new owner may be about to stop too.
-        if !cx.cluster.is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
+        if !cx.members().is_draining() && cx.cluster.ownership.owners(slot).next().is_some() {
             self.delete_streak(cx.row(slot).name());
         }
         self.effects.push_back(Effect::Disowned(slot));

@@ -286,7 +286,7 @@ impl Scheduler {
 
     /// Deletes the expired streaks in the next part of `held`, also from disk. Runs once a second.
     pub(crate) fn expire_streaks(&mut self, cx: &mut Context<'_>) {
-        if !cx.cluster.is_ready() {
+        if !cx.members().is_ready() {
             return;
         }
         let Streaks { held, tested, .. } = &mut self.streaks;
@@ -444,7 +444,7 @@ impl Scheduler {
         let failing_for = active.interval * active.counters.failures.saturating_sub(1).into();
         // Save any failure soon after the node's start, so that a node in a crash loop can reach a verdict.
         let has_just_started =
-            active.last_start.since(cx.cluster.began()) < active.interval.max(SAVE_AFTER);
+            active.last_start.since(cx.members().began()) < active.interval.max(SAVE_AFTER);
         failing_for >= SAVE_AFTER
             || is_costly(active.interval, active.counters.failures)
             || active.counters.successes > 0

@@ -96,7 +96,7 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
         .assignments
         .names()
         .get(usize::from(owned.three[0]));
-    let owner = owner.and_then(|name| cluster.living(name));
+    let owner = owner.and_then(|name| cluster.members().living(name));
     let held = owner.and_then(|id| cx.freshness.watermarks.get((id, interval, basis)));
     let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
     shown.max(held.map(|it| it.at))
@@ -222,7 +222,7 @@ impl Scheduler {
     }
 
     pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>) {
-        if !cx.cluster.is_ready() {
+        if !cx.members().is_ready() {
             return;
         }
         self.progress.begin(cx);

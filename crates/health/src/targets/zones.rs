@@ -13,6 +13,7 @@ use model::{Definition, Locations, Reason, State, Status, Zones, zone_check_name
 use super::Targets;
 use super::row::Row;
 use crate::cluster::Cluster;
+use crate::cluster::Members;
 use crate::timing::Slice;
 
 /// The maximum number of members that are named in the alert about a zone without live nodes.
@@ -81,7 +82,7 @@ impl Targets {
     /// Records a change of the zones that a target is checked from, and returns the new zones.
     pub(crate) fn relocate(
         &mut self,
-        cluster: &Cluster,
+        members: &Members,
         slot: Slot,
         old: Option<&Locations>,
         new: Option<&Locations>,
@@ -97,7 +98,7 @@ impl Targets {
         }
         let Some(zones) = new?.named() else {
             index.everywhere.insert(slot);
-            return Some(self.all_zones(cluster));
+            return Some(self.all_zones(members));
         };
         let entry = index.named.entry(Arc::clone(zones));
         let shared = Arc::clone(entry.key());
@@ -107,10 +108,10 @@ impl Targets {
 
     /// The zones that `each: all` stands for. Nodes without a zone count as one unnamed zone, but only if no
     /// node in the cluster has a zone.
-    pub(crate) fn all_zones(&mut self, cluster: &Cluster) -> Zones {
+    pub(crate) fn all_zones(&mut self, members: &Members) -> Zones {
         let all = self.zones.all.get_or_insert_with(|| {
-            let counts = |zone: &&Arc<str>| !zone.is_empty() || cluster.zones.len() == 1;
-            cluster.zones.keys().filter(counts).cloned().collect()
+            let counts = |zone: &&Arc<str>| !zone.is_empty() || members.zones.len() == 1;
+            members.zones.keys().filter(counts).cloned().collect()
         });
         Arc::clone(all)
     }
@@ -119,12 +120,12 @@ impl Targets {
     pub(crate) fn update_zones(&mut self, cluster: &Cluster) {
         self.zones.are_members_old = false;
         let before = self.zones.all.take();
-        if before != Some(self.all_zones(cluster)) {
+        if before != Some(self.all_zones(cluster.members())) {
             self.zones.next_to_define = Some(Slot(0));
         }
         let eligible = cluster.ownership.members().filter(|it| it.supports_zones);
         let live = Some(eligible.map(|it| Arc::clone(&it.zone)).collect());
-        if cluster.is_ready() && self.zones.live != live {
+        if cluster.members().is_ready() && self.zones.live != live {
             (self.zones.live, self.zones.next_to_mask) = (live, Some(Slot(0)));
         }
     }
@@ -134,10 +135,10 @@ impl Targets {
     }
 
     /// The next target with `each: all` whose per-zone checks must be updated, if this turn allows another.
-    pub(crate) fn next_to_define(&mut self, cluster: &mut Cluster) -> Option<Slot> {
+    pub(crate) fn next_to_define(&mut self, slice: &mut Slice) -> Option<Slot> {
         let index = &mut self.zones;
         let next = index.everywhere.range(index.next_to_define?..).next();
-        advance(&mut index.next_to_define, next.copied(), &mut cluster.slice)
+        advance(&mut index.next_to_define, next.copied(), slice)
     }
 
     /// The next target whose zones may have lost or regained their live nodes, if this turn allows another.
@@ -194,7 +195,7 @@ impl Targets {
             .into_iter()
             .filter(|zone| self.is_needed(cluster, zone));
         needed
-            .map(|zone| (Arc::clone(zone), cause(cluster, zone)))
+            .map(|zone| (Arc::clone(zone), cause(cluster.members(), zone)))
             .collect()
     }
 
@@ -207,13 +208,19 @@ impl Targets {
         // `named` includes the per-zone checks of targets with `each: all`, which `derived` counts. A target
         // names this zone explicitly only if `named` exceeds `derived`.
         let derived = usize::from(index.all.as_ref().is_some_and(is_in)) * index.everywhere.len();
-        named > derived || derived > 0 && cluster.zones.get(zone).is_some_and(|it| !it.is_empty())
+        named > derived
+            || derived > 0
+                && cluster
+                    .members()
+                    .zones
+                    .get(zone)
+                    .is_some_and(|it| !it.is_empty())
     }
 }
 
-fn cause(cluster: &Cluster, zone: &str) -> String {
-    let members = cluster.zones.get(zone).into_iter().flatten();
-    let mut names: Vec<Arc<str>> = members.map(|id| cluster.name_of(*id)).collect();
+fn cause(members: &Members, zone: &str) -> String {
+    let listed = members.zones.get(zone).into_iter().flatten();
+    let mut names: Vec<Arc<str>> = listed.map(|id| members.name_of(*id)).collect();
     names.sort_unstable();
     if names.is_empty() {
         return "all its nodes were stopped, or no node has this 'node.zone'".to_owned();

@@ -82,7 +82,7 @@ impl Verdicts {
         let entry = self.amendable(cx, slot);
         if let Some(mut entry) = entry.filter(|it| it.status.resumed != resumed) {
             // `write_entry` would add the outage to the journal again.
-            (entry.status.resumed, entry.by) = (resumed, Arc::clone(&cx.cluster.name));
+            (entry.status.resumed, entry.by) = (resumed, Arc::clone(&cx.members().name));
             self.ahead.insert(slot, entry.status.clone());
             let key = status_key(cx.row(slot).name());
             cx.cluster.write(cx.now, key, Some(entry.encode()));
@@ -151,7 +151,7 @@ impl Verdicts {
             return None;
         }
         let mut votes = Votes::clone(entry.votes.as_ref()?);
-        let voter = cx.cluster.name_of(from);
+        let voter = cx.members().name_of(from);
         let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
         let vote = missing.find(|vote| vote.node == voter)?;
         *vote = Vote::of(voter, Some(reply.result));

@@ -55,8 +55,8 @@ impl Verdicts {
     /// isolated node, the detector needs about ten seconds to declare each member dead.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
         let is_silent =
-            cx.cluster.living_in(None) > 1 && cx.now.since(cx.cluster.last_packet) > PEER_TIMEOUT;
-        let mut members = cx.cluster.membership.members();
+            cx.cluster.living_in(None) > 1 && cx.now.since(cx.members().last_packet) > PEER_TIMEOUT;
+        let mut members = cx.members().membership.members();
         let is_cut_off = is_silent
             || self.uplink.is_disconnected()
                 && members.any(|it| it.state == membership::State::Suspect);

@@ -306,7 +306,7 @@ impl Verdicts {
     /// Tests the paths if a member is missing. This node's uplink may be the cause, and a later test would
     /// miss a loss that has ended by then.
     pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
-        if cx.cluster.missing().next().is_some() {
+        if cx.members().missing().next().is_some() {
             self.uplink
                 .handle(cx.now, uplink::Input::Suspicion(None, false));
         }
@@ -385,7 +385,7 @@ impl Verdicts {
                 }
                 uplink::Output::Contact(Contact::Target(slot), _) => {
                     match cx.is_live(slot) && cx.may_probe(slot) {
-                        true => self.probe_for(cx, cx.cluster.me, 0, slot),
+                        true => self.probe_for(cx, cx.members().me, 0, slot),
                         false => self.uplink.handle(cx.now, uplink::Input::Forget(slot)),
                     }
                 }

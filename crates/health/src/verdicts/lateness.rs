@@ -44,11 +44,11 @@ impl Verdicts {
                 continue;
             }
             let place = (owner, interval);
-            let name = cx.cluster.name_of(owner);
+            let name = cx.members().name_of(owner);
             let (count, _) = cx.freshness.assignments.of(&name, interval);
             // Restart the lateness timer if the owner has no targets with this check interval, or if the
             // owner is this node and has just woken from sleep. Either owner needs time to send a watermark.
-            let excused = match count == 0 || has_slept && owner == cx.cluster.me {
+            let excused = match count == 0 || has_slept && owner == cx.members().me {
                 true => Some(now),
                 false => excused.get(&place).copied(),
             };
@@ -63,7 +63,7 @@ impl Verdicts {
             // at the owner's uptime. Skip the cap if the owner already has an alert. The uptime is derived
             // from the owner's SWIM incarnation number, which is roughly its boot time in milliseconds.
             let booted = cx
-                .cluster
+                .members()
                 .membership
                 .member(owner)
                 .map(|it| it.incarnation.0);
@@ -88,7 +88,7 @@ impl Verdicts {
                     is_late,
                 });
             }
-            if owner == cx.cluster.me {
+            if owner == cx.members().me {
                 events.push(LogEvent::WatermarkAdvanced {
                     interval,
                     age,

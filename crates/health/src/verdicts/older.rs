@@ -24,10 +24,10 @@ impl Verdicts {
         let now = cx.now;
         // Lists the members that lack protocol version `wire`, if this node is the one that yields for them.
         let behind = |wire| match cx.cluster.is_first_since(wire) {
-            true => cx.cluster.older_than(wire),
+            true => cx.members().older_than(wire),
             false => Vec::new(),
         };
-        if cx.cluster.older_than(WIRE).is_empty() {
+        if cx.members().older_than(WIRE).is_empty() {
             return;
         }
         let behind: Vec<_> = (0..=WIRE).map(behind).collect();

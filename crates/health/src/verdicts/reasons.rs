@@ -61,7 +61,7 @@ impl Verdicts {
         if let Some(votes) = &mut votes {
             // A status lists its writer's vote first. A previous owner may have collected these votes, so
             // move this node's vote to the front.
-            let node = Arc::clone(&cx.cluster.name);
+            let node = Arc::clone(&cx.members().name);
             votes.votes.retain(|vote| vote.node != node);
             let result = model::CheckResult::Failed(reason);
             votes.votes.insert(0, Vote::of(node, Some(result)));

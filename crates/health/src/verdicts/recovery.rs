@@ -20,7 +20,7 @@ impl Verdicts {
         if active.counters.state == State::Up || active.has_failed || cx.is_alone {
             return None;
         }
-        let (row, me) = (cx.row(slot), &cx.cluster.name);
+        let (row, me) = (cx.row(slot), &cx.members().name);
         if !row.is_outage() {
             return None;
         }
@@ -54,8 +54,8 @@ impl Verdicts {
                         && !self.yields.has_yielded(name, row.name())
                 }
                 None => {
-                    let absence = cx.now.since(cx.cluster.last_packet_or_start(name));
-                    (has_passed || absence < REBOOT) && cx.cluster.is_known(name)
+                    let absence = cx.now.since(cx.members().last_packet_or_start(name));
+                    (has_passed || absence < REBOOT) && cx.members().is_known(name)
                 }
             }
         });

@@ -93,7 +93,7 @@ impl Verdicts {
             && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
         if !is_brief && self.newest(cx, slot).state == State::Up {
             // A disconnected node must not overwrite the status of a target that others can check.
-            if cx.cluster.others() > 0 && !is_in_contact(cx) {
+            if cx.members().others() > 0 && !is_in_contact(cx) {
                 return;
             }
             self.drop_vote_round(slot);

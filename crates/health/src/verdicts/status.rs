@@ -89,7 +89,7 @@ impl Verdicts {
         let key = status_key(cx.row(slot).name());
         let entry = StatusEntry {
             status: status.clone(),
-            by: Arc::clone(&cx.cluster.name),
+            by: Arc::clone(&cx.members().name),
             votes: votes.map(Arc::new),
             is_chosen: false,
         };

@@ -14,6 +14,7 @@ use model::{CheckResult, Reason, State, definition};
 
 use super::yields::Unable;
 use super::{Effect, Verdicts, Why};
+use crate::cluster::Members;
 use crate::cluster::{Cluster, LogEvent, Section, Vote, VoteReply, VoteRequest, Votes};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -77,26 +78,26 @@ impl Verdicts {
         }
         // The quorum includes dead members, so losing voters does not lower the number of votes needed.
         let voters_wanted =
-            usize::from(definition.confirm).min(cluster.quorum_in(electorate).others());
+            usize::from(definition.confirm).min(cluster.members().quorum_in(electorate).others());
         let members = cluster.ownership.members();
         let members = members.filter(|member| member.is_eligible(electorate));
         let members: Vec<ownership::Member> = members.cloned().collect();
         let order = ownership::order(&definition.name, &members);
         let others = order
             .into_iter()
-            .filter(|member| member.name != cluster.name);
+            .filter(|member| member.name != cluster.members().name);
         let mut voters: Vec<NodeId> = others
-            .filter_map(|member| cluster.living(&member.name))
+            .filter_map(|member| cluster.members().living(&member.name))
             .collect();
         // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
-        voters.sort_by_key(|id| !may_answer(cluster, *id, open));
+        voters.sort_by_key(|id| !may_answer(cluster.members(), *id, open));
         voters.truncate(voters_wanted);
         // The time of the streak's first failure is not stored, so estimate it from the `fall` rule.
         let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
         let since = now
             .0
             .saturating_sub(crate::timing::micros(definition.interval * intervals) + 1);
-        let is_minority = members.len() * 2 <= cluster.quorum_in(electorate).members();
+        let is_minority = members.len() * 2 <= cluster.members().quorum_in(electorate).members();
         let wait = match reason == Reason::Missed && !voters.is_empty() {
             true => HEARTBEAT_VOTE,
             false => vote_timeout(definition.timeout),
@@ -130,7 +131,10 @@ impl Verdicts {
         for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
             cluster.send_section(voter, &Section::VoteRequest(request.clone()));
         }
-        let of = voters.iter().map(|id| cluster.name_of(*id)).collect();
+        let of = voters
+            .iter()
+            .map(|id| cluster.members().name_of(*id))
+            .collect();
         self.effects
             .push_back(Effect::Event(LogEvent::VotesRequested {
                 target: request.target,
@@ -158,7 +162,7 @@ impl Verdicts {
         self.ping_at = now + PING_EVERY;
         let mut silent = BTreeSet::new();
         for zones in self.vote_rounds.electorates().chain([None]) {
-            let quorum = cluster.quorum_in(zones);
+            let quorum = cluster.members().quorum_in(zones);
             if !quorum.is_met(since, 0) {
                 silent.extend(quorum.silent(since));
             }
@@ -191,7 +195,7 @@ impl Verdicts {
             return;
         }
         let decided = self.vote_rounds.decide(now, |zones, since, members| {
-            cluster.quorum_in(zones).is_met(since, members)
+            cluster.members().quorum_in(zones).is_met(since, members)
         });
         let reminded = self.vote_rounds.remind(now);
         for vote_round in reminded {
@@ -230,6 +234,7 @@ impl Verdicts {
         let (rounds, stalled) = (self.vote_rounds.all(), cx.continuity.stalled());
         let alone = rounds.filter(|round| {
             cluster
+                .members()
                 .lost_partner(round.zones.as_ref(), stalled)
                 .is_some()
         });
@@ -354,12 +359,12 @@ impl Verdicts {
         let is_logged = self
             .quorum_logged_at
             .is_some_and(|at| now.since(at) < LOG_EVERY);
-        let quorum = cluster.quorum_in(vote_round.zones.as_ref());
+        let quorum = cluster.members().quorum_in(vote_round.zones.as_ref());
         if is_logged || quorum.is_met(vote_round.since, vote_round.members) {
             return;
         }
         let silent = quorum.silent(vote_round.since);
-        let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.name_of(id)).collect();
+        let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.members().name_of(id)).collect();
         silent.sort_unstable();
         let members = quorum.members().max(vote_round.members);
         let unmet = quorum.unmet();
@@ -374,14 +379,14 @@ impl Verdicts {
 
     fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, decision: Decision) -> Votes {
         let failed = CheckResult::Failed(vote_round.reason);
-        let mine = Vote::of(Arc::clone(&cx.cluster.name), Some(failed));
+        let mine = Vote::of(Arc::clone(&cx.members().name), Some(failed));
         let others = (vote_round.voters.iter())
-            .map(|(id, vote)| Vote::of(cx.cluster.name_of(*id), vote.as_ref().map(|it| it.0)));
+            .map(|(id, vote)| Vote::of(cx.members().name_of(*id), vote.as_ref().map(|it| it.0)));
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
         if decision == Decision::Alone && votes.len() == 1 {
             // No voter was alive. List the only peer as not responding, so that readers see who is missing.
             let partner = cx
-                .cluster
+                .members()
                 .lost_partner(vote_round.zones.as_ref(), cx.continuity.stalled());
             votes.extend(partner.map(|node| Vote::of(node, None)));
         }
@@ -414,9 +419,9 @@ impl Verdicts {
 
 /// Whether a member is likely to answer a vote request. The member must be alive and not suspected. If it
 /// did not answer in the previous round (`last`), it must also have sent a packet since `last` began.
-fn may_answer(cluster: &Cluster, id: NodeId, last: Option<&VoteRound>) -> bool {
-    let member = cluster.membership.member(id);
+fn may_answer(members: &Members, id: NodeId, last: Option<&VoteRound>) -> bool {
+    let member = members.membership.member(id);
     let silent = last.filter(|it| matches!(it.voters.get(&id), Some(None)));
     member.is_some_and(|member| member.state == membership::State::Alive)
-        && silent.is_none_or(|it| cluster.last_packet_from(id) > Some(it.opened))
+        && silent.is_none_or(|it| members.last_packet_from(id) > Some(it.opened))
 }

@@ -137,7 +137,7 @@ impl Yields {
 
 /// Whether a peer would learn of a write to the store.
 pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
-    cx.now.since(cx.cluster.last_packet) < STALL
+    cx.now.since(cx.members().last_packet) < STALL
 }
 
 /// The target's own second in the next period. Fixed times spread the targets, and merge the retries that
@@ -188,7 +188,7 @@ impl Verdicts {
         if nodes.is_empty() {
             self.yields.unable.remove(target);
         }
-        if *node == cx.cluster.name {
+        if *node == cx.members().name {
             // Peers can also write and delete this node's yields, so update the local copy from the store.
             let yielded = &mut self.yields.yielded;
             if is_unable {
@@ -372,7 +372,7 @@ impl Verdicts {
                 .unwrap_or_default();
             let slot = cx.known(&self.yields.tried).map(|entry| entry.slot);
             if let Some(slot) = slot.filter(|slot| cx.may_probe(*slot)) {
-                self.probe_for(cx, cx.cluster.me, 0, slot);
+                self.probe_for(cx, cx.members().me, 0, slot);
             }
         }
     }
@@ -417,10 +417,10 @@ impl Verdicts {
         let name = cx.row(slot).title();
         // Yield if this node has any peer, even one in another zone. Such a peer cannot take the target over,
         // but it may send the alerts, and the yield informs it of the gap.
-        if cx.cluster.others() == 0 || self.yields.yielded.contains_key(&name) {
+        if cx.members().others() == 0 || self.yields.yielded.contains_key(&name) {
             return;
         }
-        let key = unable_key(&cx.cluster.name, &name);
+        let key = unable_key(&cx.members().name, &name);
         self.yields
             .yielded
             .insert(name, (now + PASSED_OVER_FOR, why));
@@ -437,7 +437,7 @@ impl Verdicts {
     pub(crate) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
         let now = cx.now;
         if self.yields.yielded.remove(name).is_some() {
-            let key = unable_key(&cx.cluster.name, name);
+            let key = unable_key(&cx.members().name, name);
             cx.cluster.write(now, key, None);
         }
     }

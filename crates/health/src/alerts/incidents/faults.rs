@@ -35,11 +35,11 @@ impl Incidents {
         }
         // Write no faults until the store has synced with peers. A peer may hold a fault entry that this node
         // wrote before a restart, but that never reached this node's disk.
-        if !cx.cluster.is_ready() {
+        if !cx.members().is_ready() {
             return;
         }
-        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
-        let is_member = |name: &str| *name == *me || cluster.knows(name);
+        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.members().name));
+        let is_member = |name: &str| *name == *me || cluster.members().knows(name);
         let mut orphans = self.faults.orphans(now, is_member);
         orphans.retain(|_| cluster.is_first());
         if let Some(entry) = self.faults.update(&me, now, wall) {

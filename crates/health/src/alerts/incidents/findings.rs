@@ -101,8 +101,9 @@ impl Incidents {
     /// them. It leaves those gaps to its peers, and the journal records them only if they are notified.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
         let cluster = &*cx.cluster;
-        let is_minority = cluster.living_in(None) * 2 <= cluster.others() + 1;
-        if cluster.others() > 0 && (is_minority || cx.now.since(cluster.last_packet) > PEER_TIMEOUT)
+        let is_minority = cluster.living_in(None) * 2 <= cluster.members().others() + 1;
+        if cluster.members().others() > 0
+            && (is_minority || cx.now.since(cluster.members().last_packet) > PEER_TIMEOUT)
         {
             self.findings.cut_off_at = Some(cx.now);
         }
@@ -143,7 +144,7 @@ impl Incidents {
         let name = &topic.name;
         let (id, is_back) = match topic.kind {
             IncidentKind::Gap => return self.end_of_gap(cx, verdicts, name),
-            IncidentKind::Node => (Arc::clone(name), cx.cluster.living(name).is_some()),
+            IncidentKind::Node => (Arc::clone(name), cx.members().living(name).is_some()),
             IncidentKind::Zone => (
                 alerts::zone_as_node(name),
                 cx.targets.live_zones().contains(name),
@@ -167,9 +168,8 @@ impl Incidents {
         name: &str,
     ) -> Option<(Wall, Ending)> {
         let Some(slot) = cx.known(name).map(|it| it.slot) else {
-            let may_be_defined = cx.is_booting
-                || cx.cluster.files.revisions.is_pending()
-                || cx.cluster.is_store_partial();
+            let may_be_defined =
+                cx.is_booting || cx.cluster.revision.is_pending || cx.cluster.is_store_partial();
             return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
         };
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));

@@ -37,11 +37,11 @@ impl Incidents {
         verdicts: &Verdicts,
         attendance: &Attendance,
     ) {
-        if !cx.cluster.is_ready() {
+        if !cx.members().is_ready() {
             return;
         }
         let (now, wall) = (cx.now, cx.wall());
-        let is_back = |name: &&Arc<str>| cx.cluster.living(name).is_some();
+        let is_back = |name: &&Arc<str>| cx.members().living(name).is_some();
         let returned = Vec::from_iter(self.dropped.iter().filter(is_back).cloned());
         for name in returned {
             self.write_entry(cx, Key::Dropped(name), None);
@@ -65,19 +65,19 @@ impl Incidents {
             }
             let is_back = match alerts::node_as_zone(&name) {
                 Some(zone) => attendance.live_zones.contains(zone),
-                None => cx.cluster.living(&name).is_some(),
+                None => cx.members().living(&name).is_some(),
             };
             let is_recent = |at| now.since(at) < RESTART;
-            let has_just_started = is_recent(cx.cluster.began());
+            let has_just_started = is_recent(cx.members().began());
             let is_judged =
                 |id| cx.freshness.watermarks.holds_any(id) && verdicts.is_lateness_current(now);
-            let lacks_watermark = |id| id != cx.cluster.me && !is_judged(id);
+            let lacks_watermark = |id| id != cx.members().me && !is_judged(id);
             let subject = match is_back {
                 true if cx.continuity.stalled().is_some_and(is_recent) => continue,
                 // The member is back but has sent no watermark, so its checks may be overdue. Keep the
                 // incident open until a watermark has arrived and has been reviewed.
                 true if has_just_started
-                    && cx.cluster.living(&name).is_some_and(lacks_watermark) =>
+                    && cx.members().living(&name).is_some_and(lacks_watermark) =>
                 {
                     continue;
                 }
@@ -97,7 +97,7 @@ impl Incidents {
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|it| &it.name);
-        let mut last_packets = (unsteady.clone()).filter_map(|it| cx.cluster.last_packet_at(it));
+        let mut last_packets = (unsteady.clone()).filter_map(|it| cx.members().last_packet_at(it));
         self.core.has_lossy_peer = last_packets.any(|at| cx.now.since(at) < RESTART);
         let names = Vec::from_iter(unsteady.filter(|_| uplink.loses_packets(cx.now)).cloned());
         self.are_members_old |= names != self.passed_over;
@@ -119,8 +119,9 @@ impl Incidents {
         };
         // A live node with overdue checks or no reachable target counts as absent only if a second node is
         // alive. A lone node raises alerts about the gaps in its targets' checks instead.
-        let is_live_peer =
-            |name: &Arc<str>| cluster.living(name).is_some() && cluster.living_in(None) > 1;
+        let is_live_peer = |name: &Arc<str>| {
+            cluster.members().living(name).is_some() && cluster.living_in(None) > 1
+        };
         for name in attendance.late.iter().filter(|name| is_live_peer(name)) {
             add(name, "the node's checks are overdue", None);
         }
@@ -131,7 +132,7 @@ impl Incidents {
         for name in &self.dropped {
             add(name, SILENT, None);
         }
-        for (name, zone) in cluster.missing() {
+        for (name, zone) in cluster.members().missing() {
             add(name, SILENT, zone.filter(|zone| zones.contains_key(*zone)));
         }
         for (zone, why) in zones {
@@ -154,7 +155,7 @@ impl Incidents {
     /// Records in the store a dead member that `membership` has forgotten, so that its incident stays open.
     pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let is_open = self.core.outage_began(&alerts::node_id(name)).is_some();
-        if is_open && self.absences.contains(name) && !cx.cluster.knows(name) {
+        if is_open && self.absences.contains(name) && !cx.members().knows(name) {
             self.write_entry(cx, Key::Dropped(Arc::clone(name)), Some(Vec::new()));
         }
     }
@@ -173,7 +174,7 @@ impl Incidents {
     pub(crate) fn forget_unseen(&mut self, cx: &mut Context<'_>, name: &str) -> Vec<NodeId> {
         let (peers, ids): (Vec<_>, Vec<_>) = remembered_by(cx, name).into_iter().unzip();
         for peer in peers {
-            if cx.cluster.living(&peer).is_none() {
+            if cx.members().living(&peer).is_none() {
                 self.delete_gaps_of(cx, &peer);
             }
         }
@@ -182,11 +183,11 @@ impl Incidents {
 
     /// Publishes this node's sinks, and whether it is isolated from its targets. Called once a second.
     pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
-        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.cluster.name));
-        if !cluster.is_ready() {
+        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.members().name));
+        if !cluster.members().is_ready() {
             return;
         }
-        let incarnation = cluster.membership.me().incarnation.0;
+        let incarnation = cluster.members().membership.me().incarnation.0;
         let able = Able::new(incarnation, self.core.sinks());
         let published = self.able.get(&me);
         if published.map_or(self.is_watching, |published| !published.is_current(&able)) {
@@ -207,11 +208,11 @@ pub(super) fn is_remembered(cx: &Context<'_>, name: &str) -> bool {
 /// The peers that know the member `name` only from their disks, each with the member's id. `membership` does
 /// not announce such a member, so a node that has joined since would take it for forgotten.
 fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
-    if cx.cluster.knows(name) {
+    if cx.members().knows(name) {
         return Vec::new();
     }
-    let peers = cx.cluster.membership.members();
-    let peers = peers.filter(|it| it.name != cx.cluster.name);
+    let peers = cx.members().membership.members();
+    let peers = peers.filter(|it| it.name != cx.members().name);
     Vec::from_iter(peers.filter_map(|peer| {
         let key = Key::Gaps(Arc::clone(&peer.name)).to_bytes();
         let mut gaps = Gaps::default();

@@ -20,12 +20,11 @@ use crate::verdicts::{Cause, Verdicts};
 impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.core
-            .await_targets(cx.cluster.files.revisions.is_pending());
+        self.core.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.poll(cx.now));
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
         // majority. In a majority, the other live nodes remember those times while this node restarts.
-        let is_minority = cx.cluster.living_in(None) * 2 <= cx.cluster.others() + 1;
+        let is_minority = cx.cluster.living_in(None) * 2 <= cx.members().others() + 1;
         let absences = self.absences.starts().take_while(|_| is_minority);
         // Store the time at which each absent zone was lost, so that its nodes can read it when they return.
         let zones =
@@ -35,11 +34,11 @@ impl Incidents {
         self.zone_losses.extend(zones);
         self.zone_losses.retain(|_, (_, until)| *until > cx.now);
         let zones = (self.zone_losses.iter()).map(|(key, (since, _))| (Arc::clone(key), *since));
-        let unseen = (cx.cluster.unseen_members()).filter(|(_, name)| self.is_node_out(name));
+        let unseen = (cx.members().unseen_members()).filter(|(_, name)| self.is_node_out(name));
         let unseen = unseen.map(|(id, name)| (unseen_member(name), Wall(id.0.cast_signed())));
         let facts = absences.chain(zones).chain(unseen).collect();
         if let Some(value) = self.gaps.take_change(cx.now, facts) {
-            let key = Key::Gaps(Arc::clone(&cx.cluster.name));
+            let key = Key::Gaps(Arc::clone(&cx.members().name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
         }
         let watches = self.watches.iter().map(|(slot, it)| (*slot, it.until));
@@ -288,7 +287,7 @@ impl Incidents {
         let is_first_verdict = cx.zones_of(slot).is_some_and(|it| it.len() == 1)
             && cx.owns(slot)
             && !cx.active[slot.index()].has_passed
-            && cx.now.since(cx.cluster.began()) < row.definition.verdict_time() + CONFIRM_MAX;
+            && cx.now.since(cx.members().began()) < row.definition.verdict_time() + CONFIRM_MAX;
         self.zone_lost_at.filter(|_| is_first_verdict)
     }
 }

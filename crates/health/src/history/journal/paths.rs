@@ -80,7 +80,7 @@ impl Loss {
         path: &Arc<str>,
         is_forced: bool,
     ) -> SightingId {
-        let (node, wall) = (&cx.cluster.name, cx.wall());
+        let (node, wall) = (&cx.members().name, cx.wall());
         let topic = Topic {
             path: Some(Arc::clone(path)),
             ..Topic::new(IncidentKind::Uplink, node)

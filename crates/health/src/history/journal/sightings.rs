@@ -110,7 +110,7 @@ impl Sightings {
     }
 
     fn open(&mut self, cx: &Context<'_>, observed: Observed) {
-        let seen = SightingFact::Seen(Arc::clone(&cx.cluster.name), observed.cause);
+        let seen = SightingFact::Seen(Arc::clone(&cx.members().name), observed.cause);
         self.append((observed.topic, observed.began), observed.began, seen);
     }
 
@@ -150,9 +150,9 @@ impl Sightings {
             else {
                 continue;
             };
-            let wait = match *observer == cx.cluster.name {
+            let wait = match *observer == cx.members().name {
                 true => Duration::ZERO,
-                false if cx.cluster.living(observer).is_some() => ABANDONED_AFTER,
+                false if cx.members().living(observer).is_some() => ABANDONED_AFTER,
                 false => TURN + turn,
             };
             let wait = wait + PATH_FOUND_WITHIN * u32::from(id.0.kind == IncidentKind::Uplink);

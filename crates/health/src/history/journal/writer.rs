@@ -73,9 +73,9 @@ impl JournalWriter {
             self.sightings.retain(|id| self.retention.contains(id));
         }
         self.paths.record(cx, &mut self.sightings, false);
-        if cx.cluster.is_ready() {
+        if cx.members().is_ready() {
             self.sightings.end(cx, |id, sighting| match id.0.kind {
-                IncidentKind::Uplink if id.0.name == cx.cluster.name && self.paths.holds(id) => {
+                IncidentKind::Uplink if id.0.name == cx.members().name && self.paths.holds(id) => {
                     None
                 }
                 IncidentKind::Uplink => Some((sighting.last?, Ending::Unknown)),

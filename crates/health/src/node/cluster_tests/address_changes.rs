@@ -133,7 +133,7 @@ fn a_node_behind_nat_gets_a_streamed_response_at_its_advertised_address() {
     cluster.run(12);
     // `Join` requests the whole member table, which is sent back over a stream.
     let now = cluster.now();
-    let requester = &mut cluster.node_mut(1).shared.cluster.membership;
+    let requester = cluster.node_mut(1).shared.cluster.membership_mut();
     requester.handle(now, membership::Input::Join(vec![address(0)]));
     let Some(membership::Output::Send(_, _, request)) = requester.poll() else {
         panic!("no request");

@@ -2,10 +2,21 @@
 //! another release.
 
 use super::*;
-use crate::cluster::{
-    Manifest, Section, StatsRequest, StatsResponse, Streak, VoteReply, VoteRequest, Watermark,
-    definition_key, gone_key, manifest_key, origins_key, pack, status_key, unable_key,
-};
+use crate::cluster::Section;
+use crate::cluster::StatsRequest;
+use crate::cluster::StatsResponse;
+use crate::cluster::Streak;
+use crate::cluster::VoteReply;
+use crate::cluster::VoteRequest;
+use crate::cluster::Watermark;
+use crate::cluster::definition_key;
+use crate::cluster::gone_key;
+use crate::cluster::manifest_key;
+use crate::cluster::origins_key;
+use crate::cluster::pack;
+use crate::cluster::status_key;
+use crate::cluster::unable_key;
+use crate::config::files::revision::Manifest;
 use crate::targets::StatusEntry;
 use base::Rng;
 use model::Status;

@@ -22,7 +22,15 @@ fn resolve(cluster: &mut TestCluster, hosts: std::ops::Range<usize>, mut records
 fn members(cluster: &TestCluster) -> Vec<usize> {
     let hosts = 0..cluster.hosts.len();
     hosts
-        .map(|at| cluster.node(at).shared.cluster.membership.living())
+        .map(|at| {
+            cluster
+                .node(at)
+                .shared
+                .cluster
+                .members()
+                .membership
+                .living()
+        })
         .collect()
 }
 

@@ -1,7 +1,8 @@
 //! Config revisions that several nodes write concurrently, before they have met.
 
 use super::*;
-use crate::cluster::{definition_key, sum_of};
+use crate::cluster::definition_key;
+use crate::config::files::revision::sum_of;
 
 /// A target's definition can arrive after its revision. The node must not log the revision again then.
 #[test]
@@ -32,7 +33,7 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
         .filter_map(|name| Some(store.get(&definition_key(Source::File, &name))?.to_vec()))
         .collect();
     let (sum, count) = sum_of(contents.iter().map(Vec::as_slice));
-    let revisions = &state.files.revisions;
+    let revisions = &cluster.node(at).config_sync.files().revisions;
     assert_eq!((revisions.sum(), revisions.count()), (sum, count), "n{at}");
     assert!(revisions.is_complete(), "n{at}");
 }

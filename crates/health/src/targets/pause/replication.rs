@@ -10,10 +10,12 @@ use base::{Slot, Time, Version};
 use model::alerting::after;
 
 use super::{Pause, Pauses, Selector};
+use crate::cluster::Members;
 use crate::cluster::{Answer, Cluster, PendingWrites, Reply};
 use crate::targets::Targets;
 use crate::targets::row::Row;
 use base::Wall;
+use store::Store;
 
 /// The pauses in effect, and the changes to them that have not been applied to rows yet.
 #[derive(Debug, Default)]
@@ -164,8 +166,8 @@ impl PauseStore {
     }
 
     /// Applies the stored value of a pause, unless a local write of that pause is pending.
-    pub(crate) fn pause_stored(&mut self, cluster: &Cluster, now: Time, selector: Selector) {
-        let held = cluster.store.entries(&selector.to_key());
+    pub(crate) fn pause_stored(&mut self, store: &Store, now: Time, selector: Selector) {
+        let held = store.entries(&selector.to_key());
         if self.pending.settle(&selector, &held) {
             let pause = Pause::merge(held.iter().filter_map(|held| held.value));
             self.set_pause(now, selector, pause);
@@ -196,14 +198,14 @@ impl PauseStore {
     pub(crate) fn expire(&mut self, cluster: &mut Cluster, (now, wall): (Time, Wall)) {
         let timed = self.received.keys();
         let expired: Vec<Selector> = timed
-            .filter(|of| self.has_expired(cluster, (now, wall), of))
+            .filter(|of| self.has_expired(cluster.members(), (now, wall), of))
             .cloned()
             .collect();
         for selector in expired {
             // Another node may have extended the pause, in a write that is not on this node's disk yet.
             // Reload the pause first, so that the deletion does not override the extension.
-            self.pause_stored(cluster, now, selector.clone());
-            if self.has_expired(cluster, (now, wall), &selector) {
+            self.pause_stored(&cluster.store, now, selector.clone());
+            if self.has_expired(cluster.members(), (now, wall), &selector) {
                 self.write_pause(cluster, now, selector, None);
             }
         }
@@ -214,7 +216,7 @@ impl PauseStore {
     /// on all nodes, so the wall clock applies only if this node set the pause or the node that did is gone.
     fn has_expired(
         &self,
-        cluster: &Cluster,
+        members: &Members,
         (now, wall): (Time, Wall),
         selector: &Selector,
     ) -> bool {
@@ -222,8 +224,8 @@ impl PauseStore {
             return false;
         };
         let pause = &self.pauses.all[selector];
-        let trusts_wall = pause.node == cluster.name
-            || cluster.is_ready() && cluster.living(&pause.node).is_none();
+        let trusts_wall = pause.node == members.name
+            || members.is_ready() && members.living(&pause.node).is_none();
         pause.until.is_some_and(|until| {
             until <= after(pause.since, now.since(*received)) || trusts_wall && until <= wall
         })

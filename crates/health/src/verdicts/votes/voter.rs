@@ -120,7 +120,7 @@ impl Verdicts {
             probes.any(|(_, requester)| *requester == (from, request.vote_round))
         });
         if !is_under_way {
-            let me = cx.cluster.me;
+            let me = cx.members().me;
             self.confirmation_probes.request(now, me, from, request);
         }
     }
@@ -219,7 +219,7 @@ impl Verdicts {
         result: CheckResult,
     ) {
         let zones = slot.and_then(|slot| cx.zones_of(slot));
-        let members = cx.cluster.quorum_in(zones).members();
+        let members = cx.members().quorum_in(zones).members();
         let reply = Section::VoteReply(VoteReply {
             vote_round,
             result,
@@ -237,7 +237,7 @@ impl Verdicts {
         result: CheckResult,
     ) {
         self.send_vote(cx, from, vote_round, Some(slot), result);
-        let to = cx.cluster.name_of(from);
+        let to = cx.members().name_of(from);
         if let Some(row) = cx.targets.rows().get(slot) {
             let target = row.title();
             self.effects.push_back(Effect::Event(LogEvent::VoteSent {
@@ -256,7 +256,7 @@ impl Verdicts {
             return false;
         };
         let result = self.prove_vote(cx, probed, streak::evaluate(probed));
-        if from != cx.cluster.me {
+        if from != cx.members().me {
             self.reply(cx, from, vote_round, probed.slot, result);
         }
         let is_mine = cx.active[probed.slot.index()].role != Role::None;

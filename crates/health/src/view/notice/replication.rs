@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{Change, Ledger, Update};
 use crate::cluster::{Answer, Cluster, Reply};
 use base::{Time, Wall};
+use store::Store;
 
 /// The first wire protocol version in which nodes delete expired notices.
 const WIRE_MIN: u8 = 4;
@@ -26,13 +27,13 @@ impl Ledger {
 
     pub(crate) fn update_stored(
         &mut self,
-        cluster: &Cluster,
+        store: &Store,
         now: Time,
         id: &Arc<str>,
         update: u64,
         key: &[u8],
     ) {
-        let bytes = cluster.store.get(key);
+        let bytes = store.get(key);
         let value = bytes.and_then(|bytes| Update::decode(update, bytes).ok());
         self.set(now, id, update, value);
     }

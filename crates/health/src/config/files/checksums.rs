@@ -113,8 +113,8 @@ impl Reading {
                 continue;
             }
             let name: Arc<str> = field.text()?.into();
-            let written = crate::cluster::packet::fixed(&mut field)?;
-            let sum = crate::cluster::packet::fixed(&mut field)?;
+            let written = crate::cluster::fixed(&mut field)?;
+            let sum = crate::cluster::fixed(&mut field)?;
             let since = field.number()?;
             let checksums = PartChecksums {
                 written,

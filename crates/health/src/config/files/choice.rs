@@ -105,7 +105,7 @@ fn most_common(files: &[PartChecksums]) -> Option<PartChecksums> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::files::revision::Root;
+    use crate::config::files::revision::Root;
 
     const HOUR: u64 = 3_600_000;
     const MADE: u64 = 100 * HOUR;
