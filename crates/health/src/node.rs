@@ -310,6 +310,9 @@ impl Node {
     }
 
     fn forget(&mut self, request: Request, name: &str) {
+        if self.shared.members().living(name).is_some() {
+            return self.reply(request, Reply::Now(Answer::Alive));
+        }
         let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
         ids.extend(self.incidents(|it, cx| it.forget_unseen(cx, name)));
         let is_known = self.incidents(|it, cx| it.end_absence(cx, name)) || !ids.is_empty();

@@ -131,6 +131,8 @@ pub enum Answer {
     Accepted,
     /// The node is standalone, so it cannot drain or forget a member.
     NoCluster,
+    /// The member is alive or suspect, so it cannot be forgotten.
+    Alive,
 }
 
 /// The number of a batch of writes.

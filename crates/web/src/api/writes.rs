@@ -62,7 +62,9 @@ pub(crate) async fn define(
         Answer::NotFound => return Err(Problem::no_target(name)),
         Answer::FromFile => return Err(from_file(name)),
         Answer::Full => return Err(full()),
-        Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a put"),
+        Answer::Accepted | Answer::NoCluster | Answer::Alive => {
+            unreachable!("not a response to a put")
+        }
     };
     tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
     Ok((status, version))
@@ -131,7 +133,9 @@ pub(crate) async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<
         Answer::NotFound => Err(Problem::no_target(name)),
         Answer::FromFile => Err(from_file(name)),
         Answer::Full => Err(full()),
-        Answer::Accepted | Answer::NoCluster => unreachable!("not a response to a delete"),
+        Answer::Accepted | Answer::NoCluster | Answer::Alive => {
+            unreachable!("not a response to a delete")
+        }
     }
 }
 
@@ -154,13 +158,10 @@ pub(super) async fn forget(
 ) -> Result<Response, Problem> {
     let request = |reply| NodeRequest::Forget(name.as_str().into(), reply);
     let mut answer = app.handle.call(request).await?;
-    // A member that has left is no longer known, but its declaration is.
-    let view = app.handle.view.load_full();
-    let is_live = view.cluster_view().is_none_or(|cluster| {
-        let mut members = cluster.members.iter();
-        members.any(|it| *it.name == *name && matches!(it.state, "alive" | "suspect"))
-    });
-    if !is_live && super::access::credentials::withdraw(&app.handle, &name).await {
+    // A member that has left is no longer known, but its declaration is. Only the answer tells whether the
+    // member was alive, because the view may be older or newer.
+    let is_gone = matches!(answer, Answer::Accepted | Answer::NotFound);
+    if is_gone && super::access::credentials::withdraw(&app.handle, &name).await {
         answer = Answer::Accepted;
     }
     accepted("forgotten", answer, &name)
@@ -169,7 +170,7 @@ pub(super) async fn forget(
 fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem> {
     match answer {
         Answer::NoCluster => Err(Problem::conflict("this node is not part of a cluster")),
-        Answer::NotFound => Err(Problem::not_found(format!(
+        Answer::NotFound | Answer::Alive => Err(Problem::not_found(format!(
             "there is no dead member '{name}'; to remove a live member, run `roundsman \
                  leave` on it"
         ))),

@@ -106,7 +106,7 @@ fn a_live_node_that_its_peers_forgot_rejoins_and_writes_under_a_new_store_origin
 #[test]
 fn live_and_unknown_nodes_cannot_be_forgotten() {
     let mut cluster = TestCluster::settled(2, 2);
-    assert_eq!(cluster.forget(0, "n1"), Answer::NotFound);
+    assert_eq!(cluster.forget(0, "n1"), Answer::Alive);
     assert_eq!(cluster.forget(0, "nobody"), Answer::NotFound);
 }
 
