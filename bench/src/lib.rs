@@ -3,7 +3,6 @@
 //! The targets run on core 1 and the checker on core 0. Figures come from the target server's log
 //! and from the kernel, not from the checker under test.
 
-pub mod account;
 pub mod checkers;
 pub mod namespace;
 pub mod remote;

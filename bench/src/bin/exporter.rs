@@ -6,17 +6,17 @@
 #![expect(clippy::print_stdout, reason = "the figures are the result")]
 
 use std::fmt::Write as _;
-use std::net::UdpSocket;
 use std::path::Path;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use clap::Parser;
-use roundsman_bench::account::cpu_seconds;
 use roundsman_bench::checkers::{API, start_roundsman};
 use roundsman_bench::remote::{Running, Targets, sibling};
 use roundsman_bench::wire::{TARGET_PORT, address};
+use testkit::account::cpu_seconds;
+use testkit::fixtures::serve_udp;
 
 /// Measures the CPU time of one probe, compared with blackbox_exporter.
 #[derive(Debug, Parser)]
@@ -103,7 +103,7 @@ fn main() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     let _targets = Targets::start(folder, &[])?;
-    start_name_server()?;
+    serve_udp(NAME_SERVER, resolve);
     let modules = folder.join("modules.yml");
     fs::write(&modules, MODULES)?;
     let prober = format!("probe_modules: {}\ntargets: []\n", modules.display());
@@ -216,21 +216,6 @@ fn wait_for_metrics(mut running: Running, listen: &str) -> Result<Running> {
         Ok(ureq::get(format!("http://{listen}/metrics")).call().is_ok())
     })?;
     Ok(running)
-}
-
-/// Starts a name server that resolves every name to one address.
-fn start_name_server() -> Result<()> {
-    let socket = UdpSocket::bind(NAME_SERVER).context("the name server's port")?;
-    thread::spawn(move || {
-        let mut packet = [0; 512];
-        while let Ok((length, from)) = socket.recv_from(&mut packet) {
-            let Some(response) = resolve(&packet[..length]) else {
-                continue;
-            };
-            let _ = socket.send_to(&response, from);
-        }
-    });
-    Ok(())
 }
 
 /// The response to a query: `127.0.0.1`, with a TTL of a minute.

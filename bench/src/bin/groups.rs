@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Parser, ValueEnum};
 use rebalanser::{Group, Member, Work};
 use registry::{Answer, Change, Key, Memory, Op, Registry, Reply, Revision, Watch};
@@ -362,29 +362,22 @@ impl Checker {
 
     /// Waits until `members` use all resources, evenly.
     fn settle(&self, members: usize) -> Result<()> {
-        let end = Instant::now() + Duration::from_secs(90);
-        let few = self.resources / members;
-        loop {
+        let (all, few) = (self.resources, self.resources / members);
+        let result = Wait::secs(90).every_ms(1).poll(|| {
             let ledger = self.ledger();
             let is_even = ledger.counts.len() == members
                 && ledger
                     .counts
                     .values()
                     .all(|&count| count == few || count == few + 1);
-            if is_even && ledger.users.len() == self.resources {
-                return Ok(());
-            }
-            if Instant::now() > end {
-                bail!(
-                    "after 90 s {} of {} resources are used, by {} of {members} members",
-                    ledger.users.len(),
-                    self.resources,
-                    ledger.counts.len()
-                );
-            }
-            drop(ledger);
-            thread::sleep(Duration::from_millis(1));
-        }
+            let (used, users) = (ledger.users.len(), ledger.counts.len());
+            (is_even && used == all).then_some(()).ok_or((used, users))
+        });
+        result.map_err(|(used, users)| {
+            anyhow!(
+                "after 90 s {used} of {all} resources are used, by {users} of {members} members"
+            )
+        })
     }
 }
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, value_parser};
-use roundsman_bench::account::{core_busy_seconds, cpu_seconds, rss_kib};
 use roundsman_bench::checkers::{Checker, Job};
 use roundsman_bench::remote::{Running, Targets};
 use roundsman_bench::timeliness::{median, quantile, start_delays_ms};
+use testkit::account::{core_busy_seconds, cpu_seconds, rss_kib};
 
 /// Measures the CPU time, start delay and memory of real checks, compared with HAProxy.
 #[derive(Debug, Parser)]

@@ -10,9 +10,9 @@ use anyhow::{Context, Result, bail, ensure};
 use base::{NodeId, Origin, Time, Way};
 use clap::Parser;
 use crdts::{CmRDT, MVReg, Map};
-use roundsman_bench::account::rss_kib;
 use rustix::time::{ClockId, clock_gettime};
 use store::{Config, Input, Message, Output, Store};
+use testkit::account::rss_kib;
 
 /// Measures the memory, traffic and CPU time of the replicated store.
 #[derive(Debug, Parser)]

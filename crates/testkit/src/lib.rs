@@ -4,6 +4,8 @@
 //! Rust's test runners cannot skip a test at run time, so a test that returns early looks like a
 //! pass. Such a test must call [`skip`]: `cargo xtask test` counts these calls, and CI fails on them.
 
+pub mod account;
+mod background;
 pub mod browser;
 pub mod ensemble;
 pub mod fixtures;
@@ -24,6 +26,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 use std::process::Command;
 
+pub use background::Background;
 pub use name_service::enter_foreign_name_service;
 pub use nginx::Nginx;
 pub use postgres::Postgres;

@@ -26,8 +26,9 @@ use std::process::{ExitCode, Stdio};
 
 use anyhow::{Context, Result};
 use clap::{Parser, value_parser};
+use roundsman_bench::namespace;
 use roundsman_bench::remote::sibling;
-use roundsman_bench::{account, namespace};
+use testkit::account;
 
 use cluster::{Cluster, Setup};
 use report::Run;

@@ -2,14 +2,15 @@
 //! keep the cores busy on request.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use std::{hint, io, thread};
 
 use anyhow::{Result, bail};
-use roundsman_bench::account::{Thread, rss_kib};
 use rustix::process::{Pid, Signal, kill_process};
+use testkit::Background;
+use testkit::account::{Thread, rss_kib};
 
 use crate::stall::{Detector, PERIOD_NS, Sample, Stalls};
 
@@ -30,8 +31,8 @@ pub(crate) fn is_interrupted() -> bool {
 /// Its threads end when it is dropped.
 #[derive(Debug)]
 pub(crate) struct Monitor {
-    state: Arc<Mutex<State>>,
-    is_running: Arc<AtomicBool>,
+    sampler: Background<State>,
+    _busy: Vec<Background<()>>,
 }
 
 #[derive(Debug, Default)]
@@ -50,41 +51,42 @@ struct Watched {
 
 impl Monitor {
     pub(crate) fn start(memory_limit_kib: u64, is_busy: bool) -> Result<Self> {
-        let monitor = Self {
-            state: Arc::default(),
-            is_running: Arc::new(AtomicBool::new(true)),
+        let mut samples = 0_u64;
+        let sampler = Background::repeat(
+            Duration::from_nanos(PERIOD_NS),
+            move |state: &Mutex<State>| {
+                let mut state = state.lock().expect("the lock is not poisoned");
+                samples += 1;
+                if samples.is_multiple_of(20) {
+                    state.enforce(memory_limit_kib);
+                }
+                for (&pid, node) in &mut state.nodes {
+                    node.sample(pid, samples.is_multiple_of(100));
+                }
+            },
+        );
+        let cores = match is_busy {
+            true => thread::available_parallelism()?.get(),
+            false => 0,
         };
-        let (state, mut samples) = (Arc::clone(&monitor.state), 0_u64);
-        monitor.repeat(move || {
-            thread::sleep(Duration::from_nanos(PERIOD_NS));
-            let mut state = state.lock().expect("the lock is not poisoned");
-            samples += 1;
-            if samples.is_multiple_of(20) {
-                state.enforce(memory_limit_kib);
-            }
-            for (&pid, node) in &mut state.nodes {
-                node.sample(pid, samples.is_multiple_of(100));
-            }
-        });
-        if is_busy {
-            for _ in 0..thread::available_parallelism()?.get() {
-                monitor.repeat(|| hint::black_box(()));
-            }
-        }
-        Ok(monitor)
+        let spin = |_| Background::repeat(Duration::ZERO, |_| hint::black_box(()));
+        Ok(Self {
+            sampler,
+            _busy: (0..cores).map(spin).collect(),
+        })
     }
 
     pub(crate) fn watch(&self, pid: u32) {
-        self.state().nodes.insert(pid, Watched::default());
+        self.sampler.state().nodes.insert(pid, Watched::default());
     }
 
     pub(crate) fn unwatch(&self, pid: u32) {
-        self.state().nodes.remove(&pid);
+        self.sampler.state().nodes.remove(&pid);
     }
 
     /// Fails if the monitor has ended the run.
     pub(crate) fn check(&self) -> Result<()> {
-        match &self.state().failure {
+        match &self.sampler.state().failure {
             Some(failure) => bail!("{failure}"),
             None => Ok(()),
         }
@@ -92,28 +94,9 @@ impl Monitor {
 
     /// The longest stalls of any node since the previous call.
     pub(crate) fn take_stalls(&self) -> Stalls {
-        let mut state = self.state();
+        let mut state = self.sampler.state();
         let stalls = state.nodes.values_mut().map(|node| node.detector.take());
         stalls.fold(Stalls::default(), Stalls::max)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-
-    fn repeat(&self, mut step: impl FnMut() + Send + 'static) {
-        let is_running = Arc::clone(&self.is_running);
-        thread::spawn(move || {
-            while is_running.load(Relaxed) {
-                step();
-            }
-        });
-    }
-}
-
-impl Drop for Monitor {
-    fn drop(&mut self) {
-        self.is_running.store(false, Relaxed);
     }
 }
 

@@ -10,9 +10,9 @@ use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
-use roundsman_bench::account::Thread;
 use roundsman_bench::remote::tail;
 use testkit::Process;
+use testkit::account::Thread;
 
 use crate::api::Api;
 use crate::log::{self, Event};

@@ -8,8 +8,8 @@ use std::mem;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use roundsman_bench::account;
 use roundsman_bench::wire::now_ns;
+use testkit::account;
 
 use crate::cluster::Cluster;
 use crate::report::{Measurement, Usage};

@@ -91,9 +91,20 @@ impl Thread {
     /// Its CPU time so far, in nanoseconds, or `None` if it has ended.
     #[must_use]
     pub fn cpu_ns(&self) -> Option<u64> {
+        self.counter(0)
+    }
+
+    /// How long it has waited for a CPU so far, in nanoseconds, or `None` if it has ended.
+    #[must_use]
+    pub fn waited_ns(&self) -> Option<u64> {
+        self.counter(1)
+    }
+
+    fn counter(&self, nth: usize) -> Option<u64> {
         let mut buffer = [0; 64];
         let read = self.schedstat.read_at(&mut buffer, 0).ok()?;
-        field(str::from_utf8(&buffer[..read]).ok()?, "")
+        let text = str::from_utf8(&buffer[..read]).ok()?;
+        text.split_whitespace().nth(nth)?.parse().ok()
     }
 }
 
