@@ -5,6 +5,7 @@ mod support;
 use std::path::PathBuf;
 
 use support::process::roundsman;
+use testkit::fixtures::TempFile;
 
 fn packaging(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
@@ -15,16 +16,11 @@ fn packaging(name: &str) -> PathBuf {
 /// The unmodified default config must start a node.
 #[test]
 fn the_configs_of_package_and_container_work_as_they_are() {
-    let directory = tempfile::tempdir().expect("a folder");
-    let token = directory.path().join("token");
-    std::fs::write(&token, "secret\n").expect("a token");
+    let token = TempFile::new("secret\n");
     for name in ["roundsman.yaml", "container/roundsman.yaml"] {
         let text = std::fs::read_to_string(packaging(name)).expect("a config");
-        let token = token.to_str().expect("text");
-        let text = text.replace("/etc/roundsman/token", token);
-        let config = directory.path().join("roundsman.yaml");
-        std::fs::write(&config, text).expect("a config");
-        let valid = roundsman(&["validate", config.to_str().expect("text")]);
+        let config = TempFile::new(text.replace("/etc/roundsman/token", token.path()));
+        let valid = roundsman(&["validate", config.path()]);
         assert!(valid.code == 0, "{name}: {valid:?}");
     }
 }

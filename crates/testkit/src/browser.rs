@@ -45,6 +45,11 @@ pub struct Browser {
 }
 
 impl Browser {
+    /// Starts the installed Chromium, or records a skip.
+    pub fn installed() -> Option<Self> {
+        crate::program("ROUNDSMAN_TEST_CHROMIUM", "chromium").map(|file| Self::start(&file))
+    }
+
     /// Starts `chromium` with an empty page.
     pub fn start(chromium: &Path) -> Self {
         let profile = tempfile::tempdir().expect("a folder for the profile");
@@ -147,6 +152,15 @@ impl Browser {
     pub fn console_errors(&mut self) -> &[String] {
         self.eval("0");
         &self.console_errors
+    }
+
+    /// Like [`Self::console_errors`], without the statuses of error pages and interrupted streams,
+    /// which Chromium also logs.
+    pub fn script_errors(&mut self) -> Vec<&String> {
+        let errors = self.console_errors().iter();
+        errors
+            .filter(|it| !it.contains(r#""source":"network""#))
+            .collect()
     }
 
     /// Opens `url` and waits until it is loaded.

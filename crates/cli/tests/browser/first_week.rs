@@ -1,15 +1,14 @@
 //! An operator's first week in Chromium behind nginx, without a shell, and the accessibility of each page.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use serde_json::json;
 use testkit::browser::{Browser, artifacts};
-use testkit::http::{Server, response};
 use testkit::webhook::Webhook;
 use testkit::{Nginx, free_address};
 
 use crate::support::node::Node;
+use crate::support::targets::shop;
 
 const CAUSE: &str = "database pool exhausted";
 
@@ -40,20 +39,14 @@ fn cluster() -> Option<([Node; 3], String, Nginx)> {
 
 #[test]
 fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
     let Some(([mut first, second, _third], url, _nginx)) = cluster() else {
         return;
     };
-    let is_up = Arc::new(AtomicBool::new(true));
-    let state = Arc::clone(&is_up);
-    let shop = Server::start(move |_| match state.load(Relaxed) {
-        true => response(200, "text/plain", "ok"),
-        false => response(503, "text/plain", CAUSE),
-    });
+    let (shop, is_up) = shop(CAUSE);
     let (hook, hook_address) = Webhook::start();
-    let mut browser = Browser::start(&chromium);
     browser.set_screen(1280, 900, "light");
 
     first.wait_log("/sign-in?code=");
@@ -147,10 +140,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     browser.open(&format!("{url}/new-target"));
     browser.until_text("main", "has the role 'read'");
 
-    // Chromium also logs the status of error pages and interrupted streams.
-    let errors = browser.console_errors().iter();
-    let errors = errors.filter(|it| !it.contains(r#""source":"network""#));
-    assert_eq!(Vec::from_iter(errors), [""; 0]);
+    assert_eq!(browser.script_errors(), [""; 0]);
 }
 
 /// The violations that axe-core finds on each page, and the pages that are too wide for their screen.

@@ -4,6 +4,7 @@ use serde_json::json;
 use testkit::browser::{Browser, artifacts};
 use testkit::http::{Server, empty};
 
+use crate::sign_in;
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
 use crate::support::process::roundsman;
@@ -42,21 +43,14 @@ fn a_node_checks_the_targets_of_an_imported_spreadsheet() {
 
 #[test]
 fn a_pasted_spreadsheet_is_added_whole_or_not_at_all() {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
     let server = Server::start(|_| empty(200));
-    let mut node = Node::prepare(&[], &[], "");
-    node.replace_config(&format!(
-        "api: {{ listen: '{}', token: {TOKEN}, allow_targets: [127.0.0.1/32] }}\n{DEFAULTS}targets: []\n",
-        node.address
-    ));
-    node.boot();
-    let mut browser = Browser::start(&chromium);
+    let api = format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]");
+    let node = Node::start_with_api(&api, &format!("{DEFAULTS}targets: []\n"));
     browser.set_screen(1280, 900, "light");
-    browser.open(&node.url("/sign-in"));
-    browser.fill("#token", TOKEN);
-    browser.follow("main button.primary");
+    sign_in(&mut browser, &node);
     browser.follow("#add");
     browser.follow("#paste");
     let paste = |browser: &mut Browser, text: &str, button: &str| {

@@ -17,15 +17,17 @@ use testkit::Nginx;
 use testkit::browser::{Browser, artifacts};
 use testkit::http::{Server, empty};
 
-/// A server that closes every connection that requests `/shop` unless `is_up`.
-fn target_server(is_up: Arc<AtomicBool>) -> SocketAddr {
+/// A server that closes every connection that requests `/shop` while the returned flag is false.
+fn target_server() -> (SocketAddr, Arc<AtomicBool>) {
+    let is_up = Arc::new(AtomicBool::new(true));
+    let state = Arc::clone(&is_up);
     let server = Server::start(move |request| {
-        match is_up.load(Relaxed) || !request.line.starts_with("GET /shop") {
+        match state.load(Relaxed) || !request.line.starts_with("GET /shop") {
             true => empty(200),
             false => String::new(),
         }
     });
-    server.address
+    (server.address, is_up)
 }
 
 /// How the browser reaches the node.
@@ -70,8 +72,7 @@ impl Site {
         node.replace_config(&text.replace("$URL", &url));
         let mut command = node.command();
         command.args(["--listen", &address.to_string()]);
-        let log = std::fs::File::create(node.path("log")).expect("a log");
-        node.spawn_as(command, log.into());
+        node.spawn_command(command);
         node.wait_ready();
         Some(Self {
             node,
@@ -86,6 +87,12 @@ impl Site {
         self.node.replace_config(&text.replace("$URL", &self.url));
         self.node.signal("HUP");
     }
+}
+
+fn sign_in(browser: &mut Browser, node: &Node) {
+    browser.open(&node.url("/sign-in"));
+    browser.fill("#token", support::client::TOKEN);
+    browser.follow("main button.primary");
 }
 
 fn contains(url: &str, text: &str) -> String {
@@ -117,11 +124,10 @@ fn a_new_user_does_the_same_behind_nginx() {
 }
 
 fn watch_an_outage(access: Access) {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
-    let is_up = Arc::new(AtomicBool::new(true));
-    let server = target_server(Arc::clone(&is_up));
+    let (server, is_up) = target_server();
     let mut targets = String::new();
     for n in 0..12 {
         let group = ["web", "mail"][n % 2];
@@ -137,7 +143,6 @@ fn watch_an_outage(access: Access) {
         return;
     };
     let Site { url, prefix, .. } = &site;
-    let mut browser = Browser::start(&chromium);
     browser.set_screen(1400, 900, "light");
     browser.open(&format!("{url}/"));
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
@@ -182,17 +187,16 @@ fn watch_an_outage(access: Access) {
 }
 
 fn act_as_a_new_user(access: Access) {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
-    let is_up = Arc::new(AtomicBool::new(true));
-    let shop = format!("http://{}/shop", target_server(Arc::clone(&is_up)));
+    let (server, is_up) = target_server();
+    let shop = format!("http://{server}/shop");
     let config = "node: { name: night }\ntargets: []\napi:\n  url: $URL\n";
     let Some(site) = Site::start(access, config) else {
         return;
     };
     let Site { url, .. } = &site;
-    let mut browser = Browser::start(&chromium);
     browser.set_screen(1100, 900, "light");
     browser.open(&format!("{url}/"));
     browser.until_text("main", "No targets yet");
@@ -277,28 +281,21 @@ fn act_as_a_new_user(access: Access) {
     browser.follow("header button");
     browser.until_text(".account", "Sign in");
 
-    // Chromium also logs the status of error pages and interrupted streams.
-    let errors = browser.console_errors().iter();
-    let errors = errors.filter(|it| !it.contains(r#""source":"network""#));
-    assert_eq!(Vec::from_iter(errors), [""; 0]);
+    assert_eq!(browser.script_errors(), [""; 0]);
 }
 
 #[test]
 fn a_background_tab_shows_an_outage_and_an_update_keeps_the_selection() {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
-    let is_up = Arc::new(AtomicBool::new(true));
-    let server = target_server(Arc::clone(&is_up));
+    let (server, is_up) = target_server();
     let target = |name| format!("  - {{ name: {name}, http: 'http://{server}/{name}' }}\n");
     let node = Node::start(&format!(
         "defaults: {{ interval: 500ms, timeout: 500ms, fall: 2, rise: 1 }}\ntargets:\n{}",
         ["blog", "mail", "shop"].map(target).concat()
     ));
-    let mut browser = Browser::start(&chromium);
-    browser.open(&node.url("/sign-in"));
-    browser.fill("#token", support::client::TOKEN);
-    browser.follow("main button");
+    sign_in(&mut browser, &node);
     browser.until("document.querySelectorAll('tbody tr.up').length === 3");
     let icon = "document.querySelector('link[rel=icon]').href";
     let calm = browser.eval(icon);

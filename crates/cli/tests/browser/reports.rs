@@ -1,7 +1,6 @@
 //! The form for a report, its downloads and the printed page, in Chromium.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -12,11 +11,10 @@ use crate::{Access, Site, target_server};
 
 #[test]
 fn a_report_is_chosen_downloaded_and_printed_behind_nginx() {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
-    let is_up = Arc::new(AtomicBool::new(true));
-    let server = target_server(Arc::clone(&is_up));
+    let (server, is_up) = target_server();
     let config = format!(
         "api: {{ url: '$URL' }}\ndefaults: {{ interval: 500ms, timeout: 400ms }}\ntargets:\n\
          - {{ name: shop, http: 'http://{server}/shop', labels: {{ team: '<b>läden' }} }}\n\
@@ -28,7 +26,6 @@ fn a_report_is_chosen_downloaded_and_printed_behind_nginx() {
     site.node.wait_state("shop", "up");
     is_up.store(false, Relaxed);
     site.node.wait_state("shop", "down");
-    let mut browser = Browser::start(&chromium);
     browser.set_screen(1280, 900, "light");
     browser.open(&format!("{}/", site.url));
     browser.follow("header nav a[href$='/reports']");

@@ -6,8 +6,9 @@ use serde_json::json;
 use testkit::browser::{Browser, artifacts};
 use testkit::http::{Server, empty};
 
-use crate::support::client::TOKEN;
-use site::{Reply, SECRET, Site, Visitor};
+use crate::support::client::{Response, TOKEN};
+use crate::support::node::Node;
+use site::{SECRET, Site, Visitor};
 
 fn sign_in_at_provider(browser: &mut Browser, user: &str) {
     browser.fill("#user", user);
@@ -23,7 +24,7 @@ fn start_from(browser: &mut Browser, url: &str) -> String {
 }
 
 #[track_caller]
-fn assert_refused(reply: &Reply, status: u16, text: &str) {
+fn assert_refused(reply: &Response, status: u16, text: &str) {
     assert!(
         reply.status == status && reply.text.contains(text),
         "{reply:?}"
@@ -32,7 +33,7 @@ fn assert_refused(reply: &Reply, status: u16, text: &str) {
 
 #[test]
 fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
     let Some(mut site) = Site::start() else {
@@ -40,7 +41,6 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
     };
     site.start_provider("RS256", false);
     let url = site.url.clone();
-    let mut browser = Browser::start(&chromium);
     browser.set_screen(1200, 800, "light");
     start_from(&mut browser, &format!("{url}/"));
     sign_in_at_provider(&mut browser, "eve");
@@ -63,9 +63,8 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
 
     // The session needs neither the provider nor the processes that started it.
     site.provider = None;
-    site.nodes.iter_mut().for_each(|node| node.kill());
-    site.nodes.iter_mut().for_each(|node| node.spawn());
-    site.nodes.iter().for_each(|node| node.wait_ready());
+    site.nodes.iter_mut().for_each(Node::kill);
+    Node::boot_all(&mut site.nodes);
     browser.open(&format!("{url}/targets/shop"));
     browser.click("#silence summary");
     browser.follow("#silence button");
@@ -127,7 +126,7 @@ fn refuse_foreign_callbacks(site: &Site) {
     assert_eq!(site.requests("POST /token"), 0);
 
     let mut copy = ann.clone();
-    assert_eq!(ann.get(&callback).location, "/up/");
+    assert_eq!(ann.get(&callback).header("location"), "/up/");
     assert_eq!((ann.role(site), ann.cookies.len()), ("operate", 1));
     assert_eq!((copy.get(&callback).status, copy.role(site)), (502, "none"));
     site.wait_log("invalid_grant");
@@ -187,8 +186,11 @@ fn admit_users_after_invented_codes(site: &Site) {
     let (node, mut visitor, mut ann) = (&site.nodes[0], Visitor::default(), Visitor::default());
     let genuine = ann.authorize(site, "ann", "/");
     for _ in 0..40 {
-        let location = visitor.get(&node.url("/sign-in/oidc")).location;
-        let state = location.split('&').find(|it| it.starts_with("state="));
+        let start = visitor.get(&node.url("/sign-in/oidc"));
+        let state = start
+            .header("location")
+            .split('&')
+            .find(|it| it.starts_with("state="));
         let callback = format!("/sign-in/oidc/callback?code=x&{}", state.expect("a state"));
         assert_eq!(visitor.get(&node.url(&callback)).status, 502);
     }

@@ -5,7 +5,7 @@ use testkit::browser::{Browser, artifacts};
 use testkit::http::{Server, response};
 use testkit::{Nginx, free_address};
 
-use crate::support::client::TOKEN;
+use crate::sign_in;
 use crate::support::node::Node;
 
 /// A site that shows `url` in a frame.
@@ -25,9 +25,7 @@ fn is_framed(browser: &mut Browser, site: &str, url: &str) -> bool {
 
 /// Creates the page and a notice with the forms of the web UI.
 fn publish(browser: &mut Browser, node: &Node, embed: &str) {
-    browser.open(&node.url("/sign-in"));
-    browser.fill("#token", TOKEN);
-    browser.follow("main button.primary");
+    sign_in(browser, node);
     browser.open(&node.url("/page"));
     browser.follow("#new-page");
     browser.click("details.optional summary");
@@ -54,7 +52,7 @@ fn publish(browser: &mut Browser, node: &Node, embed: &str) {
 
 #[test]
 fn a_visitor_enters_the_password_and_only_listed_sites_embed_the_page() {
-    let Some(chromium) = testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium") else {
+    let Some(mut browser) = Browser::installed() else {
         return;
     };
     let slow = Server::start(|_| {
@@ -77,7 +75,6 @@ fn a_visitor_enters_the_password_and_only_listed_sites_embed_the_page() {
     };
     let url = format!("http://{proxy}/x/status/acme");
     let (allowed, other) = (embedding(&url), embedding(&url));
-    let mut browser = Browser::start(&chromium);
     browser.set_screen(1200, 900, "light");
     publish(&mut browser, &node, &allowed);
     assert!(!node.text("/status").contains("Slow checkout"));

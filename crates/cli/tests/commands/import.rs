@@ -1,6 +1,7 @@
 //! The warnings that `import` prints.
 
 use serde_json::json;
+use testkit::fixtures::TempFile;
 
 use crate::support::process::roundsman;
 
@@ -13,9 +14,8 @@ fn import_prints_each_cause_once_and_the_config_names_every_affected_target() {
         })
     };
     let endpoints = Vec::from_iter((0..40).map(endpoint));
-    let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&file, json!({ "endpoints": endpoints }).to_string()).expect("it is writable");
-    let exit = roundsman(&["import", "gatus", &file.path().to_string_lossy()]);
+    let file = TempFile::new(json!({ "endpoints": endpoints }).to_string());
+    let exit = roundsman(&["import", "gatus", file.path()]);
     let expected = [
         "warning: the timeout is reduced from 10s to the interval, …",
         "  affects web-0 (1s), web-1 (2s), web-2 (3s), web-3 (4s), web-4 (5s) and 35 more, which \

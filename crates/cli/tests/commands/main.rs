@@ -8,8 +8,10 @@ mod support;
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
+use testkit::fixtures::TempFile;
 use testkit::http::{Request, Server, json, response};
 
+use support::assert_has;
 use support::process::{Exit, roundsman, roundsman_with, run};
 
 fn problem(status: u16, body: Value) -> String {
@@ -342,14 +344,10 @@ fn help_manual_and_completions_name_every_subcommand() {
         roundsman(&["man"]).out,
         roundsman(&["completions", "bash"]).out,
     ] {
-        for subcommand in SUBCOMMANDS {
-            assert!(text.contains(subcommand), "{subcommand}: {text}");
-        }
+        assert_has(&text, &SUBCOMMANDS);
     }
-    let manual = roundsman(&["man"]).out;
-    for option in ["fail\\-on", "data\\-dir", "follow", "ROUNDSMAN_API"] {
-        assert!(manual.contains(option), "{option}: {manual}");
-    }
+    let options = ["fail\\-on", "data\\-dir", "follow", "ROUNDSMAN_API"];
+    assert_has(&roundsman(&["man"]).out, &options);
 }
 
 #[test]
@@ -391,7 +389,7 @@ fn explain_prints_every_detail_and_encodes_the_name() {
     let node = Server::start(move |_| json(&sent));
     let exit = cli(&node, &["explain", "a/b c"]);
     assert_eq!(node.requests()[0].line, "GET /v1/targets/a%2Fb%20c/explain");
-    for part in [
+    let parts = [
         "a/b c is down since 2026-01-02T03:04:05.678Z, for ",
         "1 of 2 successes in a row needed to mark it as up",
         "checked by n1, then n2",
@@ -405,9 +403,8 @@ fn explain_prints_every_detail_and_encodes_the_name() {
         "n2 did not respond",
         "T2  n3, reported by n2",
         "not checked by n4",
-    ] {
-        assert!(exit.out.contains(part), "{part}: {}", exit.out);
-    }
+    ];
+    assert_has(&exit.out, &parts);
     assert!(!exit.out.contains("mark it as down"), "{}", exit.out);
     assert_eq!(cli(&node, &["explain", "a/b c", "--json"]).json(), document);
 }
@@ -429,10 +426,7 @@ fn an_error_starts_with_the_problem() {
 fn reload_sends_the_token_and_prints_what_changed() {
     let diff = json!({ "added": ["new"], "changed": ["shop"], "removed": [], "unchanged": 1200 });
     let node = Server::start(move |_| json(&diff));
-    let folder = tempfile::tempdir().expect("a folder");
-    let file = folder.path().join("token");
-    std::fs::write(&file, "\u{feff}from-file\r\n").expect("written");
-    let file = file.to_str().expect("UTF-8");
+    let file = TempFile::new("\u{feff}from-file\r\n");
     let environment = [("ROUNDSMAN_TOKEN", "from-env")];
     let exit = roundsman_with(&["reload", "--api", &node.url], &environment);
     assert_eq!(
@@ -440,7 +434,7 @@ fn reload_sends_the_token_and_prints_what_changed() {
         "+ new\n~ shop\nreloaded: 1 added, 1 changed, 0 removed, 1,200 unchanged\n"
     );
     roundsman_with(
-        &["reload", "--token-file", file, "--api", &node.url],
+        &["reload", "--token-file", file.path(), "--api", &node.url],
         &environment,
     );
     let requests = node.requests();
@@ -564,9 +558,8 @@ fn a_check_of_a_url_exits_by_its_result_and_shows_its_phases() {
     let address = node.url.replace("http://", "tcp://");
     let exit = roundsman(&["check", &address]);
     assert_eq!(exit.code, 0, "{exit:?}");
-    for phase in ["resolve", "connect", "tls", "processing", "transfer"] {
-        assert!(exit.out.contains(phase), "{}", exit.out);
-    }
+    let phases = ["resolve", "connect", "tls", "processing", "transfer"];
+    assert_has(&exit.out, &phases);
     let exit = roundsman(&["check", "tcp://127.0.0.1:1", "--json"]);
     assert_eq!(exit.code, 1);
     let document = exit.json();

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tempfile::NamedTempFile;
+use testkit::fixtures::TempFile;
 
 use crate::network::{NODES, Network};
 use crate::support::client::{Client, TOKEN};
@@ -41,7 +40,7 @@ pub(crate) struct Fleet {
     pub(crate) program: String,
     /// The number of targets in the config file.
     pub(crate) count: usize,
-    _key: NamedTempFile,
+    _key: TempFile,
 }
 
 /// Whether this target always fails.
@@ -133,20 +132,14 @@ impl Fleet {
     /// The distinct state changes in all nodes' logs: target, number, from and to.
     pub(crate) fn changes(&self) -> BTreeSet<(String, u64, String, String)> {
         let mut all = BTreeSet::new();
-        for node in &self.nodes {
-            for line in node.log().lines() {
-                let Ok(line) = serde_json::from_str::<Value>(line) else {
-                    continue;
-                };
-                let fields = &line["fields"];
-                // The oldest releases log no `event`.
-                if fields["event"] != "target_state_changed" && fields["message"] != "transition" {
-                    continue;
-                }
-                let text = |key: &str| fields[key].as_str().unwrap_or_default().to_owned();
-                let number = fields["number"].as_u64().unwrap_or_default();
-                all.insert((text("name"), number, text("from"), text("to")));
+        for fields in self.nodes.iter().flat_map(Node::logged_fields) {
+            // The oldest releases log no `event`.
+            if fields["event"] != "target_state_changed" && fields["message"] != "transition" {
+                continue;
             }
+            let text = |key: &str| fields[key].as_str().unwrap_or_default().to_owned();
+            let number = fields["number"].as_u64().unwrap_or_default();
+            all.insert((text("name"), number, text("from"), text("to")));
         }
         all
     }
@@ -159,21 +152,20 @@ pub(crate) fn node(nth: usize, api: SocketAddr, config: &str) -> Node {
     node
 }
 
-fn config(network: &Network, targets: &Targets, nth: usize, count: usize, key: &Path) -> String {
+fn config(network: &Network, targets: &Targets, nth: usize, count: usize, key: &str) -> String {
     let join: Vec<String> = (0..NODES)
         .map(|other| format!("\"{}\"", network.address(other, 7718)))
         .collect();
     let mut text = format!(
         "node: {{ name: n{nth} }}\n\
          api: {{ listen: \"{}\", token: {TOKEN}, allow_targets: [\"{}\"] }}\n\
-         cluster: {{ listen: \"{}\", join: [{}], key_file: \"{}\", label: fleet }}\n\
+         cluster: {{ listen: \"{}\", join: [{}], key_file: \"{key}\", label: fleet }}\n\
          defaults: {{ interval: {}ms, timeout: 500ms }}\n\
          targets:\n",
         network.address(nth, 7717),
         network.allowed,
         network.address(nth, 7718),
         join.join(", "),
-        key.display(),
         INTERVAL.as_millis(),
     );
     for target in 0..count {

@@ -14,6 +14,8 @@ use base::Rng;
 use testkit::network::Namespace;
 use testkit::network::packets::{Link, UDP, addresses, capture};
 
+use crate::network::skip_without_network;
+
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(150);
 /// The loss in each direction.
 pub(crate) const LOSS_PERCENT: u64 = 2;
@@ -111,9 +113,10 @@ pub(crate) struct Internet {
 }
 
 impl Internet {
-    /// `None` if network namespaces are not permitted, or ip, nft, unshare or nsenter are missing.
+    /// Records a skip with the cause if the setup fails, as it does if network namespaces are not
+    /// permitted, or ip, nft, unshare or nsenter are missing.
     pub(crate) fn new() -> Option<Self> {
-        Self::build().ok()
+        Self::build().inspect_err(skip_without_network).ok()
     }
 
     fn build() -> Result<Self> {

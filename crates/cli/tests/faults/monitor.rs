@@ -5,8 +5,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use testkit::Background;
 
 use crate::fleet::{Fleet, always_fails};
 use crate::support::client::Client;
@@ -17,40 +18,35 @@ const EVERY: Duration = Duration::from_millis(300);
 /// Targets that were made to fail during the run.
 pub(crate) type FailedTargets = Arc<Mutex<BTreeSet<usize>>>;
 
+/// A node's false alarms and its number of polls.
+type Polls = (Vec<String>, u64);
+
 pub(crate) struct Monitor {
-    is_over: Arc<AtomicBool>,
     has_results: Arc<AtomicBool>,
-    /// Each returns its false alarms and its number of polls.
-    threads: Vec<JoinHandle<(Vec<String>, u64)>>,
+    threads: Vec<Background<Polls>>,
 }
 
 impl Monitor {
     pub(crate) fn observe(fleet: &Fleet, failed: &FailedTargets) -> Self {
-        let mut monitor = Self {
-            is_over: Arc::default(),
-            has_results: Arc::default(),
-            threads: Vec::new(),
-        };
-        let zero = Instant::now();
-        for node in &fleet.nodes {
-            let (client, is_over) = (node.client.clone(), Arc::clone(&monitor.is_over));
-            let (failed, has_results) = (Arc::clone(failed), Arc::clone(&monitor.has_results));
-            monitor.threads.push(std::thread::spawn(move || {
-                let (mut alarms, mut polls) = (Vec::new(), 0);
-                while !is_over.load(Relaxed) {
-                    std::thread::sleep(EVERY);
-                    if client.is_ready.load(Relaxed)
-                        && let Some(found) = false_alarms(&client, &failed, &has_results)
-                    {
-                        polls += 1;
-                        let at = zero.elapsed().as_secs_f64();
-                        alarms.extend(found.iter().map(|it| format!("at {at:.1} s {it}")));
-                    }
+        let (has_results, zero) = (Arc::default(), Instant::now());
+        let poll = |client: Client| {
+            let (failed, has_results) = (Arc::clone(failed), Arc::clone(&has_results));
+            Background::repeat(EVERY, move |state: &Mutex<Polls>| {
+                if client.is_ready.load(Relaxed)
+                    && let Some(found) = false_alarms(&client, &failed, &has_results)
+                {
+                    let (alarms, polls) = &mut *state.lock().expect("no panic");
+                    *polls += 1;
+                    let at = zero.elapsed().as_secs_f64();
+                    alarms.extend(found.iter().map(|it| format!("at {at:.1} s {it}")));
                 }
-                (alarms, polls)
-            }));
+            })
+        };
+        let threads = fleet.nodes.iter().map(|it| poll(it.client.clone()));
+        Self {
+            threads: threads.collect(),
+            has_results,
         }
-        monitor
     }
 
     /// Sets whether every node must have recent results. One that was disconnected, suspended or
@@ -60,10 +56,8 @@ impl Monitor {
     }
 
     /// Stops polling, and returns every false alarm and the number of polls.
-    pub(crate) fn end(self) -> (Vec<String>, u64) {
-        self.is_over.store(true, Relaxed);
-        let threads = self.threads.into_iter();
-        let results = threads.map(|it| it.join().expect("no panic"));
+    pub(crate) fn end(self) -> Polls {
+        let results = self.threads.into_iter().map(Background::end);
         let (alarms, polls): (Vec<_>, Vec<_>) = results.unzip();
         (alarms.concat(), polls.iter().sum())
     }

@@ -69,7 +69,7 @@ impl Network {
     pub(crate) fn namespaces(test: impl FnOnce(Self) + Send) {
         match Self::routed() {
             Ok((hub, network)) => hub.enter(|| test(network)),
-            Err(why) => testkit::skip(&format!("needs network namespaces, ip and nft: {why:#}")),
+            Err(why) => skip_without_network(&why),
         }
     }
 
@@ -122,4 +122,9 @@ impl Network {
             |router: &network::Network| router.drop_only(&expressions).expect("valid rules");
         self.router.as_ref().map_or(0, apply)
     }
+}
+
+/// Records that a test did not run, because its network could not be built.
+pub(crate) fn skip_without_network(why: &anyhow::Error) {
+    testkit::skip(&format!("needs network namespaces, ip and nft: {why:#}"));
 }

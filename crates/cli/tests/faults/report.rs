@@ -13,16 +13,14 @@ pub(crate) struct Report {
 impl Report {
     /// Starts the next section of the report.
     pub(crate) fn part(&mut self, title: &str) {
-        let _ = writeln!(self.text, "{title}");
-        show(title);
+        self.show(title);
     }
 
     /// One requirement.
     pub(crate) fn line(&mut self, what: &str, required: &str, measured: &str, holds: bool) {
         let verdict = if holds { "holds" } else { "VIOLATED" };
         let line = format!("  {what:<44} {required:>24} {measured:>28}  {verdict}");
-        show(&line);
-        let _ = writeln!(self.text, "{line}");
+        self.show(&line);
         if !holds {
             self.violations.push(line);
         }
@@ -48,21 +46,18 @@ impl Report {
 
     /// A fact without a bound.
     pub(crate) fn note(&mut self, what: &str) {
-        let line = format!("    {what}");
-        show(&line);
-        let _ = writeln!(self.text, "{line}");
+        self.show(&format!("    {what}"));
     }
 
     /// Fails if any requirement was violated.
     pub(crate) fn end(self) {
         assert!(self.violations.is_empty(), "\n{}", self.text);
     }
-}
 
-/// Prints to standard error, which the test runner captures unless that is turned off.
-pub(crate) fn show(line: &str) {
+    /// Also prints to standard error, which the test runner captures unless that is turned off.
     #[expect(clippy::print_stderr, reason = "the test runner captures it")]
-    {
+    fn show(&mut self, line: &str) {
         eprintln!("{line}");
+        let _ = writeln!(self.text, "{line}");
     }
 }

@@ -4,8 +4,10 @@
 
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::{Mutex, Once};
 use std::time::{Duration, Instant};
+
+use testkit::Background;
 
 use crate::support::targets::{Targets, raise_priority};
 
@@ -15,7 +17,7 @@ const EVERY: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Measures in the background, and stops when it is dropped.
-pub(crate) struct ResponseMeter(Arc<Mutex<Measurements>>);
+pub(crate) struct ResponseMeter(Background<Measurements>);
 
 #[derive(Default)]
 struct Measurements {
@@ -26,27 +28,22 @@ struct Measurements {
 
 impl ResponseMeter {
     pub(crate) fn start(targets: &Targets) -> Self {
-        let meter = Self(Arc::default());
-        let (shared, address) = (Arc::downgrade(&meter.0), targets.address(0));
-        let zero = Instant::now();
-        std::thread::spawn(move || {
-            raise_priority();
-            while let Some(shared) = shared.upgrade() {
-                std::thread::sleep(EVERY);
-                let from = Instant::now();
-                let has_failed = connect(address).is_err();
-                let sample = (from.elapsed(), from - zero);
-                let mut all = shared.lock().expect("no panic");
-                all.slowest = all.slowest.max(sample);
-                all.failures += usize::from(has_failed);
-            }
-        });
-        meter
+        let (address, zero, priority) = (targets.address(0), Instant::now(), Once::new());
+        let measure = move |all: &Mutex<Measurements>| {
+            priority.call_once(raise_priority);
+            let from = Instant::now();
+            let has_failed = connect(address).is_err();
+            let sample = (from.elapsed(), from - zero);
+            let mut all = all.lock().expect("no panic");
+            all.slowest = all.slowest.max(sample);
+            all.failures += usize::from(has_failed);
+        };
+        Self(Background::repeat(EVERY, measure))
     }
 
     /// A line for the report.
     pub(crate) fn summary(&self) -> String {
-        let all = self.0.lock().expect("no panic");
+        let all = self.0.state();
         format!(
             "the target server's slowest response took {} ms, at {:.1} s; {} connections failed",
             all.slowest.0.as_millis(),

@@ -6,9 +6,11 @@
 //! delay, which is printed.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
+
+use testkit::Background;
+use testkit::account::Thread;
 
 /// How long the sleeping thread sleeps at a time.
 const SLEEP: Duration = Duration::from_millis(5);
@@ -23,52 +25,45 @@ type Wait = (Instant, Instant, u32, Duration);
 /// Measures in the background, and stops when it is dropped.
 pub(crate) struct StallMeter {
     /// The late wake-ups of the sleeping thread: when it fell asleep, and the delay.
-    wakeups: Arc<Mutex<Vec<(Instant, Duration)>>>,
-    waits: Arc<Mutex<Vec<Wait>>>,
+    wakeups: Background<Vec<(Instant, Duration)>>,
+    waits: Background<Waits>,
+}
+
+#[derive(Default)]
+struct Waits {
     /// The processes whose threads are watched.
-    processes: Arc<Mutex<Vec<u32>>>,
-    is_over: Arc<AtomicBool>,
+    processes: Vec<u32>,
+    log: Vec<Wait>,
 }
 
 impl StallMeter {
     pub(crate) fn start() -> Self {
-        let meter = Self {
-            wakeups: Arc::default(),
-            waits: Arc::default(),
-            processes: Arc::default(),
-            is_over: Arc::default(),
-        };
-        let (log, over) = (Arc::clone(&meter.wakeups), Arc::clone(&meter.is_over));
-        std::thread::spawn(move || {
-            while !over.load(Relaxed) {
-                let slept = Instant::now();
-                std::thread::sleep(SLEEP);
-                let late = slept.elapsed().saturating_sub(SLEEP);
-                if late >= LATE {
-                    log.lock().expect("no panic").push((slept, late));
-                }
+        let wakeups = Background::repeat(Duration::ZERO, |log: &Mutex<Vec<_>>| {
+            let slept = Instant::now();
+            std::thread::sleep(SLEEP);
+            let late = slept.elapsed().saturating_sub(SLEEP);
+            if late >= LATE {
+                log.lock().expect("no panic").push((slept, late));
             }
         });
-        let (log, over) = (Arc::clone(&meter.waits), Arc::clone(&meter.is_over));
-        let processes = Arc::clone(&meter.processes);
-        std::thread::spawn(move || count_waits(&log, &processes, &over));
-        meter
+        let waits = count_waits();
+        Self { wakeups, waits }
     }
 
     /// These processes are watched from now on, and this one.
     pub(crate) fn processes(&self, mut ids: Vec<u32>) {
         ids.push(std::process::id());
-        *self.processes.lock().expect("no panic") = ids;
+        self.waits.state().processes = ids;
     }
 
     /// The delay within this span: the machine's own stalls, or the CPU waits of this process plus
     /// those of the most delayed node, whichever is greater.
     pub(crate) fn stalled(&self, from: Instant, until: Instant) -> Duration {
-        let wakeups = self.wakeups.lock().expect("no panic");
+        let wakeups = self.wakeups.state();
         let within = |(at, late): &&(Instant, Duration)| *at + *late >= from && *at <= until;
         let slept: Duration = wakeups.iter().filter(within).map(|(_, late)| *late).sum();
         let mut each: BTreeMap<u32, Duration> = BTreeMap::new();
-        for (begins, ends, process, span) in &*self.waits.lock().expect("no panic") {
+        for (begins, ends, process, span) in &self.waits.state().log {
             if *ends >= from && *begins <= until {
                 *each.entry(*process).or_default() += *span;
             }
@@ -80,7 +75,7 @@ impl StallMeter {
 
     /// The longest time that nothing ran.
     pub(crate) fn worst(&self) -> Duration {
-        let wakeups = self.wakeups.lock().expect("no panic");
+        let wakeups = self.wakeups.state();
         wakeups
             .iter()
             .map(|(_, late)| *late)
@@ -89,47 +84,24 @@ impl StallMeter {
     }
 }
 
-impl Drop for StallMeter {
-    fn drop(&mut self) {
-        self.is_over.store(true, Relaxed);
-    }
-}
-
 /// Records the delay of each process's most delayed thread.
-fn count_waits(log: &Mutex<Vec<Wait>>, processes: &Mutex<Vec<u32>>, over: &AtomicBool) {
+fn count_waits() -> Background<Waits> {
     let mut before: BTreeMap<(u32, u32), u64> = BTreeMap::new();
     let mut last = Instant::now();
-    while !over.load(Relaxed) {
-        std::thread::sleep(EVERY);
-        let ids = processes.lock().expect("no panic").clone();
+    Background::repeat(EVERY, move |waits: &Mutex<Waits>| {
+        let ids = waits.lock().expect("no panic").processes.clone();
         let now = Instant::now();
         for id in ids {
-            let mut most = 0;
-            for (thread, waited) in threads(id) {
-                let earlier = before.insert((id, thread), waited).unwrap_or(waited);
-                most = most.max(waited.saturating_sub(earlier));
-            }
-            let span = Duration::from_nanos(most);
+            let delays = Thread::all_of(id).into_iter().filter_map(|thread| {
+                let waited = thread.waited_ns()?;
+                Some(waited.saturating_sub(before.insert((id, thread.id), waited)?))
+            });
+            let span = Duration::from_nanos(delays.max().unwrap_or(0));
             if span >= LATE {
                 let wait = (last, now, id, span);
-                log.lock().expect("no panic").push(wait);
+                waits.lock().expect("no panic").log.push(wait);
             }
         }
         last = now;
-    }
-}
-
-/// The threads of a process, with the nanoseconds that each has waited for a CPU.
-fn threads(process: u32) -> Vec<(u32, u64)> {
-    let Ok(folder) = std::fs::read_dir(format!("/proc/{process}/task")) else {
-        return Vec::new();
-    };
-    let waited = |entry: std::io::Result<std::fs::DirEntry>| {
-        let entry = entry.ok()?;
-        let thread = entry.file_name().to_str()?.parse().ok()?;
-        let counts = std::fs::read_to_string(entry.path().join("schedstat")).ok()?;
-        let waited = counts.split(' ').nth(1)?.parse().ok()?;
-        Some((thread, waited))
-    };
-    folder.filter_map(waited).collect()
+    })
 }

@@ -14,6 +14,7 @@ use crate::fleet::{DETECTION, Fleet, INTERVAL, always_fails};
 use crate::loopback::GAP_MAX;
 use crate::network::{NODES, Network};
 use crate::scenario::{Outage, SHORT, Scenario};
+use crate::support::process::released;
 use crate::support::targets::Mode;
 
 /// The target that is silenced, and down during the whole upgrade.
@@ -111,12 +112,7 @@ struct Upgrade {
 
 impl Upgrade {
     fn start(commit: &str, has_alerts: bool) -> Self {
-        let old = testkit::released(
-            env!("CARGO_TARGET_TMPDIR"),
-            commit,
-            "roundsman",
-            "roundsman",
-        );
+        let old = released(commit);
         let notifications = Notifications::default();
         let hook = notifications.webhook.listen([127, 0, 0, 1].into());
         let sink = format!("alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]\n");

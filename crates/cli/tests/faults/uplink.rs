@@ -28,7 +28,7 @@ fn alerts_about_all(webhook: &Webhook) -> Vec<String> {
 #[test]
 fn a_lost_uplink_is_no_outage_but_the_loss_of_all_targets_is() {
     let Some(internet) = Internet::new() else {
-        return testkit::skip("needs network namespaces, ip and nft");
+        return;
     };
     let (site, remote, local) = (Site::Office, Webhook::default(), Webhook::default());
     let office = internet.site(site);

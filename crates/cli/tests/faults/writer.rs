@@ -5,12 +5,12 @@
 //! a request got no response.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread::JoinHandle;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use base::Rng;
+use testkit::Background;
 
 use crate::chaos::below;
 use crate::fleet::Fleet;
@@ -34,9 +34,8 @@ enum Outcome {
 
 /// The background writer.
 pub(crate) struct Writer {
-    is_over: Arc<AtomicBool>,
     is_paused: Arc<AtomicBool>,
-    thread: JoinHandle<Written>,
+    thread: Background<Written>,
 }
 
 /// The record of all writes, for verification after the faults.
@@ -47,38 +46,23 @@ pub(crate) struct Written {
 
 impl Writer {
     pub(crate) fn start(fleet: &Fleet, seed: u64) -> Self {
-        let is_over = Arc::new(AtomicBool::new(false));
         let is_paused = Arc::new(AtomicBool::new(false));
         let clients: Vec<Client> = fleet.nodes.iter().map(|node| node.client.clone()).collect();
 
         let urls: Vec<String> = (fleet.count..fleet.count * 2)
             .map(|n| fleet.targets.url(n))
             .collect();
-        let (over, pause) = (Arc::clone(&is_over), Arc::clone(&is_paused));
-        let thread = std::thread::spawn(move || {
-            let (mut rng, mut written) = (Rng::new(seed), Written::default());
-            for nth in 0.. {
-                std::thread::sleep(EVERY);
-                if over.load(Relaxed) {
-                    break;
-                }
-                let open: Vec<&Client> = clients
-                    .iter()
-                    .filter(|d| d.is_ready.load(Relaxed))
-                    .collect();
-                if open.is_empty() || pause.load(Relaxed) {
-                    continue;
-                }
+        let (mut rng, mut nth, pause) = (Rng::new(seed), 0, Arc::clone(&is_paused));
+        let thread = Background::repeat(EVERY, move |written: &Mutex<Written>| {
+            let open = Vec::from_iter(clients.iter().filter(|it| it.is_ready.load(Relaxed)));
+            if !open.is_empty() && !pause.load(Relaxed) {
                 let client = open[below(&mut rng, open.len())];
-                write(&mut rng, client, nth, &urls, &mut written.outcomes);
+                let log = &mut written.lock().expect("no panic").outcomes;
+                write(&mut rng, client, nth, &urls, log);
             }
-            written
+            nth += 1;
         });
-        Self {
-            is_over,
-            is_paused,
-            thread,
-        }
+        Self { is_paused, thread }
     }
 
     /// Pauses or resumes writing.
@@ -88,8 +72,7 @@ impl Writer {
 
     /// Stops writing.
     pub(crate) fn end(self) -> Written {
-        self.is_over.store(true, Relaxed);
-        self.thread.join().expect("no panic")
+        self.thread.end()
     }
 }
 

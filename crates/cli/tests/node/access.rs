@@ -11,19 +11,15 @@ use ring::hmac;
 use serde_json::{Value, json};
 use testkit::free_address;
 use testkit::http::{Server, response};
-use ureq::http::Request;
 
-use crate::cluster::member;
-use crate::support::client::TOKEN;
+use crate::cluster::{member, prepare_pair};
+use crate::support::client::{Client, Response, TOKEN, request};
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
 use crate::support::process::{Exit, roundsman, run};
 
 /// Writes a config with private reads and no token.
 fn without_token(node: &Node) {
-    let address = node.address;
-    node.replace_config(&format!(
-        "api: {{ listen: \"{address}\", read: tokens }}\ntargets: []"
-    ));
+    node.write_api_config("read: tokens", "targets: []");
 }
 
 fn start(flags: &[&str]) -> Node {
@@ -35,13 +31,11 @@ fn start(flags: &[&str]) -> Node {
 
 /// Two nodes, each with its own generated token.
 fn pair() -> [Node; 2] {
-    let addresses = [free_address(), free_address()];
-    let nodes = [("a", 0), ("b", 1)].map(|(name, at)| {
-        let mut node = member(&[], &[], name, addresses[at], &addresses, "");
-        without_token(&node);
+    let mut nodes = prepare_pair(&[], "");
+    for node in &mut nodes {
+        without_token(node);
         node.boot();
-        node
-    });
+    }
     for node in &nodes {
         node.wait("the nodes have met", || {
             let members = cli(node, &["members", "--json"]).json();
@@ -79,44 +73,13 @@ fn logged_link(node: &Node) -> String {
     link_in(&node.log())
 }
 
-struct Reply {
-    status: u16,
-    cookie: String,
-    text: String,
+fn visit(node: &Node, path: &str, cookie: &str) -> Response {
+    request("GET", &node.url(path), &[("cookie", cookie)], "")
 }
 
-/// Sends a request with one header, and follows no redirect.
-fn send(node: &Node, line: (&str, &str), header: (&str, &str), body: &str) -> Reply {
-    let config = ureq::Agent::config_builder().http_status_as_error(false);
-    let agent: ureq::Agent = config.max_redirects(0).proxy(None).build().into();
-    let request = Request::builder().method(line.0).uri(node.url(line.1));
-    let request = request.header(header.0, header.1).body(body);
-    let mut response = agent.run(request.expect("a request")).expect("a response");
-    let cookie = response
-        .headers()
-        .get("set-cookie")
-        .and_then(|it| it.to_str().ok());
-    Reply {
-        status: response.status().as_u16(),
-        cookie: cookie
-            .and_then(|it| it.split(';').next())
-            .unwrap_or_default()
-            .to_owned(),
-        text: response.body_mut().read_to_string().expect("a body"),
-    }
-}
-
-fn visit(node: &Node, path: &str, cookie: &str) -> Reply {
-    send(node, ("GET", path), ("cookie", cookie), "")
-}
-
-fn call(node: &Node, token: &str, line: (&str, &str), body: &str) -> Reply {
-    send(
-        node,
-        line,
-        ("authorization", &format!("Bearer {token}")),
-        body,
-    )
+fn call(node: &Node, token: &str, (method, path): (&str, &str), body: &str) -> Response {
+    let headers = [("authorization", &*format!("Bearer {token}"))];
+    request(method, &node.url(path), &headers, body)
 }
 
 fn may_read(node: &Node, token: &str) -> bool {
@@ -150,7 +113,7 @@ fn the_first_run_prints_a_link_that_works_once_even_after_a_restart() {
             .any(|line| line.trim() == node.url(&link))
     );
     assert_eq!(visit(&node, "/", "").status, 401);
-    let cookie = visit(&node, &link, "").cookie;
+    let cookie = visit(&node, &link, "").cookie();
     assert!(
         visit(&node, "/access", &cookie)
             .text
@@ -163,7 +126,7 @@ fn the_first_run_prints_a_link_that_works_once_even_after_a_restart() {
     // Neither the session nor the use of the link is forgotten while the node loads.
     node.wait("it listens", || node.status("/healthz").is_some());
     assert!([200, 503].contains(&visit(&node, "/access", &cookie).status));
-    assert_eq!(visit(&node, &link, "").cookie, "");
+    assert_eq!(visit(&node, &link, "").cookie(), "");
     node.wait_ready();
     assert_eq!(generated(&node), token);
     assert_eq!(visit(&node, &link, "").status, 410);
@@ -207,7 +170,7 @@ fn a_link_expires_after_an_hour_and_an_invitation_after_a_week() {
 #[test]
 fn a_link_is_used_up_on_all_nodes_and_its_session_outlives_its_node() {
     let [mut a, b] = pair();
-    let cookie = visit(&a, &logged_link(&a), "").cookie;
+    let cookie = visit(&a, &logged_link(&a), "").cookie();
     let link = link_in(&cli(&a, &["sign-in"]).success());
     assert_eq!(visit(&a, &link, "").status, 303);
     // Writes arrive in order.
@@ -239,8 +202,7 @@ fn a_token_can_be_created_after_a_restart_while_a_peer_is_dead() {
     logged_link(&b);
     create(&a, "ben");
     b.kill();
-    a.kill();
-    a.boot();
+    a.kill_and_restart();
     let token = create(&a, "cy");
     assert!(may_read(&a, &token));
 }
@@ -252,7 +214,7 @@ fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
     b.wait("the token arrives", || may_read(&b, &token));
     let [used, unused] = [(); 2].map(|()| link_in(&cli(&a, &["sign-in", "ben"]).success()));
     let (path, form) = used.split_once('?').unwrap();
-    let cookie = send(&b, ("POST", path), ("cookie", ""), form).cookie;
+    let cookie = request("POST", &b.url(path), &[("cookie", "")], form).cookie();
     assert_eq!(
         (
             visit(&b, "/", &cookie).status,
@@ -280,16 +242,13 @@ fn a_revocation_on_one_node_ends_sessions_and_invitations_on_another() {
 fn a_backup_restores_tokens_and_sessions_without_containing_a_token() {
     let mut node = start(&[]);
     let (old, token) = (generated(&node), create(&node, "ben"));
-    let cookie = visit(&node, &logged_link(&node), "").cookie;
+    let cookie = visit(&node, &logged_link(&node), "").cookie();
     let file = node.path("backup");
     cli(&node, &["backup", &file]).success();
     let content = String::from_utf8_lossy(&fs::read(&file).unwrap()).into_owned();
     assert!(content.contains("sha256") && !content.contains(&token) && !content.contains(&old));
     node.kill();
-    fs::remove_dir_all(node.data()).unwrap();
-    let printed = roundsman(&["restore", &file, "--data-dir", &node.path("data")]).success();
-    assert!(printed.contains("review the Access page"));
-    node.boot();
+    assert!(node.recover(&file).contains("review the Access page"));
     assert!(may_read(&node, &token) && !may_read(&node, &old));
     assert_eq!(visit(&node, "/access", &cookie).status, 200);
 }
@@ -359,11 +318,7 @@ fn on_all_interfaces_the_link_is_for_localhost_also_in_a_json_log() {
         return;
     }
     let mut node = Node::prepare(&[], &["--log-format", "json"], "");
-    node.client = crate::support::client::Client::new(
-        "container",
-        ([127, 0, 0, 1], 7717).into(),
-        std::time::Duration::from_secs(20),
-    );
+    node.client = Client::at(([127, 0, 0, 1], 7717));
     node.replace_config("api: { listen: \"0.0.0.0:7717\" }");
     node.boot();
     let link = logged_link(&node);
@@ -388,8 +343,7 @@ fn an_invalid_start_time_gets_an_example() {
 fn a_log_has_a_link_only_at_the_first_start() {
     let mut node = start(&[]);
     logged_link(&node);
-    node.kill();
-    node.boot();
+    node.kill_and_restart();
     node.wait_log("sign_in_hint");
     assert!(!node.log().contains("/sign-in?code="));
     let link = link_in(&cli(&node, &["sign-in"]).success());
@@ -401,17 +355,14 @@ fn a_node_with_only_read_credentials_accepts_no_generated_token() {
     let mut node = start(&[]);
     let (token, cookie) = (
         generated(&node),
-        visit(&node, &logged_link(&node), "").cookie,
+        visit(&node, &logged_link(&node), "").cookie(),
     );
-    let address = node.address;
     for read in [
         "{ token: a-token-for-reading }",
         "{ basic: { username: ops, password: a-password } }",
     ] {
         node.kill();
-        node.replace_config(&format!(
-            "api: {{ listen: '{address}', read: {read} }}\ntargets: []"
-        ));
+        node.write_api_config(&format!("read: {read}"), "targets: []");
         node.boot();
         assert!(!may_read(&node, &token));
         assert_eq!(visit(&node, "/access", &cookie).status, 403);
@@ -422,20 +373,16 @@ fn a_node_with_only_read_credentials_accepts_no_generated_token() {
 fn credentials_on_one_member_end_generated_tokens_and_their_sessions_even_while_it_is_down() {
     let [mut a, mut b] = pair();
     let (token, link) = (generated(&a), logged_link(&a));
-    let cookie = visit(&a, &logged_link(&b), "").cookie;
+    let cookie = visit(&a, &logged_link(&b), "").cookie();
     b.wait("the session is valid", || {
         visit(&b, "/access", &cookie).status == 200
     });
-    let address = b.address;
-    b.replace_config(&format!(
-        "api: {{ listen: '{address}', token: {TOKEN} }}\ntargets: []"
-    ));
+    b.write_api_config(&format!("token: {TOKEN}"), "targets: []");
     b.signal("HUP");
     a.wait("the generated token ends", || !may_read(&a, &token));
     assert_ne!(visit(&b, "/access", &cookie).status, 200);
     b.kill();
-    a.kill();
-    a.boot();
+    a.kill_and_restart();
     assert!(!may_read(&a, &token));
     assert_ne!(visit(&a, "/access", &cookie).status, 200);
     assert_ne!(visit(&a, &link, "").status, 303);

@@ -13,6 +13,10 @@ use crate::support::node::Node;
 use crate::support::process::run;
 use crate::support::targets::{Mode, Targets};
 
+pub(crate) const PASSED: &str = "roundsman_checks_total{result=\"passed\"}";
+/// The deliveries to the sink `hook` whose response is recorded.
+pub(crate) const HEARD: &str = "roundsman_alerts_total{sink=\"hook\",result=\"heard\"}";
+
 pub(crate) fn with_hook(targets: &Targets, count: usize, hook: SocketAddr) -> String {
     let sink = format!("alerts: [{{ name: hook, webhook: \"http://{hook}/\", timeout: 5s }}]\n");
     sink + &config(targets, count)
@@ -130,14 +134,9 @@ fn a_sink_that_hangs_delays_no_check_and_no_other_sink() {
     let lost = "roundsman_alerts_total{sink=\"silent\",result=\"lost\"}";
     node.wait("the loss is counted", || node.metric(lost) >= 1.0);
     let failing = "roundsman_alert_sink_failing{sink=\"silent\"}";
-    node.wait("the sink is reported as failing", || {
-        node.metric(failing) == 1.0
-    });
+    node.wait_metric(failing, 1.0);
     assert!(node.log().contains("alert not delivered"));
-    let checks = node.metric("roundsman_checks_total{result=\"passed\"}");
-    node.wait("checks go on", || {
-        node.metric("roundsman_checks_total{result=\"passed\"}") > checks + 5.0
-    });
+    node.wait_metric_above(PASSED, node.metric(PASSED) + 5.0);
     assert_eq!(webhook.outages("t1"), (1, 0));
 }
 
@@ -177,10 +176,7 @@ struct Alertmanager {
 
 impl Alertmanager {
     fn start() -> Option<Self> {
-        let Some(program) = std::env::var_os("ROUNDSMAN_TEST_ALERTMANAGER") else {
-            testkit::skip("needs alertmanager");
-            return None;
-        };
+        let program = testkit::program("ROUNDSMAN_TEST_ALERTMANAGER", "alertmanager")?;
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("am.yml");
         std::fs::write(

@@ -72,18 +72,13 @@ fn a_sink_works_at_once_and_after_a_restart_and_a_restore() {
         &json!({ "slack": format!("{}/{SECRET}", server.url) }),
     );
     assert_eq!(test(&node, "chat").status, 200);
-    let file = node.path("backup");
-    node.cli(&["backup", &file]).success();
+    let file = node.backup();
 
-    node.kill();
-    node.boot();
+    node.kill_and_restart();
     assert_eq!(test(&node, "chat").status, 200);
 
     node.kill();
-    std::fs::remove_dir_all(node.data()).unwrap();
-    node.cli(&["restore", &file, "--data-dir", &node.path("data")])
-        .success();
-    node.boot();
+    node.recover(&file);
     assert_eq!(test(&node, "chat").status, 200);
     let lines = Vec::from_iter(server.requests().into_iter().map(|it| it.line));
     assert_eq!(lines, vec![format!("POST /{SECRET}"); 3]);
@@ -298,11 +293,10 @@ fn a_file_overrides_the_sink_until_it_is_removed_there() {
 fn a_targets_page_counts_a_sink_that_only_another_node_can_use() {
     let (server, cluster) = (Server::start(|_| empty(200)), Cluster::start(2, JOB));
     let [a, b] = [&cluster.nodes[0], &cluster.nodes[1]];
-    a.write_config(&format!(
+    a.reload(&format!(
         "{JOB}\nalerts: [{{ name: chat, slack: '{}/{SECRET}', after: 5m }}]",
         server.url
     ));
-    a.cli(&["reload"]).success();
     b.wait_log("leaves it to other nodes");
     b.wait_shows("/targets/job", "chat</a> (after 5m)");
 }

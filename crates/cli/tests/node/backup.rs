@@ -7,30 +7,11 @@ use testkit::webhook::Webhook;
 use crate::cluster::Cluster;
 use crate::support::client::{TOKEN, column};
 use crate::support::node::Node;
-use crate::support::process::Exit;
 
 const TARGET: &str = "{\"tcp\": \"127.0.0.1:9\", \"interval\": \"1h\"}";
 
-fn backup(node: &Node) -> String {
-    let file = node.path("backup");
-    node.cli(&["backup", &file]).success();
-    file
-}
-
-fn restore(node: &Node, file: &str, flags: &[&str]) -> Exit {
-    let arguments = ["restore", file, "--data-dir", &node.path("data")];
-    node.cli(&[&arguments[..], flags].concat())
-}
-
 fn names(node: &Node) -> Vec<String> {
     column(&node.targets(), "name")
-}
-
-/// Replaces the node's data directory with a restored one, and starts it again.
-fn recover(node: &mut Node, file: &str) {
-    std::fs::remove_dir_all(node.data()).expect("it was there");
-    restore(node, file, &[]).success();
-    node.boot();
 }
 
 /// Fails if the backup copies the store file while it is being written.
@@ -50,12 +31,12 @@ fn a_backup_during_writes_contains_every_acknowledged_write() {
         });
         node.wait("writes", || acknowledged.load(SeqCst) > 100);
         let before = acknowledged.load(SeqCst);
-        let file = backup(&node);
+        let file = node.backup();
         is_over.store(true, SeqCst);
         (file, before)
     });
     node.kill();
-    recover(&mut node, &file);
+    node.recover(&file);
     let names = names(&node);
     for n in 0..before {
         let name = format!("t{n}");
@@ -67,21 +48,22 @@ fn a_backup_during_writes_contains_every_acknowledged_write() {
 fn a_restore_that_would_lose_data_is_refused_with_a_hint() {
     let mut node = Node::start("");
     node.create("kept", TARGET);
-    let file = backup(&node);
-    restore(&node, &file, &["--force"]).assert_error(1, "stop its node first");
+    let file = node.backup();
+    node.restore(&file, &["--force"])
+        .assert_error(1, "stop its node first");
 
     node.create("later", TARGET);
     node.stop();
-    restore(&node, &file, &[]).assert_error(1, "--force");
+    node.restore(&file, &[]).assert_error(1, "--force");
 
     let whole = std::fs::read(&file).expect("the backup");
     let damaged = node.write("damaged", &whole[..whole.len() / 2]);
-    assert_eq!(restore(&node, &damaged, &["--force"]).code, 2);
+    assert_eq!(node.restore(&damaged, &["--force"]).code, 2);
     node.boot();
     assert_eq!(names(&node), ["kept", "later"], "nothing was changed");
 
     node.stop();
-    let forced = restore(&node, &file, &["--force"]);
+    let forced = node.restore(&file, &["--force"]);
     assert!(
         forced.code == 0 && forced.text().contains("store.redb.former"),
         "{forced:?}"
@@ -95,10 +77,10 @@ fn a_restore_that_would_lose_data_is_refused_with_a_hint() {
 #[test]
 fn a_restored_node_does_not_reuse_version_tokens() {
     let mut node = Node::start("");
-    let file = backup(&node);
+    let file = node.backup();
     let lost = node.create("lost", TARGET);
     node.kill();
-    recover(&mut node, &file);
+    node.recover(&file);
     let path = format!("/v1/targets?min_version={lost}&within=100ms");
     assert_eq!(node.status(&path), Some(504));
     let new = node.create("new", TARGET);
@@ -114,14 +96,14 @@ fn a_restored_node_receives_newer_changes_from_its_peers() {
     for name in ["deleted", "kept"] {
         cluster.nodes[0].create(name, TARGET);
     }
-    let file = backup(&cluster.nodes[0]);
+    let file = cluster.nodes[0].backup();
     assert_eq!(cluster.nodes[0].delete("deleted"), Some(204));
     cluster.nodes[0].create("by-it", TARGET);
     cluster.nodes[1].create("by-another", TARGET);
     cluster.nodes[0].kill();
 
     cluster.nodes[1].create("meanwhile", TARGET);
-    recover(&mut cluster.nodes[0], &file);
+    cluster.nodes[0].recover(&file);
     let expected = ["by-another", "by-it", "kept", "meanwhile"];
     cluster.wait_all("both have the same", |node| names(node) == expected);
     cluster.nodes[0].create("after", TARGET);
@@ -143,11 +125,11 @@ fn a_restored_node_notifies_an_open_outage_again() {
     let count = || webhook.messages().len();
     node.wait("the outage is notified", || count() == 1);
     std::thread::sleep(std::time::Duration::from_secs(1));
-    let file = backup(&node);
+    let file = node.backup();
     node.kill();
     // A notification of the last minute is not repeated.
     std::thread::sleep(std::time::Duration::from_secs(60));
-    recover(&mut node, &file);
+    node.recover(&file);
     node.wait("it is notified again", || count() == 2);
 }
 
@@ -163,7 +145,7 @@ fn a_client_of_the_first_release_gets_a_format_that_it_reads_with_all_data() {
     let file = node.write("backup", bytes);
     node.kill();
     std::fs::remove_dir_all(node.data()).unwrap();
-    restore(&node, &file, &[]).success();
+    node.restore(&file, &[]).success();
     assert!(node.data().join("history").exists());
     node.boot();
     assert_eq!(names(&node), ["kept"]);

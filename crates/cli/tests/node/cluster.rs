@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use serde_json::Value;
-use tempfile::NamedTempFile;
+use testkit::fixtures::TempFile;
 use testkit::free_address;
 
+use crate::support::assert_has;
 use crate::support::client::{column, list};
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
 use crate::support::process::key_file;
@@ -33,14 +34,34 @@ impl Cluster {
         config: &str,
     ) -> Self {
         let addresses: Vec<SocketAddr> = (0..count).map(|_| free_address()).collect();
-        let spawn = |at: usize| {
-            let name = format!("n{at}");
-            let mut node = member(wrapper, flags, &name, addresses[at], &addresses, config);
-            node.spawn();
+        let prepare = |at| {
+            member(
+                wrapper,
+                flags,
+                &format!("n{at}"),
+                addresses[at],
+                &addresses,
+                config,
+            )
+        };
+        let mut nodes: Vec<Node> = (0..count).map(prepare).collect();
+        Node::boot_all(&mut nodes);
+        Self { nodes, addresses }
+    }
+
+    /// Starts nodes with these names and zones, and waits until they are ready. The config can refer
+    /// to a node's zone as `${SITE}`.
+    pub(crate) fn in_zones(members: &[(&str, &str)], config: &str) -> Self {
+        let addresses = Vec::from_iter(members.iter().map(|_| free_address()));
+        let join = Vec::from_iter(addresses.iter().map(ToString::to_string));
+        let prepare = |((name, zone), listen): (&(&str, &str), &String)| {
+            let flags = ["--cluster-listen", listen, "--join", &join.join(",")];
+            let node = Node::prepare(&["env", &format!("SITE={zone}")], &flags, config);
+            node.set_identity(&format!("name: {name}, zone: {zone}"));
             node
         };
-        let nodes: Vec<Node> = (0..count).map(spawn).collect();
-        nodes.iter().for_each(Node::wait_ready);
+        let mut nodes = Vec::from_iter(members.iter().zip(&join).map(prepare));
+        Node::boot_all(&mut nodes);
         Self { nodes, addresses }
     }
 
@@ -97,18 +118,22 @@ pub(crate) fn member(
     Node::prepare(wrapper, &[&own, flags].concat(), config)
 }
 
+/// The members `a` and `b`, which do not run yet.
+pub(crate) fn prepare_pair(wrapper: &[&str], config: &str) -> [Node; 2] {
+    let [a, b] = [free_address(), free_address()];
+    [("a", a, b), ("b", b, a)]
+        .map(|(name, own, peer)| member(wrapper, &[], name, own, &[peer], config))
+}
+
 /// The nodes `a` and `b` without targets, each in its own directory with these files.
 pub(crate) fn pair(files: &[(&str, &str)]) -> [Node; 2] {
-    let [a, b] = [free_address(), free_address()];
-    let nodes = [("a", a, b), ("b", b, a)].map(|(name, own, peer)| {
-        let mut node = member(IN_OWN_DIRECTORY, &[], name, own, &[peer], "targets: []");
+    let mut nodes = prepare_pair(IN_OWN_DIRECTORY, "targets: []");
+    for node in &nodes {
         for (name, text) in files {
             node.write(name, text);
         }
-        node.spawn();
-        node
-    });
-    nodes.iter().for_each(Node::wait_ready);
+    }
+    Node::boot_all(&mut nodes);
     nodes
 }
 
@@ -232,8 +257,7 @@ fn a_write_is_readable_on_every_node_and_survives_killing_all() {
     assert_eq!(cluster.nodes[1].status(&never), Some(504));
 
     cluster.nodes.iter_mut().for_each(Node::kill);
-    cluster.nodes.iter_mut().for_each(Node::spawn);
-    cluster.nodes.iter().for_each(Node::wait_ready);
+    Node::boot_all(&mut cluster.nodes);
     for node in &cluster.nodes {
         let read = node.get(&format!("/v1/targets/made?min_version={version}"));
         assert_eq!(read["name"], "made");
@@ -261,9 +285,7 @@ fn a_stopped_node_hands_over_first_and_a_drained_node_keeps_running() {
         assert!(n2["state"] == "alive" || n2["state"] == "left", "{n2}");
         n2["state"] == "left"
     });
-    cluster.wait_until("n0 has it all", |cluster| {
-        cluster.nodes[0].metric("roundsman_owned_targets") == 12.0
-    });
+    cluster.nodes[0].wait_metric("roundsman_owned_targets", 12.0);
     for node in &cluster.nodes {
         assert_eq!(downs(node), 0);
     }
@@ -278,17 +300,15 @@ fn a_node_with_a_duplicate_name_exits_and_reports_both_addresses() {
     let more = ["--node", "n1", "--cluster-listen", &listen, "--join", &join];
     let mut twin = Node::start_with(&more, "targets: []\n");
     twin.expect_exit(1);
-    let log = twin.log();
-    for part in ["'n1' is taken", &cluster.addresses[1].to_string(), &listen] {
-        assert!(log.contains(part), "{part}: {log}");
-    }
+    let first = cluster.addresses[1].to_string();
+    assert_has(&twin.log(), &["'n1' is taken", &first, &listen]);
 }
 
 #[test]
 fn nodes_with_another_key_or_label_are_rejected() {
     let (ours, theirs) = (key_file(), key_file());
     let addresses: Vec<SocketAddr> = (0..4).map(|_| free_address()).collect();
-    let with = |at: usize, key: &NamedTempFile, label: &str| {
+    let with = |at: usize, key: &TempFile, label: &str| {
         let section = format!("cluster: {{ key_file: {:?}, label: {label} }}", key.path());
         start(at, &addresses, &(section + "\ntargets: []\n"))
     };
@@ -356,9 +376,8 @@ fn every_node_returns_the_owners_history_and_explanation_of_a_target() {
     );
     assert_eq!(details["last"]["http_status"], 503, "{details}");
     let printed = cluster.nodes[2].cli(&["explain", "t4"]).out;
-    for part in ["status 503", "votes", "recent checks", "checked by"] {
-        assert!(printed.contains(part), "{part}: {printed}");
-    }
+    let parts = ["status 503", "votes", "recent checks", "checked by"];
+    assert_has(&printed, &parts);
 
     let owner = details["owner"].as_str().expect("an owner").to_owned();
     let at: usize = owner[1..].parse().expect("n and a number");
@@ -451,8 +470,7 @@ fn every_node_streams_every_change_and_reports_a_gap_for_another_nodes_event_id(
         .filter_map(|l| l.strip_prefix("id: "))
         .collect();
     let position = ids[ids.len() - 3];
-    cluster.nodes[0].kill();
-    cluster.nodes[0].boot();
+    cluster.nodes[0].kill_and_restart();
     let (is_gap, later) = changes(&cluster.nodes[0], Some(position));
     let count = later.values().map(Vec::len).sum::<usize>();
     assert!(!is_gap && (2..8).contains(&count), "{later:?}");
@@ -505,6 +523,5 @@ fn a_probe_that_an_older_member_cannot_decode_is_rejected_or_reported() {
     );
     new.create("y", r#"{"tcp":"127.0.0.1:1"}"#);
     new.cli(&["reload"]).assert_error(1, "node 'old'");
-    new.write_config(PLAIN);
-    new.cli(&["reload"]).success();
+    new.reload(PLAIN);
 }

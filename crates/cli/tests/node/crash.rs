@@ -55,8 +55,7 @@ fn a_hundred_kills_lose_no_acknowledged_write() {
         }
         std::thread::sleep(Duration::from_millis(20 + moment));
         known = transitions_of(&node).unwrap_or(known);
-        node.kill();
-        node.boot();
+        node.kill_and_restart();
         let again = transitions_of(&node).expect("it responds");
         for (name, (number, since)) in &known {
             let Some((number_now, since_now)) = again.get(name) else {
@@ -127,12 +126,9 @@ fn a_full_disk_hides_no_outage_and_is_used_again_when_it_has_space() {
     assert_eq!(node.put("refused", TARGET).status, 503);
     assert!(node.metric("roundsman_store_failing") > 0.0);
     node.limit_file_size("unlimited");
-    node.wait("the disk works again", || {
-        node.metric("roundsman_store_failing") == 0.0
-    });
+    node.wait_metric("roundsman_store_failing", 0.0);
     node.create("taken", TARGET);
-    node.kill();
-    node.boot();
+    node.kill_and_restart();
     assert_eq!(node.get("/v1/targets/taken")["name"], "taken");
     assert!(node.get("/v1/targets/t0")["transition"].as_u64() >= Some(2));
 }

@@ -147,8 +147,7 @@ fn every_node_compares_with_the_config_of_the_cluster() {
     let [a, b] = pair(&[]);
     let config = "targets: [{ name: job, push: 1h }]\nstatus_page: { title: Shop }\n\
         alerts: [{ name: chat, slack: 'http://127.0.0.1:9/hunter1', match: { team: none } }]";
-    a.write_config(config);
-    a.cli(&["reload"]).success();
+    a.reload(config);
     for node in [&a, &b] {
         node.wait("the config is in effect", || {
             node.status("/v1/targets/job") == Some(200) && diff(node, config, &[]).0 == 0

@@ -8,6 +8,7 @@ use testkit::free_address;
 use testkit::http::{self, Server};
 use testkit::webhook::Webhook;
 
+use crate::alerts::HEARD;
 use crate::cluster::{Cluster, member};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
@@ -77,9 +78,7 @@ impl Registry {
 fn wait_message(node: &Node, webhook: &Webhook, count: usize) -> String {
     node.wait("a message arrives", || webhook.messages().len() >= count);
     // A node that stops before it has recorded the response sends the message again.
-    node.wait("the delivery is recorded", || {
-        node.metric("roundsman_alerts_total{sink=\"hook\",result=\"heard\"}") > 0.0
-    });
+    node.wait_metric_above(HEARD, 0.0);
     let item = &webhook.messages()[count - 1]["items"][0];
     format!("{} {} {}", item["kind"], item["state"], item["text"]).replace('"', "")
 }
@@ -105,8 +104,7 @@ fn warn_fail_and_renew(outage: Duration) {
     assert_eq!(registry.server.requests().len(), 1);
 
     registry.fail();
-    node.stop();
-    node.boot();
+    node.restart();
     node.wait_shows("/targets/shop", "status 503");
     std::thread::sleep(outage);
     assert!(node.shows("/v1/targets/shop", "registry unavailable"));
@@ -114,8 +112,7 @@ fn warn_fail_and_renew(outage: Duration) {
     assert_eq!(registry.server.requests().len(), 2);
 
     let expiry = registry.expire_in(400 * 24);
-    node.stop();
-    node.boot();
+    node.restart();
     let renewal = wait_message(&node, &webhook, 2);
     let text = "domain up the domain registration for shop was renewed";
     assert!(renewal.starts_with(text), "{renewal}");
@@ -201,8 +198,7 @@ fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
     assert!(wait_message(&node, &webhook, 1).starts_with("domain warning"));
 
     registry.expire_in(365 * 24);
-    node.stop();
-    node.boot();
+    node.restart();
     node.wait_shows("/v1/targets/shop/explain", "may be unpaid");
     assert!(node.shows("/targets/shop", "may be unpaid"));
     assert_eq!(node.state("shop"), "up");
@@ -210,8 +206,7 @@ fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
 
     // The registrar's date for the same term differs by some hours.
     assert!(registrar.expire_in(9) > expiry);
-    node.stop();
-    node.boot();
+    node.restart();
     node.wait_shows(
         "/v1/targets/shop/explain",
         "the expiry date is the registrar",
@@ -219,8 +214,7 @@ fn an_unpaid_renewal_keeps_the_warning_until_the_registrar_confirms_it() {
     assert!(node.shows("/", "domain registration expires in 1h"));
 
     registrar.expire_in(365 * 24);
-    node.stop();
-    node.boot();
+    node.restart();
     assert!(wait_message(&node, &webhook, 2).contains("was renewed"));
     assert_eq!(webhook.messages().len(), 2);
 }

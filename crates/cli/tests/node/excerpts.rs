@@ -4,7 +4,6 @@ use serde_json::json;
 use testkit::http::{Server, response};
 use testkit::webhook::Webhook;
 
-use crate::support::client::TOKEN;
 use crate::support::node::Node;
 
 #[test]
@@ -18,10 +17,8 @@ targets: [{{ name: shop, fall: 1, http: '{}', labels: {{ status_page: 'true' }} 
         server.url
     ));
     node.wait("the excerpt", || {
-        let request = ureq::get(node.url("/v1/incidents"));
-        let response = request.header("Authorization", format!("Bearer {TOKEN}"));
-        let text = response.call().unwrap().body_mut().read_to_string();
-        text.unwrap().contains(r#""database pool exhausted""#)
+        node.text("/v1/incidents")
+            .contains(r#""database pool exhausted""#)
     });
     node.wait("a notification", || !webhook.messages().is_empty());
 

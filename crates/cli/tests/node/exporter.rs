@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
+use testkit::fixtures::TempFile;
 use testkit::{Process, free_address};
 
 use crate::support::node::Node;
@@ -25,14 +26,10 @@ fn prometheus_changes_nothing_but_the_port() {
     let targets = Targets::start();
     targets.set(1, Mode::Status503);
     let folder = tempfile::tempdir().expect("a folder");
-    let modules = folder.path().join("blackbox.yml");
     let text = "modules:\n  http_2xx: { prober: http, timeout: 2s, http: { preferred_ip_protocol: ip4 } }\n  \
                 tcp_connect: { prober: tcp }\n";
-    std::fs::write(&modules, text).expect("a file");
-    let node = Node::start(&format!(
-        "probe_modules: {}\ntargets: []\n",
-        modules.display()
-    ));
+    let modules = TempFile::new(text);
+    let node = Node::start(&format!("probe_modules: {modules}\ntargets: []\n"));
     let (good, bad) = (targets.url(0), targets.url(1));
     let tcp = targets.address(0).to_string();
     // The usual scrape config, with the node's address in place of the exporter's.

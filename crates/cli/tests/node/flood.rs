@@ -5,10 +5,12 @@ use std::sync::Arc;
 
 use base::Way;
 use sim_protocols::strangers;
+use testkit::account::rss_kib;
 use testkit::free_address;
 use transport::traffic::Traffic;
 use transport::{Keyring, Settings, Transport};
 
+use crate::alerts::PASSED;
 use crate::cluster::config;
 use crate::support::node::Node;
 use crate::support::process::key_file;
@@ -34,23 +36,12 @@ fn flood(from: &Transport, to: SocketAddr, numbers: std::ops::Range<u64>) {
     }
 }
 
-fn resident_kib(node: &Node) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()));
-    let status = status.expect("it runs");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = line.and_then(|line| line.trim().strip_suffix(" kB"));
-    kib.expect("a number of kB")
-        .trim()
-        .parse()
-        .expect("a number")
-}
-
 #[test]
 fn a_flood_of_joins_with_the_key_uses_bounded_memory_and_stops_no_check() {
     let targets = Targets::start();
     let key = key_file();
-    let text = std::fs::read_to_string(&key).expect("a key");
-    let cluster = format!("cluster: {{ key_file: \"{}\" }}\n", key.path().display());
+    let text = std::fs::read_to_string(key.path()).expect("a key");
+    let cluster = format!("cluster: {{ key_file: \"{key}\" }}\n");
     let address = free_address();
     let node = Node::start_with(
         &["--node", "n0", "--cluster-listen", &address.to_string()],
@@ -80,14 +71,11 @@ fn a_flood_of_joins_with_the_key_uses_bounded_memory_and_stops_no_check() {
         let living = items.len() - dead;
         assert!(living <= MEMBERS_MAX + 1, "{living} living members");
         assert!(dead <= MEMBERS_MAX, "{dead} dead members");
-        resident.push(resident_kib(&node));
+        resident.push(rss_kib(node.pid()));
     }
     // The first flood fills the member table, and the others find it full.
     let (first, last) = (resident[0], resident[2]);
     assert!(last < first + first / 2, "{resident:?} KiB");
-    let before = node.metric("roundsman_checks_total{result=\"passed\"}");
-    node.wait("checks go on", || {
-        node.metric("roundsman_checks_total{result=\"passed\"}") > before + 20.0
-    });
+    node.wait_metric_above(PASSED, node.metric(PASSED) + 20.0);
     assert!(!node.log().contains("panicked"), "{}", node.log());
 }

@@ -46,8 +46,7 @@ fn downtime_matches_the_transitions_and_survives_a_restart() {
     );
     assert!(before["uptime_percent"].as_f64().expect("a number") < 100.0);
 
-    node.stop();
-    node.boot();
+    node.restart();
     node.wait("it goes on", || {
         millis(&node, "t0", "up_ms") > number(&before, "up_ms")
     });
@@ -125,16 +124,12 @@ fn an_outage_survives_a_kill_and_both_kinds_of_backup_and_damage_is_reported() {
     let targets = Targets::start();
     let mut node = Node::start(&config(&targets, 1).replace("confirm: 2", "confirm: 0"));
     let down = outage(&targets, &node);
-    let [live, stopped, data] = ["live", "stopped", "data"].map(|name| node.path(name));
-    node.cli(&["backup", &live]).success();
+    let (live, stopped, data) = (node.backup(), node.path("stopped"), node.path("data"));
     node.kill();
     node.cli(&["backup", &stopped, "--data-dir", &data])
         .success();
     for backup in [live, stopped] {
-        std::fs::remove_dir_all(&data).expect("it exists");
-        node.cli(&["restore", &backup, "--data-dir", &data])
-            .success();
-        node.boot();
+        node.recover(&backup);
         assert_kept(&node, down);
         assert_eq!(node.metric("roundsman_history_damaged_blocks_total"), 0.0);
         node.kill();
@@ -205,15 +200,11 @@ fn a_backup_of_one_node_has_the_history_of_targets_that_only_its_peers_hold() {
     let node = &cluster.nodes[0];
     node.cli(&["drain"]).success();
     let down = outage(&targets, &cluster.nodes[1]);
-    let backup = node.path("backup");
-    node.cli(&["backup", &backup]).success();
+    let backup = node.backup();
 
     let mut restored = Node::start(&config(&targets, 1));
     restored.kill();
-    let data = restored.path("data");
-    restored
-        .cli(&["restore", &backup, "--data-dir", &data, "--force"])
-        .success();
+    restored.restore(&backup, &["--force"]).success();
     restored.boot();
     assert_kept(&restored, down);
 }

@@ -4,24 +4,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use serde_json::{Value, json};
-use testkit::free_address;
 use testkit::http::{Server, response};
 use testkit::webhook::Webhook;
 
 use crate::cluster::Cluster;
+use crate::support::assert_has;
 use crate::support::client::{TOKEN, column, list};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
-use crate::support::targets::{Mode, Targets};
+use crate::support::targets::{Mode, Targets, shop};
 
 const ERROR: &str = "status 503: expected 200-299";
 const BODY: &str = "database pool exhausted";
-
-fn signed_in(node: &Node, path: &str) -> String {
-    let request = ureq::get(node.url(path)).header("Authorization", format!("Bearer {TOKEN}"));
-    let mut response = request.call().expect("a response");
-    response.body_mut().read_to_string().expect("text")
-}
+const ZONES: [(&str, &str); 2] = [("ap1", "ap"), ("eu1", "eu")];
 
 /// The text of a page, without its tags.
 fn visible(page: &str) -> String {
@@ -33,11 +28,15 @@ fn incidents(node: &Node, query: &str) -> Vec<Value> {
     list(&node.get(&format!("/v1/incidents?{query}"))["items"])
 }
 
-#[track_caller]
-fn assert_has(text: &str, parts: &[&str]) {
-    for part in parts {
-        assert!(text.contains(part), "no {part:?} in {text}");
+/// All incidents, read in pages of `limit`.
+fn in_pages(node: &Node, limit: usize) -> Vec<Value> {
+    let (mut all, mut query) = (Vec::new(), Some(String::new()));
+    while let Some(after) = query {
+        let page = node.get(&format!("/v1/incidents?limit={limit}{after}"));
+        all.extend(list(&page["items"]));
+        query = page["next"].as_str().map(|it| format!("&after={it}"));
     }
+    all
 }
 
 /// Requires the whole story of the outage of `shop`, which `owner` first saw.
@@ -49,7 +48,7 @@ fn assert_explains(node: &Node, owner: &str) {
             it["ending"] == "recovered" && sent.iter().any(|it| it["recovery"] == true)
         })
     });
-    let found: Value = serde_json::from_str(&signed_in(node, "/v1/incidents")).expect("JSON");
+    let found = node.get("/v1/incidents");
     let [it] = &list(&found["items"])[..] else {
         panic!("not one incident: {found}");
     };
@@ -75,7 +74,7 @@ fn assert_explains(node: &Node, owner: &str) {
         "on it",
     ];
     for path in ["/incidents", "/targets/shop"] {
-        assert_has(&visible(&signed_in(node, path)), &common);
+        assert_has(&visible(&node.text(path)), &common);
     }
     for path in ["/incidents", "/targets/shop", "/v1/incidents"] {
         let anonymous = node.visit(path).expect("a response").text;
@@ -97,12 +96,7 @@ fn assert_explains(node: &Node, owner: &str) {
 
 #[test]
 fn an_incident_survives_its_owner_a_restart_and_a_restore() {
-    let is_down = Arc::new(AtomicBool::new(false));
-    let shared = Arc::clone(&is_down);
-    let server = Server::start(move |_| match shared.load(Relaxed) {
-        true => response(503, "text/plain", BODY),
-        false => response(200, "text/plain", "ok"),
-    });
+    let (server, is_up) = shop(BODY);
     let (_webhook, hook) = Webhook::start();
     let config = format!(
         "alerts: [{{ name: pager, webhook: 'http://{hook}/' }}]\n\
@@ -113,7 +107,7 @@ fn an_incident_survives_its_owner_a_restart_and_a_restore() {
     cluster.wait_until("all see each other", Cluster::alive);
     let page = visible(&cluster.nodes[0].text("/targets/shop"));
     assert_has(&page, &["An outage notifies pager"]);
-    is_down.store(true, Relaxed);
+    is_up.store(false, Relaxed);
     cluster.wait_all("the outage is notified", |node| {
         (incidents(node, "").first()).is_some_and(|it| it["notifications"][0].is_object())
     });
@@ -135,28 +129,20 @@ fn an_incident_survives_its_owner_a_restart_and_a_restore() {
         &visible(&survivor.text("/incidents")),
         &["Ongoing for", ERROR],
     );
-    is_down.store(false, Relaxed);
+    is_up.store(true, Relaxed);
     assert_explains(survivor, owner);
 
-    let backup = survivor.path("backup");
-    survivor.cli(&["backup", &backup]).success();
+    let backup = survivor.backup();
     let nodes = &mut cluster.nodes;
     nodes
         .iter_mut()
         .filter(|it| it.is_running())
         .for_each(Node::kill);
-    nodes.iter_mut().for_each(Node::spawn);
-    nodes.iter().for_each(Node::wait_ready);
+    Node::boot_all(nodes);
     nodes.iter().for_each(|node| assert_explains(node, owner));
 
     nodes.iter_mut().for_each(Node::kill);
-    let mut restored = Node::prepare(&[], &[], &config);
-    let data = restored.path("data");
-    restored
-        .cli(&["restore", &backup, "--data-dir", &data])
-        .success();
-    restored.boot();
-    assert_explains(&restored, owner);
+    assert_explains(&Node::restored(&config, &backup), owner);
 }
 
 #[test]
@@ -177,17 +163,7 @@ fn an_incident_names_the_zones_that_saw_it() {
          from: {{ each: [ap, eu], down_if: all }} }}]\n",
         server.address
     );
-    let addresses = [(); 2].map(|()| free_address().to_string());
-    let start = |(zone, listen): (&str, &String)| {
-        let flags = ["--cluster-listen", listen, "--join", &addresses.join(",")];
-        let mut node = Node::prepare(&["env", &format!("SITE={zone}")], &flags, &config);
-        let identity = format!("name: {zone}1, zone: {zone}");
-        node.replace_config(&node.read_config().replace("name: test", &identity));
-        node.spawn();
-        node
-    };
-    let nodes = Vec::from_iter(["ap", "eu"].into_iter().zip(&addresses).map(start));
-    nodes.iter().for_each(Node::wait_ready);
+    let nodes = Cluster::in_zones(&ZONES, &config).nodes;
     let node = &nodes[0];
     let wait_zones = |expected: [&str; 2]| {
         node.wait(&format!("the zones are {expected:?}"), || {
@@ -251,13 +227,7 @@ fn an_old_ongoing_incident_comes_first_and_the_pages_list_every_other_once() {
     let all = column(&incidents(&node, ""), "target");
     assert!(all.len() >= COUNT, "{all:?}");
 
-    let (mut paged, mut query) = (Vec::new(), Some(String::new()));
-    while let Some(after) = query {
-        let page = node.get(&format!("/v1/incidents?limit=7{after}"));
-        paged.extend(column(&list(&page["items"]), "target"));
-        query = page["next"].as_str().map(|it| format!("&after={it}"));
-    }
-    assert_eq!(paged, all);
+    assert_eq!(column(&in_pages(&node, 7), "target"), all);
 
     let (mut pages, mut link) = (Vec::new(), Some("/incidents".to_owned()));
     while let Some(path) = link {
@@ -339,17 +309,7 @@ fn a_lost_zone_is_listed_with_its_node_and_its_gap_but_counts_in_no_report() {
          targets: [{{ name: eu1, http: 'http://{}/', interval: 1s, timeout: 1s, fall: 1, from: eu }}]\n",
         server.address
     );
-    let addresses = [(); 2].map(|()| free_address().to_string());
-    let start = |(zone, listen): (&str, &String)| {
-        let flags = ["--cluster-listen", listen, "--join", &addresses.join(",")];
-        let mut node = Node::prepare(&[], &flags, &config);
-        let identity = format!("name: {zone}1, zone: {zone}");
-        node.replace_config(&node.read_config().replace("name: test", &identity));
-        node.spawn();
-        node
-    };
-    let mut nodes = Vec::from_iter(["ap", "eu"].into_iter().zip(&addresses).map(start));
-    nodes.iter().for_each(Node::wait_ready);
+    let mut nodes = Cluster::in_zones(&ZONES, &config).nodes;
     nodes[0].wait_state("eu1", "up");
     nodes[1].kill();
     let node = &nodes[0];
@@ -362,12 +322,7 @@ fn a_lost_zone_is_listed_with_its_node_and_its_gap_but_counts_in_no_report() {
     assert_eq!(column(&incidents(node, "target=eu1"), "kind"), ["gap"]);
     assert_eq!(column(&incidents(node, "kind=node"), "target"), ["eu1"]);
     assert!(incidents(node, "kind=outage").is_empty());
-    let (mut paged, mut query) = (Vec::new(), Some(String::new()));
-    while let Some(after) = query {
-        let page = node.get(&format!("/v1/incidents?limit=1{after}"));
-        paged.extend(column(&list(&page["items"]), "kind"));
-        query = page["next"].as_str().map(|it| format!("&after={it}"));
-    }
+    let paged = column(&in_pages(node, 1), "kind");
     assert_eq!(paged, column(&incidents(node, ""), "kind"));
 
     let gap = "Cannot be checked no live node in zone eu";
@@ -428,19 +383,14 @@ fn the_incidents_of_a_node_that_knows_no_kinds_are_outages() {
 
 #[test]
 fn the_detail_of_a_gap_is_private() {
-    let mut node = Node::prepare(&[], &[], "");
     let plugin = r#"exec: [sh, -c, "printf 'z%s-%s' q secret; exit 3"], interval: 1s, timeout: 1s"#;
-    node.replace_config(&format!(
-        "api: {{ listen: '{}', token: {TOKEN} }}\nnode: {{ exec: true }}\n\
-         targets: [{{ name: plugin, {plugin} }}]",
-        node.address
-    ));
-    node.boot();
+    let config = format!("node: {{ exec: true }}\ntargets: [{{ name: plugin, {plugin} }}]");
+    let node = Node::start_with_api(&format!("token: {TOKEN}"), &config);
     node.wait("the gap is listed", || {
         incidents(&node, "kind=gap").len() == 1
     });
     for path in ["/v1/incidents", "/incidents", "/targets/plugin"] {
-        assert_has(&signed_in(&node, path), &["zq-secret"]);
+        assert_has(&node.text(path), &["zq-secret"]);
         let text = node.visit(path).expect("the node responds").text;
         assert!(
             text.contains("gap") && !text.contains("zq-secret"),

@@ -102,8 +102,7 @@ fn an_outage_removes_no_target_across_a_takeover_and_a_restart() {
     cluster.wait_until("the targets exist", |cluster| all_have(cluster, "ab"));
     server.set(None);
     cluster.wait_until("each node has tried the source", all_fail);
-    cluster.nodes[0].kill();
-    cluster.nodes[0].boot();
+    cluster.nodes[0].kill_and_restart();
     cluster.wait_until("the restarted node has tried the source", all_fail);
     assert!(all_have(&cluster, "ab"));
     server.set(Some(&[("b", valid), ("c", valid)]));

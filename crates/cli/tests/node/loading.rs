@@ -148,8 +148,7 @@ fn a_restart_with_a_file_that_has_lost_its_targets_warns_and_keeps_their_history
             .iter()
             .skip(usize::from(!is_removed))
         {
-            node.write_config(text);
-            node.cli(&["reload"]).success();
+            node.reload(text);
         }
         let is_kept = node.get("/v1/targets/a")["since"] == since;
         assert_eq!(is_kept, !is_removed);

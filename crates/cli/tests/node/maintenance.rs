@@ -8,24 +8,14 @@ use serde_json::{Value, json};
 use testkit::webhook::Webhook;
 
 use crate::cluster::Cluster;
-use crate::support::client::TOKEN;
+use crate::support::client::{TOKEN, request};
 use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
 
 /// Sends a write with the admin token, and returns its status.
 fn send(node: &Node, method: &str, path: &str, body: &str) -> u16 {
-    let config = ureq::Agent::config_builder()
-        .proxy(None)
-        .http_status_as_error(false)
-        .max_redirects(0);
-    let request = ureq::http::Request::builder()
-        .method(method)
-        .uri(node.url(path));
-    let request = request
-        .header("authorization", format!("Bearer {TOKEN}"))
-        .body(body);
-    let response = config.build().new_agent().run(request.expect("a request"));
-    response.expect("a response").status().as_u16()
+    let headers = [("authorization", &*format!("Bearer {TOKEN}"))];
+    request(method, &node.url(path), &headers, body).status
 }
 
 fn put(node: &Node, path: &str, body: &Value) -> u16 {
@@ -109,18 +99,10 @@ fn the_settings_survive_the_death_of_their_node_a_restart_and_a_restore() {
     };
     first.kill();
     is_published(second);
-    second.kill();
-    second.boot();
+    second.kill_and_restart();
     is_published(second);
 
-    let mut restored = Node::prepare(&[], &[], config);
-    let (file, data) = (&restored.path("backup"), &restored.path("data"));
-    second.cli(&["backup", file]).success();
-    restored
-        .cli(&["restore", file, "--data-dir", data])
-        .success();
-    restored.boot();
-    is_published(&restored);
+    is_published(&Node::restored(config, &second.backup()));
 }
 
 #[test]
@@ -133,12 +115,11 @@ fn the_file_overrides_the_api_while_it_has_the_item() {
     assert_eq!(put(&node, "/v1/maintenance/w", &window), 201);
     node.wait_shows("/status", "API text");
 
-    node.write_config(&format!(
+    node.reload(&format!(
         "{targets}status_page: {{ title: From the file, targets: [job] }}\n\
          maintenance: [{{ name: w, start: '{}', for: 1h, text: File text }}]",
         in_seconds(3_600)
     ));
-    node.cli(&["reload"]).success();
     node.wait_shows("/status", "<h1>From the file</h1>");
     node.wait_shows("/status", "File text");
     node.wait_shows("/maintenance", "File text");
@@ -148,8 +129,7 @@ fn the_file_overrides_the_api_while_it_has_the_item() {
     assert_eq!(send(&node, "POST", "/page", "title=Other"), 409);
     assert_eq!(send(&node, "POST", "/maintenance/end", "name=w"), 409);
 
-    node.write_config(targets);
-    node.cli(&["reload"]).success();
+    node.reload(targets);
     node.wait_shows("/status", "<h1>From the API</h1>");
     node.wait_shows("/status", "API text");
 }

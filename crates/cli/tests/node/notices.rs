@@ -16,10 +16,8 @@ fn a_notice_survives_the_death_of_its_node_and_a_restore() {
         unreachable!("three nodes were started");
     };
     let logo = first.write("logo.gif", "GIF89a");
-    first.write_config(&format!(
-        "status_page: {{ title: Acme, logo_file: {logo:?} }}"
-    ));
-    assert!(cli(first, &["reload"]).contains("+ status_page"));
+    let config = format!("status_page: {{ title: Acme, logo_file: {logo:?} }}");
+    assert!(first.reload(&config).contains("+ status_page"));
     std::fs::remove_file(logo).unwrap();
     second.wait_shows("/status/logo", "GIF89a");
     third.wait_shows("/status", "<h1>Acme</h1>");
@@ -44,11 +42,7 @@ fn a_notice_survives_the_death_of_its_node_and_a_restore() {
     };
     assert_eq!(feed(second), feed(third));
 
-    let mut restored = Node::prepare(&[], &[], "");
-    let (file, data) = (&restored.path("backup"), &restored.path("data"));
-    cli(third, &["backup", file]);
-    cli(&restored, &["restore", file, "--data-dir", data]);
-    restored.boot();
+    let restored = Node::restored("", &third.backup());
     assert!(cli(&restored, &["notice", "list"]).starts_with(&format!("{id}  resolved")));
     cli(&restored, &["notice", "delete", &id]);
     assert_eq!(cli(&restored, &["notice", "list"]), "");

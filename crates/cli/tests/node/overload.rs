@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use testkit::Wait;
+
 use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
 
@@ -24,11 +26,9 @@ fn busiest_second(targets: &Targets, from: Instant) -> usize {
 
 /// Asserts that exactly `count` targets are reported as down during `span`.
 fn assert_down_stays(node: &Node, count: usize, span: Duration) {
-    let end = Instant::now() + span;
-    while Instant::now() < end {
-        assert_eq!(node.count("down"), count);
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let other = || Some(node.count("down")).filter(|it| *it != count).ok_or(());
+    let found = Wait::new(span).every_ms(100).poll(other).ok();
+    assert_eq!(found, None, "{count} targets must be down");
 }
 
 #[test]

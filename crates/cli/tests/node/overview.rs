@@ -2,7 +2,7 @@
 
 use testkit::free_address;
 
-use crate::cluster::{Cluster, member};
+use crate::cluster::Cluster;
 use crate::support::client::{TOKEN, column, list};
 use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
@@ -70,25 +70,9 @@ fn cells(page: &str, table: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn every_node_shows_the_links_of_all_and_a_dead_node_as_a_banner() {
-    let (targets, addresses) = (Targets::start(), [(); 3].map(|()| free_address()));
+    let targets = Targets::start();
     let config = targets.config(12, "interval: 500ms, timeout: 400ms");
-    let start = |(at, zone): (usize, &str)| {
-        let name = format!("n{at}");
-        let mut node = member(&[], &[], &name, addresses[at], &addresses, &config);
-        let zoned = format!("name: test, zone: {zone}");
-        node.replace_config(&node.read_config().replace("name: test", &zoned));
-        node.spawn();
-        node
-    };
-    let mut cluster = Cluster {
-        nodes: ["eu", "eu", "us"]
-            .into_iter()
-            .enumerate()
-            .map(start)
-            .collect(),
-        addresses: addresses.into(),
-    };
-    cluster.nodes.iter().for_each(Node::wait_ready);
+    let mut cluster = Cluster::in_zones(&[("n0", "eu"), ("n1", "eu"), ("n2", "us")], &config);
     cluster.wait_all("all six links are shown", |node| {
         let page = node.text("/nodes");
         let timed = |table| {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use testkit::free_address;
 use testkit::http::{Server, response};
 
-use crate::cluster::member;
+use crate::cluster::prepare_pair;
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
 
@@ -107,14 +106,11 @@ fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored()
                 _ => response(500, "text/plain", "zq-sink"),
             },
         );
-    let addresses = [free_address(), free_address()];
-    let mut nodes = [("a", 0), ("b", 1)].map(|(name, at)| {
-        let mut node = member(&[], &[], name, addresses[at], &addresses, "");
-        node.replace_config(&config(&node, &server));
-        node.spawn();
-        node
-    });
-    nodes.iter().for_each(Node::wait_ready);
+    let mut nodes = prepare_pair(&[], "");
+    for node in &nodes {
+        node.replace_config(&config(node, &server));
+    }
+    Node::boot_all(&mut nodes);
     let report = |path, body| assert_eq!(nodes[0].send("POST", path, body).status, 200);
     nodes[0].wait_shows("/v1/targets", "good-job");
     report("/v1/push/job?exit=1&msg=zq-job-failed", "zq-job-output");

@@ -1,14 +1,11 @@
 //! A node behind real nginx, on its public listener, and under the container's health check.
 
 use std::io::{BufRead, BufReader};
-use std::time::Duration;
 
 use testkit::fixtures::{Identity, TempFile};
 use testkit::{Nginx, free_address};
-use ureq::http::Response;
-use ureq::{Agent, Body};
 
-use crate::support::client::TOKEN;
+use crate::support::client::{Client, TOKEN, request};
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 
@@ -25,37 +22,15 @@ const NAME: &str = "jobs%2Fhttp%3A%2F%2Fa%2Fb%20c";
 
 fn start(api: &str) -> Node {
     let mut node = Node::prepare(&[], &[], "");
-    let api = format!(
-        "api: {{ listen: '{}', token: {TOKEN}, {api} }}",
-        node.address
-    );
-    node.replace_config(&(api + TARGETS));
+    node.write_api_config(&format!("token: {TOKEN}, {api}"), TARGETS);
     node.spawn();
     node
 }
 
-fn call(method: &str, url: &str) -> Response<Body> {
-    let config = Agent::config_builder()
-        .http_status_as_error(false)
-        .proxy(None);
-    let agent: Agent = config
-        .timeout_global(Some(Duration::from_secs(20)))
-        .build()
-        .into();
-    let request = ureq::http::Request::builder().method(method).uri(url);
-    let request = request.header("Authorization", format!("Bearer {TOKEN}"));
-    agent
-        .run(request.body("").expect("a request"))
-        .expect("a response")
-}
-
-/// The links of the page at `url`, resolved as a browser does.
-fn links(url: &str) -> Vec<String> {
-    let mut response = call("GET", url);
-    assert_eq!(response.status(), 200, "{url}");
-    let page = response.body_mut().read_to_string().expect("text");
-    let origin = &url[..url[7..].find('/').expect("a path") + 7];
-    let folder = &url[..url.rfind('/').expect("a path")];
+/// The links of the page at `path`, resolved as a browser does.
+fn links(site: &Client, path: &str) -> Vec<String> {
+    let page = site.text(path);
+    let folder = &path[..path.rfind('/').expect("a path")];
     let values = page
         .split(" href=\"")
         .skip(1)
@@ -63,16 +38,16 @@ fn links(url: &str) -> Vec<String> {
     let values = values.filter_map(|rest| Some(rest.split_once('"')?.0.replace("&amp;", "&")));
     let resolved = values.filter_map(|link| match link.strip_prefix("./") {
         Some(rest) => Some(format!("{folder}/{rest}")),
-        None => link.starts_with('/').then(|| format!("{origin}{link}")),
+        None => link.starts_with('/').then(|| link.clone()),
     });
     resolved.collect()
 }
 
-fn assert_links_open(url: &str) {
-    let links = links(url);
-    assert!(links.len() > 3, "{url}: {links:?}");
+fn assert_links_open(site: &Client, path: &str) {
+    let links = links(site, path);
+    assert!(links.len() > 3, "{path}: {links:?}");
     for link in links {
-        assert_eq!(call("GET", &link).status(), 200, "{link} on {url}");
+        assert_eq!(site.send("GET", &link, "").status, 200, "{link} on {path}");
     }
 }
 
@@ -81,7 +56,7 @@ fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
     // With a path in `proxy_pass`, nginx strips the prefix, decodes `%2F` and merges slashes.
     for (prefix, upstream_path) in [("", ""), ("", "/"), ("/up", ""), ("/up", "/")] {
         let address = free_address();
-        let base = format!("http://{address}{prefix}");
+        let (site, base) = (Client::at(address), format!("http://{address}{prefix}"));
         let node = start(&format!("url: '{base}'"));
         node.wait_ready();
         let location = format!(
@@ -92,30 +67,27 @@ fn everything_works_behind_nginx_whether_or_not_it_rewrites_the_path() {
             return;
         };
         for page in ["/", &format!("/targets/{NAME}"), "/status", "/status/"] {
-            assert_links_open(&format!("{base}{page}"));
+            assert_links_open(&site, &format!("{prefix}{page}"));
         }
         let mut names = Vec::new();
-        for link in links(&format!("{base}/")) {
+        for link in links(&site, &format!("{prefix}/")) {
             if link.contains("/targets/") && !link.ends_with("/new") {
-                let url = link.replace("/targets/", "/v1/targets/") + "/explain";
-                let text = call("GET", &url).body_mut().read_to_string();
-                let explained: serde_json::Value =
-                    serde_json::from_str(&text.expect("text")).expect("JSON");
+                let explained = site.get(&(link.replace("/targets/", "/v1/targets/") + "/explain"));
                 names.extend(explained["target"]["name"].as_str().map(str::to_owned));
             }
         }
         for name in ["/var", "shop/api", "shop/api/"] {
             assert!(names.iter().any(|it| it == name), "{name} in {names:?}");
         }
-        assert_eq!(call("POST", &format!("{base}/v1/push/var")).status(), 404);
+        assert_eq!(site.post(&format!("{prefix}/v1/push/var")), Some(404));
         for route in ["", "/history", "/badge.svg"] {
-            let url = format!("{base}/v1/targets/{NAME}{route}");
-            assert_eq!(call("GET", &url).status(), 200, "{url}");
+            let path = format!("{prefix}/v1/targets/{NAME}{route}");
+            assert_eq!(site.send("GET", &path, "").status, 200, "{path}");
         }
-        let pushed = call("POST", &format!("{base}/v1/push/{NAME}"));
-        assert!(pushed.status().is_success());
-        let events = call("GET", &format!("{base}/v1/events")).into_body();
-        let first = BufReader::new(events.into_reader()).lines().next();
+        let pushed = site.post(&format!("{prefix}/v1/push/{NAME}"));
+        assert!(matches!(pushed, Some(200..300)), "{pushed:?}");
+        let events = site.stream(&format!("{prefix}/v1/events"));
+        let first = BufReader::new(events).lines().next();
         let first = first.expect("a line").expect("it is not buffered");
         assert!(first.starts_with("retry:"));
     }
@@ -129,24 +101,22 @@ fn the_public_listener_serves_only_the_public_page() {
             "public_listen: '{public}', url: 'http://ops.example{url}'"
         ));
         node.wait_ready();
+        let site = Client::at(public);
+        let status = |method: &str, path: &str| site.send(method, path, "").status;
         for page in ["/", "/status", "/acme/status", "/acme/status/"] {
-            assert_links_open(&format!("http://{public}{page}"));
+            assert_links_open(&site, page);
         }
-        assert_eq!(call("GET", &format!("http://{public}/acme")).status(), 200);
-        let mut feed = call("GET", &format!("http://{public}/status/feed.atom"));
-        let feed = feed.body_mut().read_to_string().expect("text");
+        assert_eq!(status("GET", "/acme"), 200);
+        let feed = site.text("/status/feed.atom");
         assert!(feed.contains("\"https://status.example/acme/status\"") && !feed.contains("ops."));
         for prefix in ["", "/status", "/acme/status"] {
-            let badge = format!("http://{public}{prefix}/v1/targets/{NAME}/badge.svg");
-            assert_eq!(call("GET", &badge).status(), 200, "{badge}");
+            let badge = format!("{prefix}/v1/targets/{NAME}/badge.svg");
+            assert_eq!(status("GET", &badge), 200, "{badge}");
         }
-        let stripped = format!("http://{public}/feed.atom");
-        assert_eq!(call("GET", &stripped).status(), 200);
+        assert_eq!(status("GET", "/feed.atom"), 200);
 
-        let request = ureq::get(node.url("/acme/status/x")).header("Accept", "text/html");
-        let request = request.config().http_status_as_error(false).build();
-        let mut body = request.call().unwrap().into_body();
-        let refusal = body.read_to_string().unwrap();
+        let headers = [("Accept", "text/html")];
+        let refusal = request("GET", &node.url("/acme/status/x"), &headers, "").text;
         assert!(!refusal.contains("<html"), "the web UI responds");
 
         let is_public = |path: &&str| path.starts_with("/status") || *path == "/";
@@ -154,7 +124,7 @@ fn the_public_listener_serves_only_the_public_page() {
             let path = path.replace("{name}", "secret").replace("{file}", "secret");
             for prefix in ["", "/acme", "/status", "/status/..", url] {
                 for method in ["GET", "POST"] {
-                    let status = call(method, &format!("http://{public}{prefix}{path}")).status();
+                    let status = status(method, &format!("{prefix}{path}"));
                     assert_eq!(status, 404, "{method} {prefix}{path}");
                 }
             }

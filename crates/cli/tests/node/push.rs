@@ -89,8 +89,7 @@ fn heartbeats_outlive_a_restart() {
     let mut node = Node::start(JOBS);
     assert_eq!(node.post("/v1/push/nightly"), Some(200));
     node.wait_state("nightly", "up");
-    node.kill();
-    node.boot();
+    node.kill_and_restart();
     node.wait_shows("/v1/targets/nightly/explain", "passed");
     assert_eq!(node.state("nightly"), "up");
 }
@@ -140,8 +139,7 @@ fn a_node_runs_programs_only_if_its_config_lets_it() {
     let node = Node::start(targets);
     node.wait_shows("/v1/targets/load/explain", "exec probes are disabled");
     assert_eq!(node.state("disk"), "unknown");
-    let config = node.read_config();
-    node.replace_config(&config.replace("name: test", "name: test, exec: true"));
+    node.set_identity("name: test, exec: true");
     assert_eq!(node.post("/-/reload"), Some(202));
     node.wait("both have a verdict", || {
         node.state("disk") == "down" && node.state("load") == "up"

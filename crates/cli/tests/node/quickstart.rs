@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use serde_json::Value;
 use testkit::{Process, Wait};
@@ -32,11 +31,7 @@ fn the_quickstart_shows_the_same_on_page_status_and_api() {
             .arg(example)
             .current_dir(directory.path()),
     );
-    let api = Client::new(
-        "quickstart",
-        ([127, 0, 0, 1], 7717).into(),
-        Duration::from_secs(20),
-    );
+    let api = Client::at(([127, 0, 0, 1], 7717));
     let expected = [
         ("api port", "up"),
         ("being repaired", "paused"),
@@ -75,8 +70,7 @@ fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory(
         .current_dir(directory.path())
         .spawn();
     let _node = Process(child.expect("the program starts"));
-    let address = ([127, 0, 0, 1], 7717).into();
-    let api = Client::new("alone", address, Duration::from_secs(20));
+    let api = Client::at(([127, 0, 0, 1], 7717));
     let expected = vec![("roundsman itself".to_owned(), "up".to_owned())];
     let read_log = || std::fs::read_to_string(&log).unwrap();
     let is_shown = || {

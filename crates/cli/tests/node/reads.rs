@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use testkit::Background;
 
 use crate::cluster::{Cluster, config};
 use crate::support::targets::Targets;
@@ -17,27 +18,23 @@ const PAIRS: u64 = 120;
 const BEYOND: Duration = Duration::from_millis(50);
 
 /// Measures how much this machine delays a sleeping thread, until it is dropped.
-struct StallMeter(Arc<Mutex<Duration>>);
+struct StallMeter(Background<Duration>);
 
 impl StallMeter {
     fn start() -> Self {
         const SLEEP: Duration = Duration::from_millis(1);
-        let meter = Self(Arc::default());
-        let weak = Arc::downgrade(&meter.0);
-        std::thread::spawn(move || {
-            while let Some(worst) = weak.upgrade() {
-                let begun = Instant::now();
-                std::thread::sleep(SLEEP);
-                let mut worst = worst.lock().expect("no panic");
-                *worst = begun.elapsed().saturating_sub(SLEEP).max(*worst);
-            }
-        });
-        meter
+        let measure = |worst: &Mutex<Duration>| {
+            let begun = Instant::now();
+            std::thread::sleep(SLEEP);
+            let mut worst = worst.lock().expect("no panic");
+            *worst = begun.elapsed().saturating_sub(SLEEP).max(*worst);
+        };
+        Self(Background::repeat(Duration::ZERO, measure))
     }
 
     /// The longest stall since the last call.
     fn stall(&self) -> Duration {
-        std::mem::take(&mut self.0.lock().expect("no panic"))
+        std::mem::take(&mut self.0.state())
     }
 }
 
@@ -112,7 +109,7 @@ fn a_read_with_a_version_token_includes_that_write_or_times_out() {
             }
             504 => {
                 late += 1;
-                assert_eq!(response.content_type, "application/problem+json");
+                assert_eq!(response.header("content-type"), "application/problem+json");
                 assert_eq!(body["missing"]["version"], version.as_str(), "{body}");
                 assert!(body["missing"]["members_known"].is_u64(), "{body}");
                 let over = took.saturating_sub(within);
@@ -173,7 +170,7 @@ fn a_read_with_a_deadline_reports_missing_members() {
         meter.stall()
     );
     assert_eq!(
-        (response.status, &*response.content_type),
+        (response.status, response.header("content-type")),
         (504, "application/problem+json")
     );
     assert_eq!(response.json()["missing"]["seen"], Value::Null);
@@ -209,7 +206,7 @@ fn impossible_version_tokens_are_refused_with_a_hint() {
                 let path = format!("{route}?min_version={token}");
                 let response = node.try_get(&path).expect("a response");
                 assert_eq!(
-                    (response.status, &*response.content_type),
+                    (response.status, response.header("content-type")),
                     (400, "application/problem+json"),
                     "{token}"
                 );

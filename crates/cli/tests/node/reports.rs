@@ -1,6 +1,5 @@
 //! Reports from real history and incidents, through the command line.
 
-use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 
@@ -22,8 +21,7 @@ fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
         .env("LD_PRELOAD", library.success().trim())
         .env("FAKETIME", format!("@{time}"))
         .envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("TZ", "UTC")]);
-    let log = File::create(node.path("log")).expect("a log");
-    node.spawn_as(command, log.into());
+    node.spawn_command(command);
     node.wait_ready();
 }
 
@@ -176,8 +174,7 @@ fn a_restart_during_maintenance_adds_no_downtime() {
         list.join(", ")
     ));
     (0..20).for_each(|n| node.wait_state(&format!("t{n}"), "down"));
-    node.stop();
-    node.boot();
+    node.restart();
     let total = || report(&node, "--from 2020-01-01")["total"].clone();
     let down = || total()["with_maintenance"]["down_ms"].as_u64();
     let later = down().map(|it| it + 20 * 2_000);

@@ -9,11 +9,6 @@ use testkit::webhook::Webhook;
 use crate::cluster::pair;
 use crate::support::node::Node;
 
-fn reload(node: &Node, config: &str) -> String {
-    node.write_config(config);
-    node.cli(&["reload"]).success()
-}
-
 fn item(node: &Node, name: &str) -> Value {
     let config = node.get("/v1/config");
     let mut items = config["items"].as_array().into_iter().flatten();
@@ -26,14 +21,11 @@ fn item(node: &Node, name: &str) -> Value {
 #[test]
 fn a_reload_on_one_node_configures_all_and_literal_secrets_stay_there() {
     let ([a, b], (_webhook, hook)) = (pair(&[]), Webhook::start());
-    let output = reload(
-        &a,
-        &format!(
-            "alerts:\n- {{ name: open, webhook: 'http://{hook}/' }}\n\
+    let output = a.reload(&format!(
+        "alerts:\n- {{ name: open, webhook: 'http://{hook}/' }}\n\
          - {{ name: secret, webhook: 'http://{hook}/MARKER' }}\n\
          maintenance: [{{ name: nightly, cron: '0 3 * * *', for: 1h }}]"
-        ),
-    );
+    ));
     assert!(
         output.contains("+ alerts: open\n+ alerts: secret\n+ maintenance: nightly"),
         "{output}"
@@ -55,7 +47,7 @@ fn a_reload_on_one_node_configures_all_and_literal_secrets_stay_there() {
         b.log().contains("no live node can use")
             && b.get("/v1/alerts")["sinks"][1]["failure"].is_string()
     });
-    assert!(reload(&b, "alerts: []").contains("- alerts: secret"));
+    assert!(b.reload("alerts: []").contains("- alerts: secret"));
     b.wait("the sinks are removed", || {
         b.get("/v1/alerts")["sinks"] == json!([])
     });
@@ -82,7 +74,7 @@ fn the_node_with_the_file_follows_a_list_and_every_node_enforces_its_allow_list(
             "allow_targets": ["127.0.0.2"], "interval": "1s", "fall": 1,
         })
     });
-    reload(&a, &format!("discover: {}", json!(sources)));
+    a.reload(&format!("discover: {}", json!(sources)));
     a.wait("all are checked", || {
         (a.count("up"), a.count("down")) == (4, 12)
     });

@@ -16,8 +16,7 @@ fn sigterm_stops_the_node_cleanly_and_a_restart_keeps_its_states() {
     let mut node = Node::start(&target);
     node.wait_state("web", "up");
     let since = node.get("/v1/targets/web")["since"].clone();
-    node.stop();
-    node.boot();
+    node.restart();
     let again = node.get("/v1/targets/web");
     assert_eq!((&again["state"], &again["since"]), (&"up".into(), &since));
 }
@@ -32,9 +31,7 @@ fn sighup_reloads_and_a_wrong_config_keeps_the_old_one() {
     node.wait("b is there", || node.count("total") == 2);
     node.write_config("targets: [{ name: a, tpc: \"127.0.0.1:1\" }]\n");
     node.signal("HUP");
-    node.wait("the reload failed", || {
-        node.metric("roundsman_config_last_reload_successful") == 0.0
-    });
+    node.wait_metric("roundsman_config_last_reload_successful", 0.0);
     assert_eq!(node.count("total"), 2);
     assert!(node.log().contains("did you mean 'tcp'"), "{}", node.log());
     assert_eq!(node.cli(&["reload"]).code, 1);

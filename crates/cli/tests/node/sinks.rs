@@ -2,7 +2,7 @@
 
 use testkit::http::{Server, empty};
 
-use crate::support::client::TOKEN;
+use crate::support::assert_has;
 use crate::support::node::Node;
 
 #[test]
@@ -23,23 +23,21 @@ targets: [{{ name: backup, push: 1d, labels: {{ runbook: 'https://wiki.example/b
         file.display()
     ));
     node.wait("the switch is called", || calls() > 0);
-    ureq::post(node.url("/v1/push/backup?exit=3"))
-        .header("authorization", format!("Bearer {TOKEN}"))
-        .send("copied a file\n".repeat(500) + "disk full\n")
-        .unwrap();
+    let output = "copied a file\n".repeat(500) + "disk full\n";
+    let pushed = node.send("POST", "/v1/push/backup?exit=3", &output);
+    assert_eq!(pushed.status, 200, "{pushed:?}");
     let failing = || node.metric("roundsman_alert_sink_failing{sink=\"file\"}") > 0.0;
     node.wait("the sink fails", failing);
     std::fs::create_dir(directory).unwrap();
     let text = || std::fs::read_to_string(&file).unwrap_or_default();
     node.wait("the sink works", || !failing() && !text().is_empty());
-    for part in [
+    let parts = [
         "backup is down",
         "exit status 3",
         "disk full",
         "https://wiki.example/b",
-    ] {
-        assert!(text().contains(part), "{}", text());
-    }
+    ];
+    assert_has(&text(), &parts);
     let before = calls();
     node.wait("the switch is called again", || calls() > before);
 }

@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::cluster::{Cluster, member};
 use crate::support::client::TOKEN;
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::process::released;
 
 /// The whole response, so that a search covers the headers too.
 struct Reply(String);
@@ -60,10 +61,9 @@ fn three_pages(public: SocketAddr) -> Node {
         let logo = STANDARD.encode(format!("GIF89a {word}-logo"));
         format!("title: {word}-title, logo: 'data:image/gif;base64,{logo}'")
     });
-    let mut node = Node::prepare(&[], &[], "");
-    node.replace_config(&format!(
-        "api: {{ listen: '{}', public_listen: '{public}', token: {TOKEN}, url: 'http://ops.example/up' }}
-status_page: {{ {cedar} }}
+    let api = format!("public_listen: '{public}', token: {TOKEN}, url: 'http://ops.example/up'");
+    let config = format!(
+        "status_page: {{ {cedar} }}
 status_pages:
   - {{ name: a, {apple}, match: {{ team: [a, z] }}, host: a.example }}
   - {{ name: b, {birch}, targets: [{{ target: internal-1, name: birch/service }}], path: /for/b, host: b.example }}
@@ -76,10 +76,9 @@ targets:
   - {{ name: apple/service, push: 1h, labels: {{ team: a }} }}
   - {{ name: internal-1, push: 1h, labels: {{ team: b }} }}
   - {{ name: internal-2, push: 1h, labels: {{ team: c, status_page: cedar/service }} }}
-  - {{ name: internal-3, push: 1h, labels: {{ owner: a }} }}",
-        node.address
-    ));
-    node.boot();
+  - {{ name: internal-3, push: 1h, labels: {{ owner: a }} }}"
+    );
+    let node = Node::start_with_api(&api, &config);
     let post = |title: &str, options: &str| {
         let command = ["notice", "post", title, "--text", "text"].into_iter();
         node.cli(&Vec::from_iter(command.chain(options.split_whitespace())))
@@ -236,6 +235,14 @@ fn no_file_of_a_page_reveals_anything_of_another() {
     }
 }
 
+/// Waits until the node accepts the page.
+fn store(node: &Node, page: &str, body: &str) {
+    let path = format!("/v1/status-pages/{page}");
+    node.wait("the page is stored", || {
+        node.send("PUT", &path, body).status < 300
+    });
+}
+
 fn enter(node: &Node, page: &str, password: &str) -> Reply {
     let (line, body) = (
         format!("POST /status/{page}/"),
@@ -268,12 +275,8 @@ fn a_cookie_opens_one_page_on_every_node_until_the_password_changes() {
     let cluster = Cluster::converged(2, "targets: [{ name: shop, push: 1h }]");
     let [first, second] = [&cluster.nodes[0], &cluster.nodes[1]];
     let put = |page: &str, password: &str| {
-        let body =
-            json!({ "title": "Acme", "targets": ["shop"], "password": password }).to_string();
-        let path = format!("/v1/status-pages/{page}");
-        first.wait("the page is stored", || {
-            first.send("PUT", &path, &body).status < 300
-        });
+        let body = json!({ "title": "Acme", "targets": ["shop"], "password": password });
+        store(first, page, &body.to_string());
     };
     put("a", "s3cret");
     put("b", "s3cret");
@@ -356,8 +359,7 @@ fn a_node_that_lacks_the_password_refuses_the_page() {
             "status_pages: [{{ name: a, targets: [shop], host: a.example, password: {password} }}]"
         )
     };
-    first.write_config(&config("s3cret"));
-    assert!(first.cli(&["reload"]).success().contains("+ status_pages"));
+    assert!(first.reload(&config("s3cret")).contains("+ status_pages"));
     first.wait_log("set 'api.read'");
     second.wait("the page is refused", || {
         get(second, "/status/a", "").status() == 503
@@ -384,15 +386,13 @@ fn a_node_that_lacks_the_password_refuses_the_page() {
         diff.contains("password") && !diff.contains("s3cret"),
         "{diff}"
     );
-    let backup = second.path("backup");
-    second.cli(&["backup", &backup]).success();
+    let backup = second.backup();
     assert!(!String::from_utf8_lossy(&std::fs::read(backup).unwrap()).contains("s3cret"));
     for path in ["/v1/status-pages", "/v1/config", "/page?name=a"] {
         assert!(!first.text(path).contains("s3cret"), "{path}");
     }
 
-    second.write_config(&config("s3cret"));
-    second.cli(&["reload"]).success();
+    second.reload(&config("s3cret"));
     second.wait("the cookie works", || {
         get(second, "/status/a", &own).status() == 200
     });
@@ -402,18 +402,13 @@ fn a_node_that_lacks_the_password_refuses_the_page() {
 fn a_restarted_node_never_serves_a_page_that_has_got_a_password() {
     let config = |keys: &str| format!("status_pages: [{{ name: file, {keys} }}]");
     let mut cluster = Cluster::converged(2, &config("title: A"));
-    let put = |node: &Node, body: &str| {
-        node.wait("the page is stored", || {
-            node.send("PUT", "/v1/status-pages/api", body).status < 300
-        });
-    };
-    put(&cluster.nodes[0], "{}");
+    store(&cluster.nodes[0], "api", "{}");
     let paths = ["/status/api", "/status/file"];
     let all_are = |node: &Node, status| paths.iter().all(|it| node.status(it) == Some(status));
     cluster.wait_all("the pages are open", |it| all_are(it, 200));
 
     cluster.nodes[1].kill();
-    put(&cluster.nodes[0], r#"{ "password": "s3cret" }"#);
+    store(&cluster.nodes[0], "api", r#"{ "password": "s3cret" }"#);
     cluster.nodes[1].write_config(&config("title: A, password: s3cret"));
     cluster.nodes[1].spawn();
     let [first, second] = [&cluster.nodes[0], &cluster.nodes[1]];
@@ -426,10 +421,8 @@ fn a_restarted_node_never_serves_a_page_that_has_got_a_password() {
     assert_eq!(enter(second, "file", "s3cret").status(), 303);
 
     // A reload that removes the password applies to the nodes whose files still have it.
-    first.write_config(&config("title: A, password: s3cret"));
-    first.cli(&["reload"]).success();
-    first.write_config(&config("title: B"));
-    first.cli(&["reload"]).success();
+    first.reload(&config("title: A, password: s3cret"));
+    first.reload(&config("title: B"));
     cluster.wait_all("the page is open", |it| it.status(paths[1]) == Some(200));
 }
 
@@ -449,8 +442,7 @@ fn the_first_visitor_can_enter_while_the_disk_is_full() {
     node.limit_file_size("unlimited");
     node.wait("the disk works", || write(&node) < 300);
     cookie(&enter(&node, "a", "s3cret"));
-    node.kill();
-    node.boot();
+    node.kill_and_restart();
     assert_eq!(get(&node, "/status/a", &own).status(), 200);
 }
 
@@ -466,18 +458,12 @@ fn an_empty_label_value_cannot_publish_the_targets_without_the_label() {
 #[test]
 #[ignore = "builds the released program"]
 fn a_released_node_shows_neither_a_named_page_nor_its_notices() {
-    let released = testkit::released(
-        env!("CARGO_TARGET_TMPDIR"),
-        "f063056",
-        "roundsman",
-        "roundsman",
-    );
     let addresses = [testkit::free_address(), testkit::free_address()];
     let pages = "status_pages: [{ name: a, targets: [shop], password: s3cret }]";
     let mut new = member(&[], &[], "new", addresses[0], &addresses, pages);
     let mut old = member(&[], &[], "old", addresses[1], &addresses, "");
+    let mut command = std::process::Command::new(released("f063056"));
     new.spawn();
-    let mut command = std::process::Command::new(released);
     command.args(old.command().get_args());
     old.spawn_as(command, std::process::Stdio::null());
     new.wait("both nodes are members", || {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 use testkit::Process;
-use testkit::fixtures::Identity;
+use testkit::fixtures::{Identity, TempFile};
 
 use crate::cluster::Cluster;
 use crate::support::process::roundsman;
@@ -43,11 +43,8 @@ fn the_fallback_is_reported_by_check_metrics_and_explain_on_every_node() {
     let config = format!("targets:\n  - {{name: old, interval: 2s, http: {http}}}\n");
     let line = format!("OpenSSL, TLS 1.2, {CIPHER}");
 
-    let file = folder.path().join("check.yaml");
-    std::fs::write(&file, &config).unwrap();
-    let check = |flags: &[&str]| {
-        roundsman(&[&["check", file.to_str().unwrap(), "old"], flags].concat()).out
-    };
+    let file = TempFile::new(&config);
+    let check = |flags: &[&str]| roundsman(&[&["check", file.path(), "old"], flags].concat()).out;
     assert!(check(&[]).contains(&line));
     let document: Value = serde_json::from_str(&check(&["--json"])).unwrap();
     assert_eq!(

@@ -7,9 +7,11 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use testkit::fixtures::TempFile;
 use testkit::free_address;
 
 use crate::cluster::{Cluster, config, member, statuses};
+use crate::support::assert_has;
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
 use crate::support::process::{key_file, roundsman, run};
@@ -82,10 +84,7 @@ fn send_noise(at: SocketAddr) {
 fn unauthenticated_traffic_is_counted_logged_once_and_ignored() {
     let targets = Targets::start();
     let key = key_file();
-    let section = format!(
-        "cluster: {{ key_file: \"{}\", label: a }}\n",
-        key.path().display()
-    );
+    let section = format!("cluster: {{ key_file: \"{key}\", label: a }}\n");
     let cluster = Cluster::start(3, &(section + &config(&targets, 6)));
     cluster.wait_until("all nodes agree", |it| it.alive() && it.agrees());
     let before = (members(&cluster.nodes[0]), statuses(&cluster.nodes[0]));
@@ -148,14 +147,8 @@ fn has(haystack: &[u8], needle: &str) -> bool {
 #[test]
 fn secrets_are_in_no_log_response_or_store_file_of_any_node() {
     let targets = Targets::start();
-    let directory = tempfile::tempdir().expect("a directory");
-    let write = |name: &str, content: &str| {
-        let path = directory.path().join(name);
-        std::fs::write(&path, content).expect("a file");
-        path.display().to_string()
-    };
     let key = roundsman(&["keygen"]).success();
-    let (key_file, bearer) = (write("key", &key), write("bearer", "planted-bearer-4711\n"));
+    let (key_file, bearer) = (TempFile::new(&key), TempFile::new("planted-bearer-4711\n"));
     let url = targets.url(1);
     let (scheme, rest) = url.split_once("://").expect("a URL");
     let config = format!(
@@ -250,11 +243,8 @@ fn a_copied_data_directory_does_not_duplicate_a_nodes_identity() {
     // With the same name, it exits and reports the first node's address.
     twin.spawn();
     twin.expect_exit(1);
-    let log = twin.log();
-    assert!(
-        log.contains("'n1' is taken") && log.contains(&cluster.addresses[1].to_string()),
-        "{log}"
-    );
+    let first = cluster.addresses[1].to_string();
+    assert_has(&twin.log(), &["'n1' is taken", &first]);
     other.wait("all three are still members", are_members);
 }
 
@@ -268,8 +258,7 @@ fn an_outdated_config_file_takes_effect_only_with_a_forced_reload() {
     cluster.nodes[0].signal("HUP");
     cluster.wait_all("the new file is in effect", |n| count(n) == 5);
     // The other still has the old file.
-    cluster.nodes[1].kill();
-    cluster.nodes[1].boot();
+    cluster.nodes[1].kill_and_restart();
     cluster.nodes[1].wait_log("config_not_in_effect");
     assert!(cluster.nodes.iter().all(|n| count(n) == 5));
     // As after a log rotation, the file has not changed since this node last read it.

@@ -62,10 +62,7 @@ fn a_target_made_through_the_api_may_not_reach_into_this_machine_unless_allowed(
         node.get("/v1/targets/inside")["reason"] == "address_denied"
     });
     let allowing = Node::start("");
-    allowing.replace_config(&format!(
-        "api: {{ listen: \"{}\", token: {TOKEN}, allow_targets: [127.0.0.0/8] }}\n",
-        allowing.address
-    ));
+    allowing.write_api_config(&format!("token: {TOKEN}, allow_targets: [127.0.0.0/8]"), "");
     allowing.cli(&["reload"]).success();
     allowing.create("inside", &body);
     allowing.wait_state("inside", "up");

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use testkit::free_address;
 use testkit::webhook::Webhook;
 
+use crate::alerts::HEARD;
 use crate::cluster::pair;
 use crate::support::client::TOKEN;
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
@@ -86,10 +87,9 @@ discover: [{{ name: pods, file_sd: {{ files: pods.json }}, probe: tcp }}]"
 fn another_node_sends_the_warning_of_a_node_whose_disk_is_full() {
     let ([a, b], (webhook, hook)) = (pair(&[]), Webhook::start());
     // A literal secret stays on its node, so only `a` can send.
-    a.write_config(&format!(
+    a.reload(&format!(
         "alerts: [{{ name: hook, webhook: 'http://{hook}/{TOKEN}' }}]"
     ));
-    a.cli(&["reload"]).success();
     b.limit_file_size("1");
     let body = json!({ "tcp": "127.0.0.1:9", "paused": true }).to_string();
     a.create("made", &body);
@@ -117,11 +117,8 @@ discover: [{{ name: pods, file_sd: {{ files: pods.json }}, probe: tcp }}]"
         "{warning}"
     );
     // A node that is killed before it has recorded the response sends the message again.
-    node.wait("the delivery is recorded", || {
-        node.metric("roundsman_alerts_total{sink=\"hook\",result=\"heard\"}") > 0.0
-    });
-    node.stop();
-    node.boot();
+    node.wait_metric_above(HEARD, 0.0);
+    node.restart();
     node.write("pods.json", "[]");
     message(&node, &webhook, "discovery", 2);
     assert_each_began_and_ended_once(&webhook, 1);
@@ -194,14 +191,13 @@ fn a_node_warns_of_the_secret_files_that_it_read_for_the_config_of_another_node(
         let auth = json!({ "bearer": { "token_file": "probe.key" } });
         json!({ "name": format!("t{i}"), "http": { "url": format!("http://{closed}/"), "auth": auth } })
     });
-    a.write_config(&format!(
+    a.reload(&format!(
         "alerts:
   - {{ name: hook, webhook: 'http://{hook}/', states: [warning] }}
   - {{ name: pager, pagerduty: {{ key_file: sink.key, url: 'http://{closed}/' }}, match: {{ team: none }} }}
 targets: {}",
         Value::from_iter(targets)
     ));
-    a.cli(&["reload"]).success();
     b.wait("b checks its targets", || b.count("down") == 16);
     files.iter().for_each(|(name, _)| remove(&b, name));
     let warning = message(&a, &webhook, "secret", 1);

@@ -14,8 +14,7 @@ const FAST: &str = "defaults: { interval: 200ms, fall: 1, rise: 1 }\n";
 /// Starts a node that is named after its zone.
 fn start(zone: &str, flags: &[&str], config: &str) -> Node {
     let mut node = Node::prepare(&[], flags, config);
-    let identity = format!("name: {zone}, zone: {zone}, exec: true");
-    node.replace_config(&node.read_config().replace("name: test", &identity));
+    node.set_identity(&format!("name: {zone}, zone: {zone}, exec: true"));
     node.spawn();
     node.wait("the API responds", || node.try_get("/readyz").is_some());
     node

@@ -1,8 +1,8 @@
 //! Every real node reports the results of all zones, in the API, the metrics and the CLI.
 
 use serde_json::Value;
-use testkit::free_address;
 
+use crate::cluster::Cluster;
 use crate::support::node::Node;
 use crate::tls;
 
@@ -38,17 +38,8 @@ fn any_node_reports_every_zone_also_after_a_zone_is_lost() {
     for n in 0..TARGETS {
         config += &format!("- {{ name: t{n}, {http}, from: {{ each: [eu] }} }}\n");
     }
-    let addresses = [(); 3].map(|()| free_address().to_string());
-    let start = |(name, listen): (&str, &String)| {
-        let flags = ["--cluster-listen", listen, "--join", &addresses.join(",")];
-        let mut node = Node::prepare(&[], &flags, &config);
-        let identity = format!("name: {name}, zone: {}", &name[..2]);
-        node.replace_config(&node.read_config().replace("name: test", &identity));
-        node.spawn();
-        node
-    };
-    let mut nodes = Vec::from_iter(["ap1", "eu1", "eu2"].into_iter().zip(&addresses).map(start));
-    nodes.iter().for_each(Node::wait_ready);
+    let members = [("ap1", "ap"), ("eu1", "eu"), ("eu2", "eu")];
+    let mut nodes = Cluster::in_zones(&members, &config).nodes;
 
     let is_known =
         |it: &Value| it["state"] == "up" && it["stale"] == false && it["latency_ms"].is_f64();

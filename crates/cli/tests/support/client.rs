@@ -1,11 +1,13 @@
 //! A client for a node's API. Methods that return an `Option` return `None` without a response.
 
+use std::io::Read;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use serde_json::Value;
+use ureq::http::{HeaderMap, Request};
 use ureq::{Agent, Body, RequestBuilder};
 
 use super::process::{Exit, roundsman_with};
@@ -27,22 +29,30 @@ pub(crate) struct Client {
 #[derive(Debug)]
 pub(crate) struct Response {
     pub(crate) status: u16,
-    pub(crate) content_type: String,
+    pub(crate) headers: HeaderMap,
     pub(crate) text: String,
 }
 
 impl Response {
     fn read(result: Result<ureq::http::Response<Body>, ureq::Error>) -> Option<Self> {
         let (head, mut body) = result.ok()?.into_parts();
-        let content_type = head
-            .headers
-            .get("content-type")
-            .and_then(|it| it.to_str().ok());
         Some(Self {
             status: head.status.as_u16(),
-            content_type: content_type.unwrap_or_default().to_owned(),
+            headers: head.headers,
             text: body.with_config().limit(100 << 20).read_to_string().ok()?,
         })
+    }
+
+    /// The first header with this name. Empty if there is none.
+    pub(crate) fn header(&self, name: &str) -> &str {
+        let value = self.headers.get(name);
+        value.map_or("", |it| it.to_str().expect("ASCII"))
+    }
+
+    /// The name and value of the first cookie that it sets. Empty if there is none.
+    pub(crate) fn cookie(&self) -> String {
+        let pair = self.header("set-cookie").split(';').next();
+        pair.unwrap_or_default().to_owned()
     }
 
     /// The body, or null if it is not JSON.
@@ -53,7 +63,9 @@ impl Response {
 
 impl Client {
     pub(crate) fn new(name: &str, address: SocketAddr, timeout: Duration) -> Self {
-        let config = Agent::config_builder().http_status_as_error(false);
+        let config = Agent::config_builder()
+            .http_status_as_error(false)
+            .proxy(None);
         Self {
             name: name.to_owned(),
             address,
@@ -62,12 +74,23 @@ impl Client {
         }
     }
 
+    /// A client with a generous timeout.
+    pub(crate) fn at(address: impl Into<SocketAddr>) -> Self {
+        Self::new("test", address.into(), Duration::from_secs(20))
+    }
+
     pub(crate) fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.address)
     }
 
     pub(crate) fn try_get(&self, path: &str) -> Option<Response> {
         Response::read(authorized(self.agent.get(self.url(path))).call())
+    }
+
+    /// The body of a response, as it arrives.
+    pub(crate) fn stream(&self, path: &str) -> impl Read + use<> {
+        let response = authorized(self.agent.get(self.url(path))).call();
+        response.expect("a response").into_body().into_reader()
     }
 
     /// Like [`Self::try_get`], without the token.
@@ -178,9 +201,7 @@ impl Client {
     /// Sends any request with the token.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, body: &str) -> Response {
-        let request = ureq::http::Request::builder()
-            .method(method)
-            .uri(self.url(path));
+        let request = Request::builder().method(method).uri(self.url(path));
         let request = request.header("Authorization", format!("Bearer {TOKEN}"));
         let request = request.body(body).expect("a request");
         Response::read(self.agent.run(request)).expect("the API responds")
@@ -197,6 +218,18 @@ impl Client {
         let variables = [("ROUNDSMAN_API", &*url), ("ROUNDSMAN_TOKEN", TOKEN)];
         roundsman_with(arguments, &variables)
     }
+}
+
+/// Sends a request with exactly these headers, and follows no redirect.
+#[track_caller]
+pub(crate) fn request(method: &str, url: &str, headers: &[(&str, &str)], body: &str) -> Response {
+    let config = Agent::config_builder().http_status_as_error(false);
+    let agent = Agent::from(config.max_redirects(0).proxy(None).build());
+    let mut request = Request::builder().method(method).uri(url);
+    for &(name, value) in headers {
+        request = request.header(name, value);
+    }
+    Response::read(agent.run(request.body(body).expect("a request"))).expect("a response")
 }
 
 fn authorized<B>(request: RequestBuilder<B>) -> RequestBuilder<B> {

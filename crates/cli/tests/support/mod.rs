@@ -6,3 +6,11 @@ pub(crate) mod client;
 pub(crate) mod node;
 pub(crate) mod process;
 pub(crate) mod targets;
+
+/// Asserts that `text` contains all of `parts`.
+#[track_caller]
+pub(crate) fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "no {part:?} in {text}");
+    }
+}

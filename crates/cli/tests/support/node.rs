@@ -5,14 +5,14 @@ use std::ops::Deref;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use rustix::process::Signal;
+use serde_json::Value;
 use tempfile::TempDir;
 use testkit::{Process, Wait};
 
 use super::client::{Client, TOKEN};
-use super::process::run;
+use super::process::{Exit, run};
 
 /// A wrapper that runs a node in its own directory. It also ignores the signal with which
 /// [`Node::limit_file_size`] would end the process.
@@ -47,8 +47,7 @@ impl Node {
 
     /// A node on a free port that does not run yet.
     pub(crate) fn prepare(wrapper: &[&str], flags: &[&str], config: &str) -> Self {
-        let (address, timeout) = (testkit::free_address(), Duration::from_secs(20));
-        let mut node = Self::new(Client::new("test", address, timeout));
+        let mut node = Self::new(Client::at(testkit::free_address()));
         node.wrapper = wrapper.iter().map(|&it| it.to_owned()).collect();
         node.flags = flags.iter().map(|&it| it.to_owned()).collect();
         node.write_config(config);
@@ -74,6 +73,22 @@ impl Node {
         node
     }
 
+    /// Starts a node with [`Self::write_api_config`], and waits until it is ready.
+    pub(crate) fn start_with_api(keys: &str, config: &str) -> Self {
+        let mut node = Self::prepare(&[], &[], "");
+        node.write_api_config(keys, config);
+        node.boot();
+        node
+    }
+
+    /// Starts a new node from a backup, and waits until it is ready.
+    pub(crate) fn restored(config: &str, backup: &str) -> Self {
+        let mut node = Self::prepare(&[], &[], config);
+        node.restore(backup, &[]).success();
+        node.boot();
+        node
+    }
+
     /// The path of a file in the node's directory.
     pub(crate) fn path(&self, name: &str) -> String {
         self.directory.path().join(name).display().to_string()
@@ -95,8 +110,49 @@ impl Node {
 
     /// Writes the sections `api` and `node`, followed by `config`.
     pub(crate) fn write_config(&self, config: &str) {
-        let api = format!("api: {{ listen: \"{}\", token: {TOKEN} }}", self.address);
-        self.replace_config(&format!("{api}\nnode: {{ name: test }}\n{config}"));
+        let config = format!("node: {{ name: test }}\n{config}");
+        self.write_api_config(&format!("token: {TOKEN}"), &config);
+    }
+
+    /// Writes the section `api` with the node's address and `keys`, followed by `config`.
+    pub(crate) fn write_api_config(&self, keys: &str, config: &str) {
+        let api = format!("api: {{ listen: \"{}\", {keys} }}", self.address);
+        self.replace_config(&format!("{api}\n{config}"));
+    }
+
+    /// Replaces the keys of the section `node` that [`Self::write_config`] has written.
+    pub(crate) fn set_identity(&self, keys: &str) {
+        self.replace_config(&self.read_config().replace("name: test", keys));
+    }
+
+    /// Calls [`Self::write_config`], and returns the output of a reload that must succeed.
+    #[track_caller]
+    pub(crate) fn reload(&self, config: &str) -> String {
+        self.write_config(config);
+        self.cli(&["reload"]).success()
+    }
+
+    /// Saves a backup in the node's directory, and returns its path.
+    #[track_caller]
+    pub(crate) fn backup(&self) -> String {
+        let file = self.path("backup");
+        self.cli(&["backup", &file]).success();
+        file
+    }
+
+    pub(crate) fn restore(&self, backup: &str, flags: &[&str]) -> Exit {
+        let arguments = ["restore", backup, "--data-dir", &self.path("data")];
+        self.cli(&[&arguments[..], flags].concat())
+    }
+
+    /// Replaces the data directory with a restored one, and starts the node again. Returns the
+    /// output of `restore`.
+    #[track_caller]
+    pub(crate) fn recover(&mut self, backup: &str) -> String {
+        fs::remove_dir_all(self.data()).expect("it was there");
+        let printed = self.restore(backup, &[]).success();
+        self.boot();
+        printed
     }
 
     /// Writes the whole config file.
@@ -123,21 +179,22 @@ impl Node {
 
     /// Starts the process with an empty log.
     pub(crate) fn spawn(&mut self) {
-        let log = File::create(self.path("log")).expect("a log");
-        self.spawn_as(self.command(), log.into());
+        self.spawn_command(self.command());
+    }
+
+    /// The same with a changed [`Self::command`].
+    pub(crate) fn spawn_command(&mut self, command: Command) {
+        let log = File::create(self.path("node.log")).expect("a log");
+        self.spawn_as(command, log.into());
     }
 
     /// Starts the process with `program`, and appends to its log in JSON.
     pub(crate) fn spawn_program(&mut self, mut program: Command, flags: &[&str]) {
-        let log = File::options()
-            .append(true)
-            .create(true)
-            .open(self.path("log"));
         program
             .env("NODE_NAME", &self.name)
             .args(["--log-format", "json"]);
         program.args(self.arguments()).args(flags);
-        self.spawn_as(program, log.expect("a log").into());
+        self.spawn_as(program, testkit::log(self.directory.path(), "node").into());
     }
 
     pub(crate) fn spawn_as(&mut self, mut command: Command, log: Stdio) {
@@ -154,8 +211,32 @@ impl Node {
         self.wait_ready();
     }
 
+    /// Starts all processes, and then waits until they are ready.
+    pub(crate) fn boot_all(nodes: &mut [Self]) {
+        nodes.iter_mut().for_each(Self::spawn);
+        nodes.iter().for_each(Self::wait_ready);
+    }
+
+    /// Stops the process cleanly, and boots it again.
+    #[track_caller]
+    pub(crate) fn restart(&mut self) {
+        self.stop();
+        self.boot();
+    }
+
+    pub(crate) fn kill_and_restart(&mut self) {
+        self.kill();
+        self.boot();
+    }
+
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).unwrap_or_default()
+        fs::read_to_string(self.path("node.log")).unwrap_or_default()
+    }
+
+    /// The fields of each event in a JSON log.
+    pub(crate) fn logged_fields(&self) -> Vec<Value> {
+        let fields = |line: &str| Some(serde_json::from_str::<Value>(line).ok()?["fields"].take());
+        self.log().lines().filter_map(fields).collect()
     }
 
     fn log_tail(&self) -> String {
@@ -185,6 +266,15 @@ impl Node {
 
     pub(crate) fn wait_shows(&self, path: &str, text: &str) {
         self.wait(&format!("{path} shows {text}"), || self.shows(path, text));
+    }
+
+    /// Waits until the first metric whose line starts with `name` is greater than `value`.
+    pub(crate) fn wait_metric_above(&self, name: &str, value: f64) {
+        self.wait(&format!("{name} > {value}"), || self.metric(name) > value);
+    }
+
+    pub(crate) fn wait_metric(&self, name: &str, value: f64) {
+        self.wait(&format!("{name} is {value}"), || self.metric(name) == value);
     }
 
     pub(crate) fn is_running(&self) -> bool {

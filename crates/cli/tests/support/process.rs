@@ -1,8 +1,9 @@
 //! Runs the binary under test and other programs.
 
+use std::path::PathBuf;
 use std::process::Command;
 
-use tempfile::NamedTempFile;
+use testkit::fixtures::TempFile;
 
 /// The exit status and output of a program.
 #[derive(Debug)]
@@ -66,8 +67,12 @@ pub(crate) fn roundsman_with(arguments: &[&str], variables: &[(&str, &str)]) -> 
 }
 
 /// A file with a new cluster key.
-pub(crate) fn key_file() -> NamedTempFile {
-    let file = NamedTempFile::new().expect("a file");
-    std::fs::write(&file, roundsman(&["keygen"]).success()).expect("a key");
-    file
+pub(crate) fn key_file() -> TempFile {
+    TempFile::new(roundsman(&["keygen"]).success())
+}
+
+/// The binary of a released commit, which is built on first use.
+pub(crate) fn released(commit: &str) -> PathBuf {
+    let cache = env!("CARGO_TARGET_TMPDIR");
+    testkit::released(cache, commit, "roundsman", "roundsman")
 }

@@ -6,10 +6,11 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use testkit::http::response;
+use testkit::http::{Server, response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
@@ -151,6 +152,17 @@ impl Targets {
         target.requests.push((Instant::now(), node.unwrap_or('?')));
         target.mode
     }
+}
+
+/// A server that responds with 503 and `cause` while the returned flag is false.
+pub(crate) fn shop(cause: &'static str) -> (Server, Arc<AtomicBool>) {
+    let is_up = Arc::new(AtomicBool::new(true));
+    let state = Arc::clone(&is_up);
+    let server = Server::start(move |_| match state.load(Relaxed) {
+        true => response(200, "text/plain", "ok"),
+        false => response(503, "text/plain", cause),
+    });
+    (server, is_up)
 }
 
 /// Lets this thread run before all others, if the user may raise priorities. The server stands for

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use testkit::fixtures::serve;
 use testkit::{Process, free_address};
 
-use crate::support::client::TOKEN;
+use crate::support::client::{Response, TOKEN, request};
 use crate::support::node::Node;
 
 /// It has characters that Basic authentication must encode.
@@ -44,8 +44,7 @@ impl Site {
             peers: [(); 2].map(|()| free_address()),
         };
         site.write_configs(&json!({}));
-        site.nodes.iter_mut().for_each(Node::spawn);
-        site.nodes.iter().for_each(Node::wait_ready);
+        Node::boot_all(&mut site.nodes);
         Some(site)
     }
 
@@ -142,15 +141,8 @@ pub(super) struct Visitor {
     pub(super) cookies: BTreeMap<String, String>,
 }
 
-#[derive(Debug)]
-pub(super) struct Reply {
-    pub(super) status: u16,
-    pub(super) location: String,
-    pub(super) text: String,
-}
-
 impl Visitor {
-    pub(super) fn get(&mut self, url: &str) -> Reply {
+    pub(super) fn get(&mut self, url: &str) -> Response {
         self.send("GET", url, "")
     }
 
@@ -167,27 +159,18 @@ impl Visitor {
         request.call().expect("a stream").into_body().into_reader()
     }
 
-    pub(super) fn send(&mut self, method: &str, url: &str, form: &str) -> Reply {
-        let config = ureq::Agent::config_builder().http_status_as_error(false);
-        let agent = ureq::Agent::from(config.max_redirects(0).proxy(None).build());
-        let request = ureq::http::Request::builder().method(method).uri(url);
-        let request = request.header("Cookie", self.header());
-        let request = request.header("Accept", "text/html").body(form);
-        let response = agent.run(request.expect("a request")).expect("a response");
-        let (head, mut body) = response.into_parts();
-        let text = |value: &ureq::http::HeaderValue| value.to_str().expect("ASCII").to_owned();
-        for cookie in head.headers.get_all("set-cookie").iter().map(text) {
+    pub(super) fn send(&mut self, method: &str, url: &str, form: &str) -> Response {
+        let headers = [("Cookie", &*self.header()), ("Accept", "text/html")];
+        let response = request(method, url, &headers, form);
+        for cookie in response.headers.get_all("set-cookie") {
+            let cookie = cookie.to_str().expect("ASCII");
             let pair = cookie.split(';').next().and_then(|it| it.split_once('='));
             match pair.expect("a name and a value") {
                 (name, "") => self.cookies.remove(name),
                 (name, value) => self.cookies.insert(name.to_owned(), value.to_owned()),
             };
         }
-        Reply {
-            status: head.status.as_u16(),
-            location: head.headers.get("location").map(text).unwrap_or_default(),
-            text: body.read_to_string().expect("a body"),
-        }
+        response
     }
 
     /// Goes through the provider as `user`, and returns the URL of the callback.
@@ -195,17 +178,15 @@ impl Visitor {
         let start = self.get(&format!("{}/sign-in/oidc?next={next}", site.url));
         assert_eq!(start.status, 303, "{}", site.logs());
         let mut at_provider = Self::default();
-        let form = format!(
-            "{}{}",
-            site.issuer,
-            at_provider.get(&start.location).location
-        );
+        let form = at_provider.get(start.header("location"));
+        let form = format!("{}{}", site.issuer, form.header("location"));
         let resume = at_provider.send("POST", &form, &format!("user={user}"));
-        at_provider.get(&resume.location).location
+        let callback = at_provider.get(resume.header("location"));
+        callback.header("location").to_owned()
     }
 
     /// A new visitor who has tried to sign in, and the response to the callback.
-    pub(super) fn sign_in(site: &Site, user: &str) -> (Self, Reply) {
+    pub(super) fn sign_in(site: &Site, user: &str) -> (Self, Response) {
         let mut visitor = Self::default();
         let callback = visitor.authorize(site, user, "/");
         let reply = visitor.get(&callback);

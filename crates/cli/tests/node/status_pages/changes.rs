@@ -1,6 +1,6 @@
 //! Pages whose password, host or existence changes while the nodes run.
 
-use super::{Cluster, Node, enter, get, send};
+use super::{Cluster, Node, enter, get, send, store};
 
 const FILES: [&str; 3] = [
     "/status/a",
@@ -61,8 +61,7 @@ fn a_password_in_the_file_of_one_node_protects_the_page_on_all() {
     wait_status(&nodes[0], 401);
     assert_eq!(enter(&nodes[0], "a", "other").status(), 303);
 
-    nodes[0].write_config(&config("title: B"));
-    nodes[0].cli(&["reload"]).success();
+    nodes[0].reload(&config("title: B"));
     nodes.iter().for_each(|it| wait_status(it, 200));
 }
 
@@ -84,15 +83,9 @@ fn a_host_in_the_file_of_one_node_never_leads_to_the_web_ui() {
 fn a_stored_host_never_leads_to_the_web_ui_during_a_restart() {
     let mut cluster = Cluster::converged(2, "targets: [{ name: shop, push: 1h }]");
     let nodes = &mut cluster.nodes;
-    nodes[0].write_config(&config("host: a.example, password: s3cret"));
-    nodes[0].cli(&["reload"]).success();
+    nodes[0].reload(&config("host: a.example, password: s3cret"));
     wait_status(&nodes[1], 503);
-    nodes[0].wait("the page is stored", || {
-        nodes[0]
-            .send("PUT", "/v1/status-pages/b", r#"{ "host": "b.example" }"#)
-            .status
-            < 300
-    });
+    store(&nodes[0], "b", r#"{ "host": "b.example" }"#);
     nodes[1].wait("the page arrives", || {
         nodes[1].status("/status/b") == Some(200)
     });
@@ -134,9 +127,7 @@ fn assert_replaced(node: &Node, page: &str, (old, new): (&str, &str)) {
 fn a_new_page_does_not_show_the_notices_of_a_deleted_page_with_its_name() {
     let cluster = Cluster::converged(2, &config("title: A"));
     let (node, path) = (&cluster.nodes[0], "/v1/status-pages/b");
-    node.wait("the page is stored", || {
-        node.send("PUT", path, "{}").status < 300
-    });
+    store(node, "b", "{}");
     post(node, "first-customer", &["a", "b", "default"]);
     assert_eq!(node.send("DELETE", path, "").status, 204);
     assert_eq!(node.send("PUT", path, "{}").status, 201);
@@ -150,8 +141,7 @@ fn a_new_page_does_not_show_the_notices_of_a_deleted_page_with_its_name() {
         ("status_pages: []".to_owned(), 404),
         (config("title: B"), 200),
     ] {
-        node.write_config(&config);
-        node.cli(&["reload"]).success();
+        node.reload(&config);
         wait_status(node, status);
     }
     post(node, "third-customer", &["a"]);
