@@ -20,9 +20,10 @@ use model::alerting::{Act, Answer, End, Kind, Message, Subject};
 use net::http_client::HttpClient;
 use serde_json::{Value, json};
 use testkit::fixtures::{
-    Identity, Recorder, TempFile, block_on, closed_port, header, params, read_request,
-    respond_with, response, serve, serve_https, tunnel,
+    Identity, TempFile, block_on, closed_port, header, params, read_request, respond_with,
+    response, serve, serve_https, tunnel,
 };
+use testkit::http::Server;
 
 use crate::layout::text;
 use crate::samples::{of_every_state, test_message};
@@ -80,13 +81,13 @@ pub(crate) fn named(name: &str) -> Message {
 }
 
 /// The body of the last request to `server`.
-fn received(server: &Recorder) -> Value {
-    serde_json::from_str(server.last().split_once("\r\n\r\n").unwrap().1).unwrap()
+fn received(server: &Server) -> Value {
+    serde_json::from_str(&server.last().body).unwrap()
 }
 
 #[test]
 fn an_alert_has_the_same_labels_from_every_node_and_ends_in_the_future() {
-    let server = Recorder::accepting();
+    let server = Server::accepting();
     let keys = format!("alertmanager: 'http://{}'", server.address);
     let repeat = parse(&keys).unwrap().sink.repeat;
     assert_eq!(repeat, Some(Duration::from_mins(1)));
@@ -304,7 +305,7 @@ fn a_sink_with_a_private_ca_is_reached_through_a_proxy() {
 
 #[test]
 fn a_proxy_receives_the_absolute_url_and_its_refusal_is_reported() {
-    let proxy = Recorder::accepting();
+    let proxy = Server::accepting();
     let address = proxy.address;
     let keys = format!("webhook: 'http://hooks.example:81/x?y=1', proxy: 'http://{address}'");
     assert_eq!(send(&keys), Answer::Delivered);

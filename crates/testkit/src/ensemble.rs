@@ -1,10 +1,11 @@
-//! Runs the servers of a registry on this machine, which can be killed, paused and restarted.
+//! Runs the servers of a registry on this machine: an ensemble whose servers can be killed, paused
+//! and restarted, or a single server.
 
 mod postgres;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -13,8 +14,8 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::Process;
 use crate::network::Host;
+use crate::{Process, free_address, log, program};
 
 /// Three servers on the loopback interface of this process.
 pub const LOOPBACK: [Host; 3] = [Host::LOOPBACK; 3];
@@ -32,7 +33,7 @@ pub struct Ensemble {
     servers: Vec<Server>,
     /// The files of PostgreSQL, and the index of its primary.
     postgres: Option<(crate::Postgres, usize)>,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 /// One server, and how it is started.
@@ -42,7 +43,6 @@ struct Server {
     program: PathBuf,
     arguments: Vec<String>,
     address: String,
-    log: PathBuf,
     kind: Kind,
     running: Option<Process>,
 }
@@ -64,23 +64,14 @@ impl Ensemble {
         let folder = TempDir::new()?;
         let ports: [[u16; 1]; 3] = free_ports();
         let addresses = [0, 1, 2].map(|at| format!("{}:{}", hosts[at].ip, ports[at][0]));
-        let flags = |at: usize| {
-            let data = folder.path().join(at.to_string()).display().to_string();
-            let join = addresses.join(",");
-            [
-                "serve",
-                "--listen",
-                &addresses[at],
-                "--join",
-                &join,
-                "--data",
-                &data,
-            ]
-            .map(str::to_owned)
-        };
         let servers = [0, 1, 2].map(|at| {
-            let log = folder.path().join(format!("{at}.log"));
-            Server::new(hosts[at], program, &flags(at), ports[at][0], log, Kind::Log)
+            let flags = [
+                "serve".to_owned(),
+                format!("--listen={}", addresses[at]),
+                format!("--join={}", addresses.join(",")),
+                format!("--data={}", folder.path().join(at.to_string()).display()),
+            ];
+            Server::new(hosts[at], program, &flags, ports[at][0], Kind::Log)
         });
         Self::start_all("log", servers, folder)
     }
@@ -92,33 +83,11 @@ impl Ensemble {
         let folder = TempDir::new()?;
         let ports: [[u16; 2]; 3] = free_ports();
         let url = |at: usize, port: u16| format!("http://{}:{port}", hosts[at].ip);
-        let peers = (0..3).map(|at| format!("n{at}={}", url(at, ports[at][1])));
-        let peers = peers.collect::<Vec<_>>().join(",");
+        let peers = [0, 1, 2].map(|at| url(at, ports[at][1]));
         let servers = [0, 1, 2].map(|at| {
-            let [clients, others] = ports[at];
-            let flags = [
-                format!("--name=n{at}"),
-                format!(
-                    "--data-dir={}",
-                    folder.path().join(at.to_string()).display()
-                ),
-                format!("--listen-client-urls={}", url(at, clients)),
-                format!("--advertise-client-urls={}", url(at, clients)),
-                format!("--listen-peer-urls={}", url(at, others)),
-                format!("--initial-advertise-peer-urls={}", url(at, others)),
-                format!("--initial-cluster={peers}"),
-                "--logger=zap".to_owned(),
-                "--log-level=error".to_owned(),
-            ];
-            let log = folder.path().join(format!("{at}.log"));
-            Server::new(
-                hosts[at],
-                Path::new("etcd"),
-                &flags,
-                clients,
-                log,
-                Kind::Etcd,
-            )
+            let (port, data) = (ports[at][0], folder.path().join(at.to_string()));
+            let flags = etcd_flags(&url(at, port), &peers[at], &peers, at, &data);
+            Server::new(hosts[at], "etcd", &flags, port, Kind::Etcd)
         });
         Self::start_all("etcd", servers, folder)
     }
@@ -136,37 +105,18 @@ impl Ensemble {
         let lines = lines.map(|(at, [_, data, votes])| {
             format!("server.{}={}:{data}:{votes}\n", at + 1, hosts[at].ip)
         });
-        let others: String = lines.collect();
+        let settings = format!("maxClientCnxns=0\n{}", String::from_iter(lines));
         let mut servers = Vec::new();
-        for (at, [clients, ..]) in ports.iter().enumerate() {
+        for (at, [port, ..]) in ports.into_iter().enumerate() {
             let data = folder.path().join(at.to_string());
             fs::create_dir(&data)?;
             fs::write(data.join("myid"), (at + 1).to_string())?;
-            let settings = format!(
-                "tickTime={}\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={clients}\nclientPortAddress={}\nmaxClientCnxns=0\nadmin.enableServer=false\n{others}",
-                tick.as_millis(),
-                data.display(),
-                hosts[at].ip
-            );
-            let file = data.join("zoo.cfg");
-            fs::write(&file, settings)?;
-            let flags = [
-                "-Xmx256m",
-                "-XX:+UseSerialGC",
-                "-cp",
-                JAR,
-                "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-                &file.display().to_string(),
-            ];
-            let flags = flags.map(str::to_owned);
-            let log = folder.path().join(format!("{at}.log"));
-            let java = Path::new("java");
+            let flags = zookeeper_flags((hosts[at].ip, port).into(), tick, &settings, &data)?;
             servers.push(Server::new(
                 hosts[at],
-                java,
+                "java",
                 &flags,
-                *clients,
-                log,
+                port,
                 Kind::ZooKeeper,
             ));
         }
@@ -184,7 +134,7 @@ impl Ensemble {
             url: format!("{scheme}://{}", addresses.join(",")),
             servers,
             postgres: None,
-            _folder: folder,
+            folder,
         };
         for at in 0..ensemble.servers.len() {
             ensemble.start(at)?;
@@ -195,10 +145,7 @@ impl Ensemble {
     /// Starts a stopped server with its existing data directory.
     pub fn start(&mut self, at: usize) -> Result<()> {
         let server = &mut self.servers[at];
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(&server.log)?;
+        let log = log(self.folder.path(), &at.to_string());
         let child = server
             .host
             .command(&server.program)
@@ -246,18 +193,14 @@ impl Ensemble {
     /// The output of a server so far.
     #[must_use]
     pub fn output(&self, at: usize) -> String {
-        fs::read_to_string(&self.servers[at].log).unwrap_or_default()
+        fs::read_to_string(self.folder.path().join(format!("{at}.log"))).unwrap_or_default()
     }
 
     /// The index of the leader, if a server reports one.
     #[must_use]
     pub fn leader(&self) -> Option<usize> {
         let log = || {
-            let logs = self
-                .servers
-                .iter()
-                .map(|server| fs::read_to_string(&server.log));
-            let logs: String = logs.flatten().collect();
+            let logs: String = (0..self.size()).map(|at| self.output(at)).collect();
             // Each line begins with its time.
             let last = logs
                 .lines()
@@ -291,18 +234,16 @@ impl Ensemble {
 impl Server {
     fn new(
         host: Host,
-        program: &Path,
+        program: impl Into<PathBuf>,
         arguments: &[String],
         port: u16,
-        log: PathBuf,
         kind: Kind,
     ) -> Self {
         Self {
             host,
-            program: program.to_owned(),
+            program: program.into(),
             arguments: arguments.to_vec(),
             address: format!("{}:{port}", host.ip),
-            log,
             kind,
             running: None,
         }
@@ -331,7 +272,85 @@ impl Drop for Ensemble {
     }
 }
 
+/// Starts one etcd server that serves clients at `url` and keeps its files in `folder`. Records a
+/// skip if etcd is not installed.
+#[must_use]
+pub fn single_etcd(url: &str, folder: &Path, options: &[String]) -> Option<Process> {
+    let mut etcd = crate::command(program("ROUNDSMAN_TEST_ETCD", "etcd")?);
+    // As with default settings, all servers get the same cluster ID. A single server never connects to this URL.
+    let advertised = ["http://127.0.0.1:2380".to_owned()];
+    let listen = format!("http://{}", free_address());
+    etcd.args(etcd_flags(
+        url,
+        &listen,
+        &advertised,
+        0,
+        &folder.join("data"),
+    ));
+    Some(Process::spawn(
+        etcd.args(options).stderr(log(folder, "etcd")),
+    ))
+}
+
+/// Starts one ZooKeeper server that keeps its files in `folder`. Records a skip if ZooKeeper is not
+/// installed.
+#[must_use]
+pub fn single_zookeeper(address: SocketAddr, folder: &Path) -> Option<Process> {
+    program("ROUNDSMAN_TEST_ZOOKEEPER", JAR)?;
+    let flags = zookeeper_flags(address, Duration::from_millis(500), "", folder);
+    let mut java = crate::command("java");
+    java.args(["-XX:TieredStopAtLevel=1", "-Dzookeeper.forceSync=no"]);
+    java.args(flags.expect("the folder is writable"));
+    java.stdout(log(folder, "zookeeper"));
+    Some(Process::spawn(java.stderr(log(folder, "zookeeper"))))
+}
+
+/// The flags of an etcd server that serves `clients`, and whose peers reach its URL `listen` as `peers[at]`.
+#[must_use]
+pub fn etcd_flags(
+    clients: &str,
+    listen: &str,
+    peers: &[String],
+    at: usize,
+    data: &Path,
+) -> Vec<String> {
+    let named = |(at, url)| format!("n{at}={url}");
+    let cluster: Vec<String> = peers.iter().enumerate().map(named).collect();
+    vec![
+        format!("--name=n{at}"),
+        format!("--data-dir={}", data.display()),
+        format!("--listen-client-urls={clients}"),
+        format!("--advertise-client-urls={clients}"),
+        format!("--listen-peer-urls={listen}"),
+        format!("--initial-advertise-peer-urls={}", peers[at]),
+        format!("--initial-cluster={}", cluster.join(",")),
+        "--logger=zap".to_owned(),
+        "--log-level=error".to_owned(),
+    ]
+}
+
+/// Writes the config of a ZooKeeper server, with further `settings`, and returns the flags for Java.
+fn zookeeper_flags(
+    address: SocketAddr,
+    tick: Duration,
+    settings: &str,
+    data: &Path,
+) -> Result<Vec<String>> {
+    let settings = format!(
+        "tickTime={}\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={}\nclientPortAddress={}\nadmin.enableServer=false\n{settings}",
+        tick.as_millis(),
+        data.display(),
+        address.port(),
+        address.ip()
+    );
+    let file = data.join("zoo.cfg").display().to_string();
+    fs::write(&file, settings)?;
+    let main = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+    let flags = ["-Xmx256m", "-XX:+UseSerialGC", "-cp", JAR, main, &file];
+    Ok(flags.map(str::to_owned).into())
+}
+
 /// `N` free ports for each of three servers.
 fn free_ports<const N: usize>() -> [[u16; N]; 3] {
-    [[(); N]; 3].map(|ports| ports.map(|()| crate::free_address().port()))
+    [[(); N]; 3].map(|ports| ports.map(|()| free_address().port()))
 }

@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "test support")]
 
 mod blackbox;
+mod relay;
 mod servers;
 mod tls;
 
@@ -10,12 +11,15 @@ use std::{fmt, fs};
 use tempfile::NamedTempFile;
 
 pub use blackbox::Blackbox;
+pub use rcgen::CertificateParams;
+pub use relay::Relay;
 pub use servers::{
-    Recorder, closed_port, header, ok, read_request, respond_with, response, route, serve,
-    serve_at, serve_udp, tunnel,
+    closed_port, hang_after, header, ok, read_request, respond_and_wait, respond_with, response,
+    route, serve, serve_at, serve_udp, tunnel,
 };
 pub use tls::{
-    Authority, Identity, accept_tls, params, params_for, respond_ok, serve_https, serve_tls,
+    Authority, Identity, accept_tls, as_authority, as_client, as_end_entity, as_server,
+    limit_to_domain, params, params_for, respond_ok, serve_https, serve_tls, set_years,
 };
 
 /// A file that is deleted when dropped. It is displayed as its path.

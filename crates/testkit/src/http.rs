@@ -1,10 +1,13 @@
 //! A minimal HTTP server that parses its requests, and a minimal client.
 
+use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::ops::Deref;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::fixtures::{header, read_request, serve_at};
+use crate::fixtures::{self, header, ok, read_request, serve_at};
 
 /// The whole response to a GET request for `path`, with its head.
 pub fn get(address: SocketAddr, path: &str) -> io::Result<String> {
@@ -16,18 +19,24 @@ pub fn get(address: SocketAddr, path: &str) -> io::Result<String> {
 
 /// Responds to each complete request at a free port of `ip`, in this thread's network. Unlike a
 /// [`Server`], it keeps no requests.
+///
+/// After an empty response, the server stays silent until the client disconnects.
 pub fn serve(
     ip: Ipv4Addr,
     respond: impl Fn(Request) -> String + Send + Sync + 'static,
 ) -> SocketAddr {
+    let count = AtomicUsize::new(0);
     serve_at(&format!("{ip}:0"), move |mut stream| {
-        if let Some(request) = Request::read(&stream) {
-            let _ = stream.write_all(respond(request).as_bytes());
+        if let Some(request) = Request::read(&stream, &count) {
+            let _ = match respond(request).as_bytes() {
+                [] => stream.read(&mut [0]).map(drop),
+                response => stream.write_all(response),
+            };
         }
     })
 }
 
-/// A complete request.
+/// A complete request. It dereferences to its whole text.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
     /// "GET /v1/targets?limit=1".
@@ -36,11 +45,14 @@ pub struct Request {
     pub head: String,
     /// The body, which must be UTF-8.
     pub body: String,
+    /// Its position among the requests to its server, from 1.
+    pub number: usize,
+    text: String,
 }
 
 impl Request {
     /// `None` if the request is incomplete, because its sender may have been killed.
-    fn read(mut stream: &TcpStream) -> Option<Self> {
+    fn read(mut stream: &TcpStream, count: &AtomicUsize) -> Option<Self> {
         let text = read_request(&mut stream);
         let (head, body) = text.split_at(text.find("\r\n\r\n")? + 4);
         let length = header(head, "Content-Length").parse().unwrap_or(0);
@@ -48,6 +60,8 @@ impl Request {
             line: head.split_once(" HTTP/1.")?.0.to_owned(),
             head: head.to_owned(),
             body: body.get(..length)?.to_owned(),
+            number: count.fetch_add(1, Ordering::SeqCst) + 1,
+            text,
         })
     }
 
@@ -55,6 +69,20 @@ impl Request {
     pub fn header(&self, name: &str) -> Option<&str> {
         let mut headers = self.head.lines().filter_map(|line| line.split_once(": "));
         headers.find_map(|(key, value)| key.eq_ignore_ascii_case(name).then_some(value))
+    }
+}
+
+impl Deref for Request {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.text
+    }
+}
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self)
     }
 }
 
@@ -71,6 +99,11 @@ impl Server {
     /// Starts a server on loopback.
     pub fn start(respond: impl Fn(&Request) -> String + Send + Sync + 'static) -> Self {
         Self::start_on(Ipv4Addr::LOCALHOST, respond)
+    }
+
+    /// A server that responds to every request with status 200.
+    pub fn accepting() -> Self {
+        Self::start(|_| ok(""))
     }
 
     /// Starts a server at `ip`, in this thread's network.
@@ -96,15 +129,17 @@ impl Server {
     pub fn requests(&self) -> Vec<Request> {
         self.requests.lock().expect("no panic").clone()
     }
+
+    /// The most recent request.
+    pub fn last(&self) -> Request {
+        self.requests().pop().expect("a request has arrived")
+    }
 }
 
-/// A response that closes its connection.
+/// A [`fixtures::response`] with a content type, which announces that its connection closes.
 pub fn response(status: u16, content_type: &str, body: impl ToString) -> String {
-    let body = body.to_string();
-    format!(
-        "HTTP/1.1 {status} X\r\nContent-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    )
+    let headers = format!("Content-Type: {content_type}\r\nConnection: close\r\n");
+    fixtures::response(status, &headers, &body.to_string())
 }
 
 /// A response without a body.

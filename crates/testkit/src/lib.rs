@@ -30,10 +30,10 @@ pub use background::Background;
 pub use name_service::enter_foreign_name_service;
 pub use nginx::Nginx;
 pub use postgres::Postgres;
-pub use process::{Graceful, Process, children, command, log};
+pub use process::{Graceful, Process, ProcessGroup, children, command, log, run, succeeds};
 pub use releases::released;
 pub use rustix::process::Signal;
-pub use wait::{Wait, wait_until};
+pub use wait::{Wait, until, wait_until};
 
 /// Set for the process that [`enter_network`] starts.
 const INSIDE: &str = "ROUNDSMAN_TEST_INSIDE";
@@ -151,8 +151,7 @@ fn enter(prepare: impl FnOnce(&mut Command)) -> bool {
         command.arg(r#"ip link set lo up && exec "$0" "$@""#);
         command
     };
-    let trial = unshare().arg("true").output();
-    if !trial.is_ok_and(|output| output.status.success()) {
+    if !succeeds(unshare().arg("true")) {
         skip("needs network namespaces, unshare and ip");
         return false;
     }

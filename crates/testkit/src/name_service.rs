@@ -1,11 +1,11 @@
 //! A host on which any program that calls `getaddrinfo` crashes.
 
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use crate::{enter, program};
+use crate::fixtures::serve_udp;
+use crate::{enter, program, run};
 
 /// The directory of the module and the files, where the dynamic loader looks for libraries.
 const DIRECTORY: &str = "LD_LIBRARY_PATH";
@@ -44,8 +44,7 @@ pub fn enter_foreign_name_service() -> bool {
             let paths = [directory.join(name), Path::new("/etc").join(name)];
             run(Command::new("mount").arg("--bind").args(paths));
         }
-        let socket = UdpSocket::bind("127.0.0.1:53").expect("the namespace is new");
-        std::thread::spawn(move || serve(&socket));
+        serve_udp("127.0.0.1:53", |query| Some(respond(query)));
     }
     is_inside
 }
@@ -65,25 +64,17 @@ fn create_files(compiler: &Path) -> PathBuf {
     directory
 }
 
-fn run(command: &mut Command) {
-    let output = command.output().expect("the program exists");
-    assert!(output.status.success(), "{command:?}: {output:?}");
-}
-
-/// A name server with one A record.
-fn serve(socket: &UdpSocket) {
+/// The response of a name server with one A record.
+fn respond(query: &[u8]) -> Vec<u8> {
     const NAME: &[u8] = b"\x06in-dns\x01b\x04test\0";
     const RECORD: &[u8] = b"\xc0\x0c\0\x01\0\x01\0\0\0\x01\0\x04\x7f\0\0\x01";
-    let mut buffer = [0; 512];
-    while let Ok((length, client)) = socket.recv_from(&mut buffer) {
-        let mut response = buffer[..length].to_vec();
-        let kind = buffer[12..length].strip_prefix(NAME);
-        // A response from a recursive server, with NOERROR or NXDOMAIN.
-        response[2..4].copy_from_slice(&[0x81, if kind.is_some() { 0x80 } else { 0x83 }]);
-        if kind == Some(b"\0\x01\0\x01") {
-            response[7] = 1;
-            response.extend(RECORD);
-        }
-        drop(socket.send_to(&response, client));
+    let mut response = query.to_vec();
+    let kind = query[12..].strip_prefix(NAME);
+    // A response from a recursive server, with NOERROR or NXDOMAIN.
+    response[2..4].copy_from_slice(&[0x81, if kind.is_some() { 0x80 } else { 0x83 }]);
+    if kind == Some(b"\0\x01\0\x01") {
+        response[7] = 1;
+        response.extend(RECORD);
     }
+    response
 }

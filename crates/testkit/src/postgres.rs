@@ -1,4 +1,4 @@
-//! Prepares the files and command lines of real PostgreSQL servers, replicas and PgBouncer.
+//! Prepares and starts real PostgreSQL servers, replicas and PgBouncer.
 //!
 //! Each server has the superuser `postgres` and the ordinary role `app`, which owns the database
 //! `app`. These two need no password, and all other roles use SCRAM.
@@ -10,7 +10,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::Wait;
+use crate::{Graceful, Process, Signal, Wait, log};
 
 /// Neither program runs as root.
 const NOBODY: u32 = 65_534;
@@ -79,12 +79,9 @@ impl Postgres {
 
     /// Creates the data directory `name`, with further lines for `postgresql.conf`.
     pub fn create(&self, name: &str, settings: &str) -> io::Result<()> {
-        run(
-            &self.tool(
-                "initdb",
-                &["-D", name, "-N", "-U", "postgres", "-E", "UTF8"],
-            ),
-            "",
+        self.run(
+            "initdb",
+            &["-D", name, "-N", "-U", "postgres", "-E", "UTF8"],
         )?;
         self.write(&format!("{name}/pg_hba.conf"), ACCESS)?;
         let single = self.tool("postgres", &["--single", "-F", "-D", name, "postgres"]);
@@ -102,14 +99,8 @@ impl Postgres {
     pub fn replicate(&self, name: &str, primary: SocketAddr) -> io::Result<()> {
         let _ = fs::remove_dir_all(self.folder.join(name));
         let source = format!("postgres://postgres@{primary}");
-        run(
-            &self.tool(
-                "pg_basebackup",
-                &["-D", name, "-d", &source, "-RN", "-c", "fast"],
-            ),
-            "",
-        )
-        .map(drop)
+        let arguments = ["-D", name, "-d", &source, "-RN", "-c", "fast"];
+        self.run("pg_basebackup", &arguments).map(drop)
     }
 
     /// The command line of a server. Its Unix socket is in the folder.
@@ -121,6 +112,22 @@ impl Postgres {
             "postgres",
             &["-D", name, "-h", &host, "-p", &port, "-k", &sockets],
         )
+    }
+
+    /// Starts a server, and waits until it responds.
+    pub fn serve(&self, name: &str, address: SocketAddr) -> io::Result<Graceful> {
+        let server = self.spawn(&self.server(name, address));
+        self.wait_until(address, "SELECT true")?;
+        Ok(server)
+    }
+
+    /// Starts a command line that logs to `server.log`. The process ends at once when it is dropped,
+    /// and PostgreSQL then needs a crash recovery.
+    #[must_use]
+    pub fn spawn(&self, line: &[String]) -> Graceful {
+        let mut command = command(line);
+        command.stdout(Stdio::null());
+        Process::spawn(command.stderr(log(&self.folder, "server"))).ending_with(Signal::QUIT)
     }
 
     /// The command line of PgBouncer in transaction mode, in front of `server`.
@@ -162,7 +169,7 @@ impl Postgres {
     /// Returns a script that replaces the objects in the database `app` with their current state.
     pub fn dump(&self, server: SocketAddr) -> io::Result<String> {
         let url = format!("postgres://postgres@{server}/app");
-        run(&self.tool("pg_dump", &["--clean", &url]), "")
+        self.run("pg_dump", &["--clean", &url])
     }
 
     /// Waits for up to a minute until a query returns true.
@@ -184,9 +191,13 @@ impl Postgres {
         )
     }
 
+    /// Runs one of PostgreSQL's programs, and returns its output.
+    pub fn run(&self, name: &str, arguments: &[&str]) -> io::Result<String> {
+        run(&self.tool(name, arguments), "")
+    }
+
     /// The command line of one of PostgreSQL's programs, which runs in the folder.
-    #[must_use]
-    pub fn tool(&self, name: &str, arguments: &[&str]) -> Vec<String> {
+    fn tool(&self, name: &str, arguments: &[&str]) -> Vec<String> {
         let program = self.initdb.with_file_name(name).display().to_string();
         let arguments = arguments.iter().map(|&argument| argument.to_owned());
         self.runner
@@ -222,10 +233,14 @@ fn programs() -> io::Result<[PathBuf; 2]> {
     ])
 }
 
-fn run(line: &[String], input: &str) -> io::Result<String> {
+fn command(line: &[String]) -> Command {
     let mut command = Command::new(&line[0]);
     command.args(&line[1..]).stdin(Stdio::piped());
-    let mut child = command
+    command
+}
+
+fn run(line: &[String], input: &str) -> io::Result<String> {
+    let mut child = command(line)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()?;

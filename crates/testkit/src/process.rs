@@ -3,10 +3,11 @@
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::ops::{Deref, DerefMut};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::Wait;
 
@@ -15,10 +16,15 @@ use crate::Wait;
 pub struct Process(pub Child);
 
 impl Process {
+    /// Starts a program.
+    #[track_caller]
+    pub fn spawn(command: &mut Command) -> Self {
+        Self(command.spawn().expect("the program starts"))
+    }
+
     /// Starts a program and discards its output.
     pub fn start(command: &mut Command) -> Self {
-        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Self(child.expect("the program starts"))
+        Self::spawn(command.stdout(Stdio::null()).stderr(Stdio::null()))
     }
 
     /// The process id.
@@ -85,6 +91,36 @@ impl Drop for Graceful {
             let _ = Wait::secs(10).holds(|| !matches!(child.try_wait(), Ok(None)));
         }
     }
+}
+
+/// A process and its descendants, which are killed when dropped.
+#[derive(Debug)]
+pub struct ProcessGroup(Process);
+
+impl ProcessGroup {
+    /// Starts a program as the leader of a new group.
+    pub fn spawn(command: &mut Command) -> Self {
+        Self(Process::spawn(command.process_group(0)))
+    }
+}
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        let _ = kill_process_group(self.0.pid(), Signal::KILL);
+    }
+}
+
+/// Runs a command that must succeed, and returns its standard output.
+#[track_caller]
+pub fn run(command: &mut Command) -> String {
+    let output = command.output().expect("the program starts");
+    assert!(output.status.success(), "{command:?}: {output:?}");
+    String::from_utf8(output.stdout).expect("the output is text")
+}
+
+/// Runs a command, and returns whether it starts and succeeds.
+pub fn succeeds(command: &mut Command) -> bool {
+    command.output().is_ok_and(|output| output.status.success())
 }
 
 /// A command that runs `program` without input and without colours.

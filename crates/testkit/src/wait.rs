@@ -90,3 +90,9 @@ pub fn wait_until(what: &str, condition: impl FnMut() -> bool) {
         .every_ms(1)
         .until(what, condition, String::new);
 }
+
+/// Like [`wait_until`], without blocking the runtime.
+pub async fn until(what: &str, condition: impl FnMut() -> bool) {
+    let is_in_time = Wait::secs(60).every_ms(5).holds_async(condition).await;
+    assert!(is_in_time, "not within 60s: {what}");
+}

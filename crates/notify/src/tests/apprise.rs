@@ -5,17 +5,16 @@ use super::*;
 /// It stores the configuration `ops`, whose services have the tags `chat` and `broken`.
 /// Of the URLs in a request, it ignores those with an unknown scheme, and
 /// cannot deliver to `down://`.
-fn server() -> Recorder {
-    Recorder::start(|request, _| {
-        let (head, body) = request.split_once("\r\n\r\n").unwrap();
-        let json: Value = serde_json::from_str(body).unwrap_or_default();
+fn server() -> Server {
+    Server::start(|request| {
+        let json: Value = serde_json::from_str(&request.body).unwrap_or_default();
         let field = |name: &str| json[name].as_str().unwrap_or_default();
         let is_valid = header(request, "content-type").contains("/json")
             && !field("body").is_empty()
             && ["info", "success", "warning", "failure"].contains(&field("type"))
             && ["text", "markdown", "html"].contains(&field("format"));
         let has = |scheme: &str| field("urls").contains(scheme);
-        let status = match head.split(' ').nth(1).unwrap().trim_end_matches('/') {
+        let status = match request.split(' ').nth(1).unwrap().trim_end_matches('/') {
             path if !path.starts_with("/notify") => 404,
             _ if !is_valid => 400,
             "/notify/ops" if field("tag") == "chat" => 200,
@@ -36,9 +35,8 @@ fn server() -> Recorder {
     })
 }
 
-fn keys(server: &Recorder, settings: &str) -> String {
-    let url = format!("http://{}", server.address);
-    format!("apprise: {}", settings.replace("URL", &url))
+fn keys(server: &Server, settings: &str) -> String {
+    format!("apprise: {}", settings.replace("URL", &server.url))
 }
 
 #[test]
@@ -102,7 +100,7 @@ fn a_failing_url_is_reported_without_its_secret_and_retried_alone() {
         assert!(!why.contains("k3v9x2"), "{why}");
         message.reached = reached;
     }
-    let requests = server.requests().concat();
+    let requests = String::from_iter(server.requests().iter().map(|it| &**it));
     let counts = ["\"json://a?to=b,c\"", "\"down://", "\"typo://a\""];
     assert_eq!(counts.map(|it| requests.matches(it).count()), [1, 2, 2]);
 }

@@ -16,7 +16,7 @@ const TEXTS: [(&str, &str); 9] = [
     ("apprise", "/body"),
 ];
 
-fn keys(kind: &str, server: &Recorder, more: &str) -> String {
+fn keys(kind: &str, server: &Server, more: &str) -> String {
     let (_, own) = SERVICES.iter().find(|it| it.0 == kind).unwrap();
     let address = server.address;
     format!("{kind}: {{ url: 'http://{address}/'{own} }}, {more}")
@@ -24,7 +24,7 @@ fn keys(kind: &str, server: &Recorder, more: &str) -> String {
 
 /// The payload that a sink with the further keys `more` sends.
 fn payload(kind: &str, more: &str, message: &Message) -> Value {
-    let server = Recorder::accepting();
+    let server = Server::accepting();
     let answer = deliver(&keys(kind, &server, more), message);
     assert_eq!(answer, Answer::Delivered, "{kind}");
     received(&server)
@@ -259,7 +259,7 @@ fn a_template_that_fails_or_is_empty_sends_the_default_message() {
 
 #[test]
 fn markup_that_the_service_rejects_is_replaced_with_the_default_message() {
-    let server = Recorder::start(|request, _| match request.contains("parse_mode") {
+    let server = Server::start(|request| match request.contains("parse_mode") {
         true => response(400, "", r#"{"ok":false,"error_code":400}"#),
         false => response(200, "", r#"{"ok":true}"#),
     });

@@ -36,7 +36,7 @@ fn responding(head: &str, body: &str) -> SocketAddr {
 
 /// The body that a service receives.
 pub(crate) fn sent(service: (&str, &str), message: &Message) -> Value {
-    let server = Recorder::accepting();
+    let server = Server::accepting();
     let config = sink(service, &format!("http://{}/", server.address));
     assert_eq!(deliver(&config, message), Answer::Delivered, "{service:?}");
     received(&server)
@@ -230,7 +230,7 @@ fn responses_are_classified_by_each_services_rules() {
 
 #[test]
 fn each_sink_derives_its_request_from_its_keys() {
-    let server = Recorder::accepting();
+    let server = Server::accepting();
     for (keys, line, part) in [
         ("ntfy: 'URL/a/b'", "POST /a ", r#""topic":"b""#),
         (
@@ -254,7 +254,7 @@ fn each_sink_derives_its_request_from_its_keys() {
         ("alive: { url: URL, method: POST }", "POST / ", ""),
     ] {
         let before = server.requests().len();
-        send(&keys.replace("URL", &format!("http://{}", server.address)));
+        send(&keys.replace("URL", &server.url));
         let request = &server.requests()[before];
         let (first, rest) = request.split_once("\r\n").unwrap();
         let (head, body) = rest.split_once("\r\n\r\n").unwrap();
@@ -270,7 +270,7 @@ fn each_sink_derives_its_request_from_its_keys() {
 #[test]
 fn one_alertmanager_is_enough_and_gets_valid_label_names() {
     let hangs = TcpListener::bind("127.0.0.1:0").unwrap();
-    let works = Recorder::accepting();
+    let works = Server::accepting();
     let deliver = |a, b| {
         let keys = format!("alertmanager: ['http://{a}', 'http://{b}']");
         deliver(&keys, &jobs(1, "job", ""))
@@ -334,7 +334,7 @@ fn sinks_that_see_a_key_get_one_key_per_message() {
 
 #[test]
 fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
-    let works = Recorder::accepting();
+    let works = Server::accepting();
     let deliver = |other, message: &Message| {
         let keys = format!(
             "alertmanager: ['http://{other}', 'http://{}']",
@@ -347,7 +347,7 @@ fn a_recovery_is_retried_for_the_alertmanager_that_missed_it() {
         panic!("one instance missed the recovery")
     };
     recovery.reached = reached;
-    let repaired = Recorder::accepting();
+    let repaired = Server::accepting();
     assert_eq!(deliver(repaired.address, &recovery), Answer::Delivered);
     assert_eq!([works, repaired].map(|it| it.requests().len()), [1, 1]);
 }

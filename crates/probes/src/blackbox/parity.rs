@@ -18,7 +18,7 @@ use crate::grpc::{self, Grpc};
 use crate::http::BodyRule;
 use crate::icmp::Icmp;
 use crate::tcp::Tcp;
-use crate::tests::servers::{Target, get, parsed, run_probe};
+use crate::tests::servers::{Target, get, gzip, parsed, run_probe};
 use crate::{Probe, Shared};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -265,10 +265,7 @@ fn only_the_exporter_reads_whole_bodies_and_sends_captured_groups() {
     for line in ["probe_success 0", "status_code 200", "body_length 1024"] {
         assert!(output.contains(&format!("{line}\n")), "{output}");
     }
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(&[b'x'; 5_000]).unwrap();
-    let compressed =
-        respond_with([&b"HTTP/1.1 200 OK\r\n\r\n"[..], &gzip.finish().unwrap()].concat());
+    let compressed = respond_with([&b"HTTP/1.1 200 OK\r\n\r\n"[..], &gzip([b'x'; 5_000])].concat());
     let module = "{ prober: http, http: { compression: gzip, body_size_limit: 1KB } }";
     let output = exporter(module, &compressed.to_string());
     assert!(

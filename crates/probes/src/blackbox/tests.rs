@@ -6,8 +6,8 @@ use std::os::unix::net::UnixListener;
 
 use net::resolver::fake::FakeDns;
 use testkit::fixtures::{
-    Authority, TempFile, accept_tls, ok, read_request, respond_with, response, route, serve,
-    serve_at, serve_https, serve_tls,
+    Authority, TempFile, accept_tls, ok, read_request, respond_and_wait, respond_with, response,
+    route, serve, serve_at, serve_https, serve_tls, set_years,
 };
 use tungstenite::Message;
 
@@ -187,10 +187,8 @@ fn tls_settings_and_metrics_belong_to_one_hop() {
     );
     let redirect_to = |location: String| {
         let moved = response(302, &format!("Location: {location}\r\n"), "");
-        let address = serve_tls(identity.config(), move |mut stream| {
-            read_request(&mut stream);
-            let _ = stream.write_all(moved.as_bytes());
-            let _ = stream.read(&mut [0]);
+        let address = serve_tls(identity.config(), move |stream| {
+            respond_and_wait(stream, &moved);
         });
         exporter(&module, &format!("https://{address}"))
     };
@@ -199,10 +197,7 @@ fn tls_settings_and_metrics_belong_to_one_hop() {
         output.contains(PASSED) && !output.contains("probe_ssl"),
         "{output}"
     );
-    let local = authority.leaf(|it| {
-        it.subject_alt_names = vec![rcgen::SanType::DnsName("localhost".try_into().unwrap())];
-    });
-    let port = serve_https(local.config()).port();
+    let port = serve_https(authority.issue("localhost").config()).port();
     let output = redirect_to(format!("https://localhost:{port}"));
     assert_has(&output, &[PASSED, "subjectalternative=\"localhost\""]);
     assert_eq!(output.matches("probe_ssl_last_chain_info{").count(), 1);
@@ -211,7 +206,7 @@ fn tls_settings_and_metrics_belong_to_one_hop() {
 #[test]
 fn the_chain_expiry_ignores_a_certificate_that_the_chain_does_not_need() {
     let authority = Authority::default();
-    let until = |year| authority.leaf(|it| it.not_after = rcgen::date_time_ymd(year, 1, 1));
+    let until = |year| authority.leaf(|it| set_years(it, 1975, year));
     let mut identity = until(2100);
     identity.chain.extend(until(2000).chain);
     let target = serve_https(identity.config()).to_string();
@@ -451,13 +446,7 @@ fn icmp_uses_the_source_address_and_can_forbid_fragments() {
     if !testkit::enter_network() {
         return;
     }
-    let mut ip = std::process::Command::new("ip");
-    assert!(
-        ip.args(["link", "set", "lo", "mtu", "1500"])
-            .status()
-            .unwrap()
-            .success()
-    );
+    testkit::run(testkit::command("ip").args(["link", "set", "lo", "mtu", "1500"]));
     for (keys, result) in [
         ("payload_size: 3000", PASSED),
         ("payload_size: 3000, dont_fragment: true", FAILED),

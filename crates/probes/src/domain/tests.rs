@@ -9,8 +9,9 @@ use model::{CheckResult, InconclusiveReason, Outcome, Reason};
 use net::{Guard, Trust, lock};
 use serde_json::{Value, json};
 use testkit::fixtures::{
-    Authority, Recorder, closed_port, header, read_request, response, serve, serve_tls,
+    Authority, closed_port, header, respond_and_wait, response, serve, serve_tls,
 };
+use testkit::http::Server;
 
 use super::public_domain;
 use crate::Shared;
@@ -47,7 +48,7 @@ fn path(request: &str) -> &str {
 
 /// An RDAP server, and the cache of one process.
 struct Registry {
-    server: Recorder,
+    server: Server,
     /// Replaces the usual response, which is a domain with a year left.
     response: Arc<Mutex<Option<String>>>,
     shared: Arc<Shared>,
@@ -57,7 +58,7 @@ impl Registry {
     fn start() -> Self {
         let response = Arc::<Mutex<Option<String>>>::default();
         let fixed = Arc::clone(&response);
-        let server = Recorder::start(move |request, _| {
+        let server = Server::start(move |request| {
             let name = path(request).rsplit('/').next().unwrap();
             let fixed = lock(&fixed).clone();
             fixed.unwrap_or_else(|| object(name, 365, "active"))
@@ -120,7 +121,7 @@ fn the_bootstrap_file_leads_to_the_registered_domain_and_is_kept_for_a_day() {
         [["sub.example"], [format!("{url}longer")]],
         [["net"], [url, format!("https://{closed}/")]],
     ] });
-    let bootstrap = Recorder::start(move |_, _| rdap(&file));
+    let bootstrap = Server::start(move |_| rdap(&file));
     let keys = format!("bootstrap: 'http://{}/dns.json'", bootstrap.address);
     for (name, expected) in [
         ("WWW.Example.org.", "/rdap/domain/example.org"),
@@ -337,10 +338,8 @@ fn threads_share_one_request_for_a_domain_and_take_turns_for_others() {
 fn address_rules_apply_to_redirects_and_to_the_cache() {
     let registry = Registry::start();
     let location = format!("Location: {}domain/example.org\r\n", registry.url());
-    let referrer = testkit::fixtures::serve_at("127.0.0.2:0", move |mut stream| {
-        read_request(&mut stream);
-        let _ = stream.write_all(response(301, &location, "").as_bytes());
-    });
+    let referrer =
+        testkit::http::serve([127, 0, 0, 2].into(), move |_| response(301, &location, ""));
     let keys = format!("server: 'http://{referrer}'");
     assert_passed(&registry.check_with(MINUTE, "example.org", &keys));
     *lock(&registry.shared.registries.ahead) += MINUTE;
@@ -353,10 +352,8 @@ fn address_rules_apply_to_redirects_and_to_the_cache() {
 #[test]
 fn the_certificate_of_the_registry_is_verified_but_not_reported() {
     let authority = Authority::new("Root", None);
-    let address = serve_tls(authority.leaf(|_| {}).config(), |mut stream| {
-        read_request(&mut stream);
-        let _ = stream.write_all(object("example.org", 99, "active").as_bytes());
-        let _ = stream.flush();
+    let address = serve_tls(authority.leaf(|_| {}).config(), |stream| {
+        respond_and_wait(stream, object("example.org", 99, "active"));
     });
     let (registry, keys) = (Registry::start(), format!("server: 'https://{address}'"));
     let trusting = format!("{keys}, tls: {{ ca_file: '{}' }}", authority.file);

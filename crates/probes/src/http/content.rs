@@ -282,9 +282,10 @@ mod tests {
     use std::io::Write;
 
     use flate2::Compression;
-    use flate2::write::{DeflateEncoder, GzEncoder, ZlibEncoder};
+    use flate2::write::{DeflateEncoder, ZlibEncoder};
 
     use super::*;
+    use crate::tests::servers::gzip;
 
     fn content(headers: &[(&str, &str)]) -> Content {
         let headers = headers.iter().map(|&(name, value)| Header {
@@ -300,12 +301,6 @@ mod tests {
         Ok(String::from_utf8_lossy(&read).into_owned())
     }
 
-    fn gzip(bytes: &[u8]) -> Vec<u8> {
-        let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-        packer.write_all(bytes).unwrap();
-        packer.finish().unwrap()
-    }
-
     #[test]
     fn every_supported_coding_is_decompressed() {
         let mut zlib = ZlibEncoder::new(Vec::new(), Compression::fast());
@@ -316,7 +311,7 @@ mod tests {
         for (coding, body) in [
             ("gzip", gzip(b"ready")),
             ("X-GZIP", gzip(b"ready")),
-            ("gzip, gzip", gzip(&gzip(b"ready"))),
+            ("gzip, gzip", gzip(gzip(b"ready"))),
             ("deflate", zlib.finish().unwrap()),
             ("deflate", bare.finish().unwrap()),
             ("br", brotli.to_vec()),
@@ -335,7 +330,7 @@ mod tests {
     #[test]
     fn oversized_or_invalid_compressed_data_is_an_error() {
         let gzipped = [("Content-Encoding", "gzip")];
-        let bomb = gzip(&[b'x'; 100_000]);
+        let bomb = gzip([b'x'; 100_000]);
         assert_eq!(text(&gzipped, &bomb), Err(Reason::TooLarge));
         let cut = &gzip(b"ready")[..12];
         assert_eq!(text(&gzipped, cut), Err(Reason::BodyMismatch));

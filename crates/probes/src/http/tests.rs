@@ -21,14 +21,15 @@ use net::guard::{Guard, Trust};
 use net::tls::options::Tls;
 use socket2::SockRef;
 use testkit::fixtures::{
-    Recorder, TempFile, closed_port, ok, read_request, respond_with, response, route, serve,
+    TempFile, closed_port, hang_after, ok, read_request, respond_with, response, route, serve,
 };
+use testkit::http::Server;
 
 use super::auth::Auth;
 use super::{BodyRule, Http};
 use crate::tests::servers::{
-    Target, assert_failed, assert_passed, define, get, prepared, reason, run_http, run_prepared,
-    run_probe,
+    Target, assert_failed, assert_passed, define, get, gzip, prepared, reason, run_http,
+    run_prepared, run_probe,
 };
 use crate::{Probe, Shared, prepare};
 
@@ -169,11 +170,7 @@ fn bodies_beyond_the_limit_are_too_large() {
 
 /// A server that sends a status 200 and `rest`, and then nothing until the client closes.
 fn hanging(rest: &'static str) -> SocketAddr {
-    serve(move |mut stream| {
-        read_request(&mut stream);
-        let _ = stream.write_all(format!("HTTP/1.1 200 OK\r\n{rest}").as_bytes());
-        read_request(&mut stream);
-    })
+    hang_after(format!("HTTP/1.1 200 OK\r\n{rest}"))
 }
 
 const UNFINISHED: [&str; 3] = [
@@ -214,12 +211,7 @@ fn a_body_that_hangs_fails_without_a_body_rule() {
 #[test]
 fn the_body_of_an_error_is_awaited_only_if_its_status_is_expected() {
     for expected in [401, 200] {
-        let address = serve(|mut stream| {
-            read_request(&mut stream);
-            let _ = stream.write_all(b"HTTP/1.1 401 No\r\nContent-Length: 9\r\n\r\nx");
-            read_request(&mut stream);
-        });
-        let mut http = get(address);
+        let mut http = get(hang_after("HTTP/1.1 401 No\r\nContent-Length: 9\r\n\r\nx"));
         http.expect.status = [(expected, expected)].into();
         let outcome = run_probe(Probe::Http(http.into()), Duration::from_secs(1));
         let is_timeout = matches!(reason(&outcome), Reason::Timeout(_));
@@ -285,10 +277,7 @@ fn an_early_response_is_accepted() {
 
 #[test]
 fn the_body_is_decompressed_and_decoded() {
-    use flate2::write::GzEncoder;
-    let mut packer = GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    packer.write_all(b"Ger\xe4te: bereit").unwrap();
-    let body = packer.finish().unwrap();
+    let body = gzip(b"Ger\xe4te: bereit");
     let head = format!(
         "HTTP/1.1 200 OK\r\nContent-Type: text/plain; charset=latin1\r\nContent-Encoding: gzip\r\nX-Note: caf\u{e9}\r\n  noir\r\nContent-Length: {}\r\n\r\n",
         body.len()
@@ -378,9 +367,9 @@ fn a_failed_header_rule_names_the_header() {
 
 /// The request that a definition sends.
 fn sent_request(keys: &str) -> String {
-    let server = Recorder::accepting();
+    let server = Server::accepting();
     assert_passed(&check(server.address, keys));
-    server.last()
+    server.last().to_string()
 }
 
 #[test]
@@ -541,9 +530,9 @@ fn invalid_redirects_fail() {
 
 #[test]
 fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
-    let other = Recorder::accepting();
+    let other = Server::accepting();
     let port = other.address.port();
-    let first = Recorder::start(move |request, _| match request.starts_with("POST / ") {
+    let first = Server::start(move |request| match request.starts_with("POST / ") {
         true => redirect(302, "/same"),
         false => redirect(302, &format!("http://localhost:{port}/other")),
     });

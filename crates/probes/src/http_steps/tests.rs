@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 use model::{Outcome, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::{Value, json};
-use testkit::fixtures::{Authority, Recorder, header, ok, response, serve_https};
+use testkit::fixtures::{Authority, header, ok, response, serve_https};
+use testkit::http::{Request, Server};
 
 use crate::target::{parse_target, target_to_json};
 use crate::tests::servers::{Target, assert_failed, assert_passed, parse, reason};
@@ -15,19 +16,16 @@ use crate::tests::servers::{Target, assert_failed, assert_passed, parse, reason}
 const AWKWARD: &str = r#"a"b\ &c=/<d>?#é((v))${HOME}"#;
 
 /// Checks `steps`, in which `URL` is the address of `site`.
-fn check(site: &Recorder, steps: &str) -> Outcome {
-    let steps = steps.replace("URL", &format!("http://{}", site.address));
+fn check(site: &Server, steps: &str) -> Outcome {
+    let steps = steps.replace("URL", &site.url);
     Target::new(&format!("http_steps:\n{steps}")).check()
 }
 
 /// Captures `value` as `v`, then sends a request with `keys`, which the server quotes.
-fn pass_on(value: Value, keys: &str) -> (Outcome, Vec<String>) {
-    let site = Recorder::start(move |request, number| match number {
+fn pass_on(value: Value, keys: &str) -> (Outcome, Vec<Request>) {
+    let site = Server::start(move |request| match request.number {
         1 => ok(&json!({ "v": value }).to_string()),
-        _ => {
-            let (head, body) = request.split_once("\r\n\r\n").unwrap();
-            ok(&json!({ "line": head.lines().next(), "body": body }).to_string())
-        }
+        _ => ok(&json!({ "line": request.lines().next(), "body": request.body }).to_string()),
     });
     let steps = format!(
         "- {{ name: get, url: URL, capture: {{ v: {{ json: $.v }} }} }}\n- {{ name: use, {keys} }}"
@@ -37,7 +35,7 @@ fn pass_on(value: Value, keys: &str) -> (Outcome, Vec<String>) {
 
 #[test]
 fn steps_share_cookies_captured_values_and_a_trace_id() {
-    let site = Recorder::start(|_, number| match number {
+    let site = Server::start(|request| match request.number {
         1 => response(200, "Set-Cookie: a=1\r\n", "<input value='csrf-1'>"),
         2 => response(303, "Set-Cookie: b=2\r\nLocation: /home\r\n", ""),
         3 => {
@@ -82,8 +80,10 @@ fn a_value_is_encoded_for_its_place() {
     assert!(requests[1].ends_with(&format!("\r\nf={percent}")));
 
     let body = |value: Value, keys: &str| {
-        let request = pass_on(value, &format!("url: URL, {keys}")).1.remove(1);
-        request.split_once("\r\n\r\n").unwrap().1.to_owned()
+        pass_on(value, &format!("url: URL, {keys}"))
+            .1
+            .remove(1)
+            .body
     };
     let template = r#"body: '["\"((v))", ((v))]'"#;
     for value in [json!(AWKWARD), json!("1, 2"), json!("a\nb"), json!(17)] {
@@ -137,7 +137,7 @@ fn captured_values_are_redacted_in_every_encoding() {
 fn a_failing_step_does_not_reveal_its_own_values_or_cookies() {
     let body = r#"{"a": "primrose", "b": "marigold", "c": "bluebell"}"#;
     let cookies = "Set-Cookie: s=marigold\r\nSet-Cookie: q=\"bluebell\"\r\n";
-    let site = Recorder::start(move |_, _| response(200, cookies, body));
+    let site = Server::start(move |_| response(200, cookies, body));
     let steps = "- { name: primrose, url: URL, capture: { a: { json: $.x }, b: { json: $.a } }, \
                  expect: { body: { json: { path: $, equals: 1 } } } }";
     let detail = r#"step 'primrose': expected $ == 1, found {"a":"***","b":"***","c":"***"}"#;
@@ -154,7 +154,7 @@ fn a_capture_that_finds_nothing_fails_its_step() {
         ("header: X-Missing", Reason::HeaderMismatch),
         ("regex: 'empty(x)?'", Reason::BodyMismatch),
     ] {
-        let site = Recorder::start(|_, _| ok(r#"{"empty": "", "none": null}"#));
+        let site = Server::start(|_| ok(r#"{"empty": "", "none": null}"#));
         let steps = format!(
             "- {{ name: a, url: URL, capture: {{ v: {{ {source} }} }} }}\n- {{ name: b, url: URL }}"
         );
@@ -166,7 +166,7 @@ fn a_capture_that_finds_nothing_fails_its_step() {
 
 #[test]
 fn a_redirect_can_be_inspected_and_cookies_stay_with_their_host() {
-    let site = Recorder::start(|_, number| match number {
+    let site = Server::start(|request| match request.number {
         1 => response(302, "Location: /next/17\r\nSet-Cookie: a=1\r\n", ""),
         _ => response(500, "", ""),
     });
@@ -188,9 +188,9 @@ fn a_body_with_captured_values_is_not_redirected_to_another_origin() {
         (303, "((v))", true),
         (308, "a", true),
     ] {
-        let other = Recorder::accepting();
+        let other = Server::accepting();
         let away = format!("Location: http://{}/\r\n", other.address);
-        let site = Recorder::start(move |_, number| match number {
+        let site = Server::start(move |request| match request.number {
             1 => ok("primrose"),
             2 => response(307, "Location: /here\r\n", ""),
             _ => response(status, &away, ""),
@@ -205,14 +205,15 @@ fn a_body_with_captured_values_is_not_redirected_to_another_origin() {
             false => assert_failed(&outcome, Reason::BadRedirect, "another origin"),
         }
         assert_eq!(site.requests().len(), 3);
-        assert!(!other.requests().concat().contains("primrose"));
+        assert!(!other.requests().iter().any(|it| it.contains("primrose")));
     }
 }
 
 #[test]
 fn a_step_with_oauth2_replaces_its_token_without_repeating_earlier_steps() {
-    let tokens = Recorder::start(|_, number| ok(&format!("access_token=token-{number}")));
-    let site = Recorder::start(|_, number| response(if number == 4 { 401 } else { 200 }, "", ""));
+    let tokens = Server::start(|request| ok(&format!("access_token=token-{}", request.number)));
+    let site =
+        Server::start(|request| response(if request.number == 4 { 401 } else { 200 }, "", ""));
     let target = Target::new(&format!(
         "http_steps: [{{ name: a, url: 'http://{0}/a' }}, {{ name: b, url: 'http://{0}/b', auth: \
          {{ oauth2: {{ token_url: 'http://{1}', client_id: me, client_secret: plum }} }} }}]",
@@ -227,7 +228,7 @@ fn a_step_with_oauth2_replaces_its_token_without_repeating_earlier_steps() {
 
 #[test]
 fn a_timeout_names_the_step() {
-    let silent = Recorder::start(|_, _| String::new()).address;
+    let silent = Server::start(|_| String::new()).address;
     let target = Target::new(&format!(
         "http_steps: [{{ name: a, url: 'http://{silent}' }}]"
     ));
@@ -238,7 +239,7 @@ fn a_timeout_names_the_step() {
 
 #[test]
 fn a_latency_limit_applies_to_its_own_step() {
-    let site = Recorder::start(|_, _| {
+    let site = Server::start(|_| {
         std::thread::sleep(Duration::from_millis(100));
         ok("")
     });
@@ -252,7 +253,7 @@ fn a_latency_limit_applies_to_its_own_step() {
 
 #[test]
 fn address_rules_apply_to_every_step() {
-    let site = Recorder::accepting().address;
+    let site = Server::accepting().address;
     // The second address belongs to a listener of this test that must not be reached.
     let denied = std::net::TcpListener::bind("127.0.0.2:0").unwrap();
     let yaml = format!(
@@ -380,7 +381,7 @@ fn a_value_is_decoded_for_the_place_where_it_was_found() {
             "openid%20profile%20email",
         ),
     ] {
-        let site = Recorder::start(move |_, _| response(200, headers, body));
+        let site = Server::start(move |_| response(200, headers, body));
         let steps = format!(
             "- {{ name: get, url: URL, capture: {{ v: {{ {capture} }} }} }}\n\
              - {{ name: use, url: URL, method: POST, body: v=((v)) }}"

@@ -1,5 +1,6 @@
 //! Helpers that define a probe, run it and assert its outcome. `testkit` has the mock servers.
 
+use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,6 +57,12 @@ pub(crate) fn assert_stored(kind: &str, settings: &Value, tag: u64, stored: &str
     assert_eq!(target::target_to_json(&target)[kind], *settings);
     assert_eq!(target.probe.tag(), tag);
     assert_eq!(hex(target.probe.bytes()), stored);
+}
+
+pub(crate) fn gzip(bytes: impl AsRef<[u8]>) -> Vec<u8> {
+    let mut packer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    packer.write_all(bytes.as_ref()).unwrap();
+    packer.finish().unwrap()
 }
 
 /// TLS options that trust only `authority`.

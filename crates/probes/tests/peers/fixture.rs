@@ -5,10 +5,11 @@ use std::net::TcpStream;
 use std::thread;
 use std::time::Duration;
 
-use rcgen::CertificateParams;
 use rustls::ServerConfig;
 use socket2::SockRef;
-use testkit::fixtures::{Authority, Identity, TempFile, accept_tls, read_request, serve_at};
+use testkit::fixtures::{
+    Authority, CertificateParams, Identity, TempFile, accept_tls, read_request, serve_at, set_years,
+};
 
 /// Maps a request head to a response.
 pub(crate) type Handler = Box<dyn Fn(&str) -> Vec<u8> + Send + Sync>;
@@ -117,8 +118,7 @@ fn config(trusted: &Authority, certificate: Certificate) -> Option<ServerConfig>
         Certificate::NotYetValid => (4001, 4002),
         _ => (2001, 4002),
     };
-    params.not_before = rcgen::date_time_ymd(from, 1, 1);
-    params.not_after = rcgen::date_time_ymd(to, 1, 1);
+    set_years(&mut params, from, to);
     let issuer = match certificate {
         Certificate::Untrusted => &Authority::new("Untrusted Root", None),
         _ => trusted,

@@ -18,15 +18,11 @@ pub(crate) fn prepare() {
     }
     for server in servers {
         if !server.is_loopback() {
-            ip(&["address", "add", &server.to_string(), "dev", "lo"]);
+            let server = server.to_string();
+            testkit::run(Command::new("ip").args(["address", "add", &server, "dev", "lo"]));
         }
         serve_udp(&SocketAddr::new(server, 53).to_string(), response);
     }
-}
-
-fn ip(args: &[&str]) {
-    let status = Command::new("ip").args(args).status();
-    assert!(status.expect("ip starts").success(), "ip {args:?}");
 }
 
 const A: u16 = 1;

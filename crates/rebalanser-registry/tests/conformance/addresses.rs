@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use registry::{Error, Notice, Refusal, Registry};
+use testkit::fixtures::Relay;
 
 use crate::fixture::{Fixture, Kind, at, free_port, until_ready};
-use crate::relay::Relay;
 use crate::steps::{assert_put, next, op, put, read, written};
 
 #[cfg(feature = "etcd")]
@@ -35,13 +35,12 @@ async fn fail_over_but_stay_with_one_registry(kind: Kind) {
     );
 }
 
-async fn relays(server: u16) -> [Relay; 3] {
-    let new = || Relay::new(server, Duration::ZERO);
-    [new().await, new().await, new().await]
+fn relays(server: u16) -> [Relay; 3] {
+    [(); 3].map(|()| Relay::new(server, Duration::ZERO))
 }
 
 async fn a_new_client_refuses_two_registries(kind: Kind, ours: u16, other: u16) {
-    let second = Relay::new(other, Duration::ZERO).await;
+    let second = Relay::new(other, Duration::ZERO);
     let client = at(kind, &[ours, second.port]);
     let refused = client.submit(op(Vec::new(), vec![put("two", "")])).await;
     let Err(Error::Refused(Refusal::Handshake(why))) = refused else {
@@ -61,8 +60,8 @@ async fn a_standalone_server_among_dead_addresses_is_trusted_beside_one_only(
     kind: Kind,
     ours: u16,
 ) {
-    let silent = Relay::new(ours, Duration::ZERO).await;
-    silent.silence();
+    let silent = Relay::new(ours, Duration::ZERO);
+    silent.freeze();
     let write = || op(Vec::new(), vec![put("dead", "")]);
     let (one, two) = (
         at(kind, &[silent.port, ours]),
@@ -76,14 +75,14 @@ async fn a_standalone_server_among_dead_addresses_is_trusted_beside_one_only(
 
 /// Each of two relays is the only working one in turn, and the client's old connection stays open but silent.
 async fn a_hung_request_does_not_block_later_ones(kind: Kind, ours: u16) {
-    let relays = relays(ours).await;
-    relays[1].silence();
+    let relays = relays(ours);
+    relays[1].freeze();
     let client = at(kind, &[relays[0].port, relays[1].port]);
     let direct = at(kind, &[ours]);
     let mut watch = client.watch("hung/live".into(), read(&client, "hung/").await.0);
     let mut overtaken = 0;
     for (dead, alive) in [(0, 1), (1, 0)].repeat(3) {
-        relays[dead].silence();
+        relays[dead].freeze();
         relays[alive].switch(ours);
         let mut is_pending = true;
         let hung = client.submit(op(Vec::new(), vec![put("hung/lost", "")]));
@@ -114,14 +113,14 @@ async fn an_address_of_another_registry_is_avoided_until_all_change(
     ours: u16,
     other: u16,
 ) {
-    let relays = relays(ours).await;
+    let relays = relays(ours);
     let client = at(kind, &relays.each_ref().map(|relay| relay.port));
     let foreign = at(kind, &[other]);
     let after = written(&client, vec![put("pinned", "1")]).await;
     let mut watch = client.watch("pinned".into(), after);
     relays[0].switch(other);
-    relays[1].silence();
-    relays[2].silence();
+    relays[1].freeze();
+    relays[2].freeze();
     let refused = client
         .submit(registry::Op::Read {
             prefix: "pinned".into(),
@@ -152,7 +151,7 @@ async fn an_address_of_another_registry_is_avoided_until_all_change(
 }
 
 async fn requests_and_watches_work_at_200_ms_round_trip(kind: Kind, ours: u16) {
-    let relay = Relay::new(ours, Duration::from_millis(100)).await;
+    let relay = Relay::new(ours, Duration::from_millis(100));
     let client = at(kind, &[relay.port]);
     let folders = (0..10).map(|folder| put(&format!("far/{folder}/key"), ""));
     written(&client, folders.collect()).await;

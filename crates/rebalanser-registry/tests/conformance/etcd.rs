@@ -4,16 +4,18 @@ use std::sync::Arc;
 
 use registry::{Change, Error, Op, Refusal, Registry};
 use tempfile::TempDir;
+use testkit::Process;
+use testkit::ensemble::single_etcd;
 use tokio::task::JoinSet;
 
-use crate::fixture::{Kind, Server, at, etcd, free_port, until_ready};
+use crate::fixture::{Kind, at, free_port, until_ready};
 use crate::steps::{op, put, read, written};
 
 /// A ready server with these flags, its port and a client.
-async fn start(data: &TempDir, flags: &[&str]) -> Option<(Server, u16, Arc<dyn Registry>)> {
+async fn start(data: &TempDir, flags: &[&str]) -> Option<(Process, u16, Arc<dyn Registry>)> {
     let (port, flags) = (free_port(), flags.iter().map(|&flag| flag.to_owned()));
-    let server = etcd(port, "http", data.path(), &flags.collect::<Vec<_>>());
-    let server = server.inspect_err(|why| testkit::skip(why)).ok()?;
+    let url = format!("http://127.0.0.1:{port}");
+    let server = single_etcd(&url, data.path(), &flags.collect::<Vec<_>>())?;
     let client = at(Kind::Etcd, &[port]);
     until_ready(&client).await;
     Some((server, port, client))

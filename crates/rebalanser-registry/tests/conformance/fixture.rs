@@ -1,13 +1,14 @@
 //! Registries to test: real servers in temporary folders.
 
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use registry::conformance::Suite;
 use registry::{Op, Registry, open};
 use tempfile::TempDir;
-use testkit::{Process, Wait, log};
+use testkit::ensemble::{single_etcd, single_zookeeper};
+use testkit::{Process, Wait};
 use tokio::sync::Mutex;
 
 /// The backend of a registry.
@@ -31,7 +32,7 @@ pub(crate) struct Fixture {
 }
 
 /// Runs until it is dropped.
-pub(crate) enum Server {
+enum Server {
     Program(Process),
     #[cfg(feature = "log")]
     Member(registry::log::Member),
@@ -41,8 +42,7 @@ impl Fixture {
     /// An empty registry that is ready, or `None` after the test has been marked as skipped.
     pub(crate) async fn start(kind: Kind) -> Option<Self> {
         let (folder, port) = (TempDir::new().expect("a folder"), free_port());
-        let server = serve(kind, port, folder.path()).await;
-        let server = server.inspect_err(|why| testkit::skip(why)).ok()?;
+        let server = serve(kind, port, folder.path()).await?;
         until_ready(&*at(kind, &[port])).await;
         Some(Self {
             kind,
@@ -86,7 +86,7 @@ pub(crate) async fn until_ready(registry: &dyn Registry) {
 }
 
 impl Server {
-    pub(crate) async fn stop(self) {
+    async fn stop(self) {
         match self {
             Self::Program(process) => drop(process),
             #[cfg(feature = "log")]
@@ -120,96 +120,28 @@ pub(crate) fn free_port() -> u16 {
     testkit::free_address().port()
 }
 
-async fn serve(kind: Kind, port: u16, folder: &Path) -> Result<Server, String> {
+async fn serve(kind: Kind, port: u16, folder: &Path) -> Option<Server> {
+    let address = SocketAddr::from(([127, 0, 0, 1], port));
     match kind {
         Kind::Log => member(port, folder).await,
-        Kind::Etcd => etcd(port, "http", folder, &[]),
-        Kind::ZooKeeper => {
-            const JAR: &str = "/usr/share/java/zookeeper.jar";
-            if !Path::new(JAR).exists() {
-                return Err(format!("{JAR} is not there; install the package zookeeper"));
-            }
-            let data = folder.join("data");
-            let settings = format!(
-                "tickTime=500\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n",
-                data.display()
-            );
-            let file = folder.join("zoo.cfg");
-            std::fs::write(&file, settings).expect("a settings file");
-            let mut java = Command::new("java");
-            java.args([
-                "-Xmx128m",
-                "-XX:+UseSerialGC",
-                "-XX:TieredStopAtLevel=1",
-                "-Dzookeeper.forceSync=no",
-            ])
-            .args([
-                "-cp",
-                JAR,
-                "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-            ])
-            .arg(file);
-            run(java, folder)
-        }
+        Kind::Etcd => single_etcd(&format!("http://{address}"), folder, &[]).map(Server::Program),
+        Kind::ZooKeeper => single_zookeeper(address, folder).map(Server::Program),
     }
 }
 
-/// One server of etcd that listens with `scheme` and keeps its data in the folder.
-pub(crate) fn etcd(
-    port: u16,
-    scheme: &str,
-    folder: &Path,
-    options: &[String],
-) -> Result<Server, String> {
-    let own = format!("{scheme}://127.0.0.1:{port}");
-    let peers = format!("http://127.0.0.1:{}", free_port());
-    // As with default settings, all servers get the same cluster ID. A single server never connects to this URL.
-    let advertised = "http://127.0.0.1:2380";
-    let mut etcd = Command::new("etcd");
-    etcd.args(["--log-level", "error", "--logger", "zap"])
-        .arg("--data-dir")
-        .arg(folder.join("data"))
-        .args([
-            "--listen-client-urls",
-            &own,
-            "--advertise-client-urls",
-            &own,
-        ])
-        .args([
-            "--listen-peer-urls",
-            &peers,
-            "--initial-advertise-peer-urls",
-            advertised,
-        ])
-        .args(["--initial-cluster", &format!("default={advertised}")])
-        .args(options);
-    run(etcd, folder)
-}
-
-fn run(mut command: Command, folder: &Path) -> Result<Server, String> {
-    let (output, errors) = (log(folder, "server"), log(folder, "server"));
-    let command = command.stdin(Stdio::null());
-    let started = command.stdout(output).stderr(errors).spawn();
-    let name = command.get_program().to_string_lossy().into_owned();
-    started
-        .map(|child| Server::Program(Process(child)))
-        .map_err(|error| format!("{name} does not run here: {error}"))
-}
-
 #[cfg(feature = "log")]
-async fn member(port: u16, folder: &Path) -> Result<Server, String> {
+async fn member(port: u16, folder: &Path) -> Option<Server> {
     let settings = registry::log::Settings {
         listen: format!("127.0.0.1:{port}"),
         join: Vec::new(),
         folder: folder.to_owned(),
     };
     let member = registry::log::Member::start(settings).await;
-    member
-        .map(Server::Member)
-        .map_err(|error| error.to_string())
+    Some(Server::Member(member.expect("a member")))
 }
 
 #[cfg(not(feature = "log"))]
-async fn member(_: u16, _: &Path) -> Result<Server, String> {
-    Err("built without log".to_owned())
+async fn member(_: u16, _: &Path) -> Option<Server> {
+    testkit::skip("built without log");
+    None
 }

@@ -18,9 +18,6 @@ mod login;
 mod outside;
 #[cfg(feature = "postgres")]
 mod postgres;
-#[cfg(any(feature = "etcd", feature = "postgres", feature = "zookeeper"))]
-#[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), expect(dead_code))]
-mod relay;
 #[cfg(feature = "etcd")]
 mod tls;
 #[cfg(feature = "zookeeper")]

@@ -7,13 +7,12 @@ mod restore;
 mod sharing;
 
 use std::net::SocketAddr;
-use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 
 use registry::conformance::Suite;
 use registry::{Change, Error, Notice, Op, Refusal, Registry, open};
 use tempfile::TempDir;
-use testkit::{Graceful, Postgres, Process, Signal, Wait};
+use testkit::{Graceful, Postgres, Wait};
 use tokio::task::JoinSet;
 
 use crate::fixture::until_ready;
@@ -61,20 +60,18 @@ impl Database {
     }
 
     fn serve(&self, name: &str, address: SocketAddr) -> Graceful {
-        let server = self.spawn(&self.files.server(name, address));
-        self.files
-            .wait_until(address, "SELECT true")
-            .expect("a server");
-        server
+        self.files.serve(name, address).expect("a server")
     }
 
-    /// The process ends at once when it is dropped. PostgreSQL then needs a crash recovery.
-    fn spawn(&self, line: &[String]) -> Graceful {
-        let mut command = Command::new(&line[0]);
-        command.args(&line[1..]).stdin(Stdio::piped());
-        let log = testkit::log(self.folder.path(), "server");
-        let child = command.stdout(Stdio::null()).stderr(log).spawn();
-        Process(child.expect("a process")).ending_with(Signal::QUIT)
+    /// Starts PgBouncer in front of the primary.
+    fn pooler(&self) -> (Graceful, SocketAddr) {
+        let address = testkit::free_address();
+        let line = self.files.pooler(address, self.address).expect("its files");
+        (self.files.spawn(&line), address)
+    }
+
+    fn wait_until(&self, query: &str) {
+        self.files.wait_until(self.address, query).expect("true");
     }
 
     fn sql(&self, statements: &str) -> String {
@@ -83,16 +80,7 @@ impl Database {
 
     /// Runs one of PostgreSQL's programs, which must succeed.
     fn run(&self, program: &str, arguments: &[&str]) {
-        let line = self.files.tool(program, arguments);
-        let output = Command::new(&line[0])
-            .args(&line[1..])
-            .output()
-            .expect("a process");
-        assert!(
-            output.status.success(),
-            "{}",
-            String::from_utf8_lossy(&output.stderr)
-        );
+        self.files.run(program, arguments).expect("a success");
     }
 
     /// The schemas that have a registry.
@@ -125,6 +113,12 @@ async fn refusal(registry: &dyn Registry) -> Refusal {
         Err(Error::Refused(refusal)) => refusal,
         other => panic!("{other:?}"),
     }
+}
+
+/// Requires that a write is refused with an error that contains `why`.
+async fn assert_refused(registry: &dyn Registry, why: &str) {
+    let refusal = refusal(registry).await.to_string();
+    assert!(refusal.contains(why), "{why:?} is missing in: {refusal}");
 }
 
 /// Repeats a read until it is refused with an error that contains `why`. No read may succeed.
@@ -168,9 +162,7 @@ async fn postgres_conforms_through_pgbouncer() {
     let Some(database) = Database::start(AWKWARD).map(Arc::new) else {
         return;
     };
-    let address = testkit::free_address();
-    let pooler = database.files.pooler(address, database.address);
-    let _pooler = database.spawn(&pooler.expect("its files"));
+    let (_pooler, address) = database.pooler();
     conforms(database.clone(), address).await;
     assert_eq!(database.sql("SELECT count(*) FROM rebalanser_watches"), "0");
 }
@@ -233,12 +225,7 @@ async fn a_dropped_schema_is_a_new_registry(database: &Database) {
     assert_ne!(registry.identity().await, Ok(before));
 
     database.sql("UPDATE rebalanser_meta SET version = 2");
-    assert!(
-        refusal(&*database.client())
-            .await
-            .to_string()
-            .contains("upgrade this client")
-    );
+    assert_refused(&*database.client(), "upgrade this client").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -250,21 +237,11 @@ async fn unrelated_postgres_servers_in_one_url_are_refused() {
         until_ready(&*database.client()).await;
     }
     let both = client(&[one.address, other.address]);
-    assert!(
-        refusal(&*both)
-            .await
-            .to_string()
-            .contains("list only one primary")
-    );
+    assert_refused(&*both, "list only one primary").await;
     other.stop();
     until_ready(&*both).await;
     // The other database must not replace the registry while that is down.
     one.stop();
     other.restart();
-    assert!(
-        refusal(&*both)
-            .await
-            .to_string()
-            .contains("list only one primary")
-    );
+    assert_refused(&*both, "list only one primary").await;
 }

@@ -1,19 +1,20 @@
 //! etcd behind TLS, as most people run it: common kinds of certificates, and the errors for wrong ones.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use rcgen::ExtendedKeyUsagePurpose;
 use registry::{Error, Refusal, Tls, open, open_with};
 use tempfile::TempDir;
-use testkit::fixtures::{Authority, Identity, params_for};
+use testkit::Process;
+use testkit::ensemble::single_etcd;
+use testkit::fixtures::{Authority, CertificateParams, Identity, as_client, as_server, params_for};
 
-use crate::fixture::{Server, etcd, free_port, until_ready};
+use crate::fixture::{free_port, until_ready};
 use crate::steps::{put, read, text, written};
 
 const WRONG_HOST: &str = "is valid for localhost, not for 127.0.0.1";
 
-/// Certificates and keys as files.
+/// Certificates and keys as files, and the data of a server.
 struct Folder(TempDir);
 
 impl Folder {
@@ -30,15 +31,27 @@ impl Folder {
     }
 
     /// `NAME.pem` and `NAME.key`.
-    fn issue(&self, by: &Authority, name: &str, hosts: &[&str], purpose: ExtendedKeyUsagePurpose) {
+    fn issue(
+        &self,
+        by: &Authority,
+        name: &str,
+        hosts: &[&str],
+        purpose: fn(&mut CertificateParams),
+    ) {
         let mut params = params_for(name, hosts);
-        params.extended_key_usages = vec![purpose];
-        self.save(name, &Identity::new(&params, Some(by)));
+        purpose(&mut params);
+        Identity::new(&params, Some(by)).save(self.0.path(), name);
     }
 
-    fn save(&self, name: &str, identity: &Identity) {
-        self.write(&format!("{name}.pem"), &identity.pem);
-        self.write(&format!("{name}.key"), &identity.key.serialize_pem());
+    /// Starts etcd with the certificate `own`.
+    fn etcd(&self, port: u16, own: &str, options: &[String]) -> Option<Process> {
+        let own = self.path(own).display().to_string();
+        let files = [
+            format!("--cert-file={own}.pem"),
+            format!("--key-file={own}.key"),
+        ];
+        let url = format!("https://127.0.0.1:{port}");
+        single_etcd(&url, self.0.path(), &[&files, options].concat())
     }
 
     fn tls(&self, cacert: &str, own: Option<&str>) -> Tls {
@@ -51,9 +64,9 @@ impl Folder {
 }
 
 /// One server with users, which requires client certificates.
-async fn serve(files: &Folder, data: &Path) -> Result<(Server, u16), String> {
+async fn serve(files: &Folder) -> Option<(Process, u16)> {
     let port = free_port();
-    let plain = etcd(port, "http", data, &[])?;
+    let plain = single_etcd(&format!("http://127.0.0.1:{port}"), files.0.path(), &[])?;
     until_ready(&*open(&format!("etcd://127.0.0.1:{port}")).expect("an address")).await;
     // While the server runs without TLS, test a client that uses TLS.
     let (url, tls) = (
@@ -69,15 +82,10 @@ async fn serve(files: &Folder, data: &Path) -> Result<(Server, u16), String> {
     root.role_add("root").await.expect("a role");
     root.user_grant_role("root", "root").await.expect("a grant");
     root.auth_enable().await.expect("users");
-    plain.stop().await;
-    let file = |name: &str| files.path(name).display().to_string();
-    let options = [
-        format!("--cert-file={}", file("server.pem")),
-        format!("--key-file={}", file("server.key")),
-        format!("--trusted-ca-file={}", file("ca.pem")),
-        "--client-cert-auth".to_owned(),
-    ];
-    Ok((etcd(port, "https", data, &options)?, port))
+    drop(plain);
+    let trusted = format!("--trusted-ca-file={}", files.path("ca.pem").display());
+    let options = [trusted, "--client-cert-auth".to_owned()];
+    Some((files.etcd(port, "server", &options)?, port))
 }
 
 async fn request(url: &str, tls: &Tls) -> Result<(), Error> {
@@ -104,15 +112,11 @@ async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
     let (ours, theirs) = (Authority::new("Ours", None), Authority::new("Theirs", None));
     files.write("ca.pem", &ours.pem);
     files.write("other-ca.pem", &theirs.pem);
-    let client = ExtendedKeyUsagePurpose::ClientAuth;
-    let server = ExtendedKeyUsagePurpose::ServerAuth;
-    files.issue(&ours, "server", &["localhost"], server);
-    files.issue(&ours, "me", &[], client.clone());
-    files.issue(&theirs, "stranger", &[], client);
-    let data = TempDir::new().expect("a folder");
-    let (_server, port) = match serve(&files, data.path()).await {
-        Ok(served) => served,
-        Err(why) => return testkit::skip(&why),
+    files.issue(&ours, "server", &["localhost"], as_server);
+    files.issue(&ours, "me", &[], as_client);
+    files.issue(&theirs, "stranger", &[], as_client);
+    let Some((_server, port)) = serve(&files).await else {
+        return;
     };
     let (mine, user) = (
         files.tls("ca.pem", Some("me")),
@@ -157,7 +161,7 @@ async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
     waiting.identity().await.expect("an answer");
 
     // etcd reads its files for each connection, too.
-    files.issue(&ours, "server", &[], ExtendedKeyUsagePurpose::ServerAuth);
+    files.issue(&ours, "server", &[], as_server);
     let advice = "issue one with a subjectAltName for localhost";
     assert_refused(&address, &mine, advice).await;
 }
@@ -166,20 +170,11 @@ async fn etcd_is_used_over_tls_and_certificate_errors_are_explained() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_self_signed_server_certificate_can_be_trusted_directly() {
     let files = Folder::new();
-    files.save(
-        "own",
-        &Identity::self_signed_authority("own", &["localhost"]),
-    );
+    Identity::self_signed_authority("own", &["localhost"]).save(files.0.path(), "own");
     files.write("other.pem", &Authority::new("Another", None).pem);
     let port = free_port();
-    let options = ["cert-file=own.pem", "key-file=own.key"].map(|option| {
-        let (name, file) = option.split_once('=').expect("two parts");
-        format!("--{name}={}", files.path(file).display())
-    });
-    let data = TempDir::new().expect("a folder");
-    let _server = match etcd(port, "https", data.path(), &options) {
-        Ok(server) => server,
-        Err(why) => return testkit::skip(&why),
+    let Some(_server) = files.etcd(port, "own", &[]) else {
+        return;
     };
     let trusted = files.tls("own.pem", None);
     let address = format!("etcds://localhost:{port}");
@@ -198,7 +193,7 @@ fn unusable_tls_files_are_reported_immediately() {
     let ours = Authority::new("Ours", None);
     files.write("ca.pem", &ours.pem);
     for name in ["a", "b"] {
-        files.issue(&ours, name, &[], ExtendedKeyUsagePurpose::ClientAuth);
+        files.issue(&ours, name, &[], as_client);
     }
     for (cacert, key, why) in [
         ("none.pem", Some("a.key"), "none.pem: No such file"),

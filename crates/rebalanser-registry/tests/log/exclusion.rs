@@ -3,6 +3,7 @@
 use registry::log::Log;
 use registry::{Error, Refusal, Registry};
 use tempfile::TempDir;
+use testkit::Wait;
 
 use crate::{
     Trio, keys, member, put, single, three_addresses, until, until_problem, until_size, written,
@@ -101,15 +102,15 @@ async fn a_client_stays_with_its_log_when_one_address_changes_hands() {
     until_size(trio.member(1), 2, 0).await;
     until_size(trio.member(2), 2, 0).await;
     trio.begin_alone("empty").await;
-    let warned = async {
-        while log.warnings().await.expect("warnings").is_empty() {
+    let warned = || async {
+        if log.warnings().await.expect("warnings").is_empty() {
             written(&log, "k2").await;
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            return Err(());
         }
+        Ok(())
     };
-    tokio::time::timeout(std::time::Duration::from_secs(60), warned)
-        .await
-        .expect("a warning");
+    let wait = Wait::secs(60).every_ms(50);
+    wait.poll_async(warned).await.expect("a warning");
     written(&log, "k2").await;
     assert_eq!(
         (log.identity().await, keys(&log).await.len()),
@@ -127,10 +128,7 @@ async fn a_server_that_moves_is_not_merged_into_another_log() {
     one.stop().await;
     let moved = member("127.0.0.1:0", std::slice::from_ref(&second), folder.path()).await;
     let address = moved.address().to_string();
-    until("the new address", || {
-        (moved.members() == [address.clone()]).then_some(())
-    })
-    .await;
+    until("the new address", || moved.members() == [address.clone()]).await;
     assert_eq!(keys(&Log::new([address])).await, ["k1"]);
     assert_eq!(keys(&Log::new([second.clone()])).await, ["k2"]);
     assert_eq!(other.members(), [second]);

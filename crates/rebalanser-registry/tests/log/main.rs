@@ -13,8 +13,8 @@ use std::time::Duration;
 use registry::log::{Log, Member, Settings};
 use registry::{Change, Error, Op, Registry, Reply};
 use tempfile::TempDir;
-use testkit::Wait;
-use tokio::time::{sleep, timeout};
+use testkit::{Wait, until};
+use tokio::time::timeout;
 
 struct Trio {
     addresses: Vec<String>,
@@ -77,14 +77,9 @@ impl Trio {
     /// Waits for a leader, and returns its position.
     async fn leader(&self) -> usize {
         let leads = |it: &Option<Member>| it.as_ref().is_some_and(|it| it.statistics().is_leader);
-        until("a leader", || self.members.iter().position(leads)).await
+        let leader = || std::future::ready(self.members.iter().position(leads).ok_or(()));
+        Wait::secs(60).poll_async(leader).await.expect("a leader")
     }
-}
-
-async fn until<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> T {
-    let attempt = || std::future::ready(found().ok_or(()));
-    let found = Wait::secs(60).poll_async(attempt).await;
-    found.unwrap_or_else(|()| panic!("timed out waiting for {what}"))
 }
 
 /// Waits until `member` is ready and its log consists of this many voters and learners, with all voters reachable.
@@ -94,7 +89,7 @@ async fn until_size(member: &Member, voters: usize, learners: usize) {
         let servers = statistics.servers.iter();
         let voting = servers.filter(|it| it.is_voter && it.is_reachable).count();
         let is_complete = voting == voters && statistics.servers.len() == voters + learners;
-        (statistics.is_ready && is_complete).then_some(())
+        statistics.is_ready && is_complete
     };
     until(
         &format!("{voters} voters and {learners} learners"),
@@ -104,8 +99,11 @@ async fn until_size(member: &Member, voters: usize, learners: usize) {
 }
 
 async fn until_problem(member: &Member, text: &str) {
-    let has_problem = |problem: &String| problem.contains(text);
-    until(text, || member.statistics().problem.filter(has_problem)).await;
+    let has_problem = |problem: String| problem.contains(text);
+    until(text, || {
+        member.statistics().problem.is_some_and(has_problem)
+    })
+    .await;
 }
 
 /// A log of one server, on a port that the system chooses.
@@ -137,29 +135,30 @@ async fn put(log: &Log, key: String) -> Result<Reply, Error> {
 
 /// Retries until the write succeeds, because there may be no leader for a few seconds.
 async fn written(log: &Log, key: &str) {
-    let tried = async {
-        while !matches!(put(log, key.to_owned()).await, Ok(Reply::Written(_))) {
-            sleep(Duration::from_millis(50)).await;
+    let attempt = || async {
+        match put(log, key.to_owned()).await {
+            Ok(Reply::Written(_)) => Ok(()),
+            other => Err(other),
         }
     };
-    timeout(Duration::from_secs(60), tried)
-        .await
-        .expect("a majority");
+    let wait = Wait::secs(60).every_ms(50);
+    wait.poll_async(attempt).await.expect("a majority");
 }
 
 async fn keys(log: &Log) -> Vec<String> {
-    let tried = async {
-        loop {
-            if let Ok(Reply::Entries { entries, .. }) =
-                log.submit(Op::Read { prefix: "k".into() }).await
-            {
-                return entries.iter().map(|entry| entry.key.to_string()).collect();
-            }
+    let attempt = || async {
+        match log.submit(Op::Read { prefix: "k".into() }).await {
+            Ok(Reply::Entries { entries, .. }) => Ok(entries),
+            other => Err(other),
         }
     };
-    timeout(Duration::from_secs(60), tried)
-        .await
-        .expect("a majority")
+    let entries = Wait::secs(60).every_ms(0).poll_async(attempt).await;
+    Vec::from_iter(
+        entries
+            .expect("a majority")
+            .iter()
+            .map(|it| it.key.to_string()),
+    )
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -195,7 +194,7 @@ async fn a_minority_serves_no_requests_and_a_member_without_its_disk_rejoins() {
     trio.begin(0, "0").await;
     written(&log, "k3").await;
     trio.begin(1, "new").await;
-    let has_rejoined = || (trio.member(1).members().len() == 3).then_some(());
+    let has_rejoined = || trio.member(1).members().len() == 3;
     until("a member again", has_rejoined).await;
     trio.end(2).await;
     written(&log, "k4").await;
@@ -226,9 +225,7 @@ async fn the_log_continues_after_all_members_restart_at_new_addresses() {
     written(&trio.log(), "k1").await;
     let addresses = three_addresses();
     for member in trio.members.iter().flatten() {
-        while member.members().len() < 3 {
-            sleep(Duration::from_millis(10)).await;
-        }
+        until("three members", || member.members().len() >= 3).await;
     }
     for at in 0..3 {
         trio.end(at).await;

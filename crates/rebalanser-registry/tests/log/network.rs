@@ -1,85 +1,13 @@
 //! Latency, and servers that stop responding.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use registry::log::Log;
 use registry::{Error, Notice, Op, Registry, Reply};
-
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{mpsc, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use testkit::fixtures::Relay;
+use tokio::time::timeout;
 
 use crate::{Trio, keys, member, put, until, written};
-
-/// A port in front of a server that delays all bytes, and holds them back while it is frozen.
-struct Relay {
-    is_frozen: watch::Sender<bool>,
-    connections: Arc<AtomicUsize>,
-}
-
-impl Relay {
-    async fn start(listen: &str, server: String, delay: Duration) -> Self {
-        let listener = TcpListener::bind(listen).await.expect("a free port");
-        let (is_frozen, connections) = (watch::Sender::new(false), Arc::new(AtomicUsize::new(0)));
-        let (frozen, count) = (is_frozen.clone(), connections.clone());
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                count.fetch_add(1, Ordering::Relaxed);
-                let (server, frozen) = (server.clone(), frozen.clone());
-                tokio::spawn(async move {
-                    // TCP's handshake.
-                    sleep(2 * delay).await;
-                    let Ok(server) = TcpStream::connect(server).await else {
-                        return;
-                    };
-                    let (client, server) = (client.into_split(), server.into_split());
-                    tokio::join!(
-                        pass(client.0, server.1, delay, frozen.subscribe()),
-                        pass(server.0, client.1, delay, frozen.subscribe())
-                    );
-                });
-            }
-        });
-        Self {
-            is_frozen,
-            connections,
-        }
-    }
-}
-
-async fn pass(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    delay: Duration,
-    mut frozen: watch::Receiver<bool>,
-) {
-    to.as_ref().set_nodelay(true).expect("a socket");
-    let (sender, mut delayed) = mpsc::channel(1024);
-    let read = async move {
-        let mut buffer = vec![0; 64 << 10];
-        while let Ok(count @ 1..) = from.read(&mut buffer).await
-            && sender
-                .send((Instant::now() + delay, buffer[..count].to_vec()))
-                .await
-                .is_ok()
-        {}
-    };
-    let write = async move {
-        while let Some((due, bytes)) = delayed.recv().await {
-            sleep_until(due).await;
-            if frozen.wait_for(|is_frozen| !is_frozen).await.is_err()
-                || to.write_all(&bytes).await.is_err()
-            {
-                return;
-            }
-        }
-    };
-    tokio::join!(read, write);
-}
 
 /// Three servers that clients and peers reach only through relays.
 async fn relayed(round_trip: Duration) -> (Trio, Vec<Relay>) {
@@ -87,7 +15,7 @@ async fn relayed(round_trip: Duration) -> (Trio, Vec<Relay>) {
     for (at, address) in trio.addresses.iter().enumerate() {
         let folder = trio.folder.path().join(at.to_string());
         let member = member("127.0.0.1:0", &trio.addresses, &folder).await;
-        relays.push(Relay::start(address, member.address().to_string(), round_trip / 2).await);
+        relays.push(Relay::at(address, member.address().port(), round_trip / 2));
         trio.members[at] = Some(member);
     }
     trio.until_complete().await;
@@ -99,12 +27,7 @@ async fn at_200_ms_round_trip_reads_open_no_connections_and_a_leader_is_replaced
     let (mut trio, relays) = relayed(Duration::from_millis(200)).await;
     let log = trio.log();
     written(&log, "k1").await;
-    let opened = || {
-        relays
-            .iter()
-            .map(|it| it.connections.load(Ordering::Relaxed))
-            .sum::<usize>()
-    };
+    let opened = || relays.iter().map(Relay::connections).sum::<usize>();
     let before = opened();
     for _ in 0..5 {
         let reply = log.submit(Op::Read { prefix: "k".into() }).await;
@@ -113,7 +36,7 @@ async fn at_200_ms_round_trip_reads_open_no_connections_and_a_leader_is_replaced
     // Pools may still be filling. Connecting for each read would take two per read, and more for heartbeats.
     assert!(opened() - before < 10, "{} connections", opened() - before);
     let leader = trio.leader().await;
-    relays[leader].is_frozen.send_replace(true);
+    relays[leader].freeze();
     trio.end(leader).await;
     written(&log, "k2").await;
     assert_eq!(keys(&log).await, ["k1", "k2"]);
@@ -133,21 +56,18 @@ async fn a_follower_forwards_and_reports_a_write_as_refused_only_if_it_was_not_s
     // From now on no server reaches another one, and a new client reaches only the follower.
     let log = Log::new([follower.address().to_string()]);
     for relay in &relays {
-        relay.is_frozen.send_replace(true);
+        relay.freeze();
     }
     let sent = put(&log, "k2".to_owned()).await;
     assert!(matches!(sent, Err(Error::Unknown(_))), "{sent:?}");
     // A watch forwards a read. Started earlier, it could take the follower's only pooled connection,
     // and the write would not be sent.
     let mut watch = log.watch("k".into(), revision);
-    until("a lost quorum", || {
-        (!follower.statistics().is_ready).then_some(())
-    })
-    .await;
+    until("a lost quorum", || !follower.statistics().is_ready).await;
     let unsent = put(&log, "k3".to_owned()).await;
     assert!(matches!(unsent, Err(Error::Refused(_))), "{unsent:?}");
     for relay in &relays {
-        relay.is_frozen.send_replace(false);
+        relay.thaw();
     }
     written(&log, "k4").await;
     assert!(!keys(&log).await.contains(&"k3".to_owned()));
@@ -160,15 +80,10 @@ async fn a_follower_forwards_and_reports_a_write_as_refused_only_if_it_was_not_s
 async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
     let trio = Trio::start().await;
     trio.until_complete().await;
-    let (leader, relay_address) = (trio.leader().await, testkit::free_address().to_string());
-    let relay = Relay::start(
-        &relay_address,
-        trio.addresses[leader].clone(),
-        Duration::ZERO,
-    )
-    .await;
+    let leader = trio.leader().await;
+    let relay = Relay::new(trio.member(leader).address().port(), Duration::ZERO);
     let mut addresses = trio.addresses.clone();
-    addresses[leader] = relay_address;
+    addresses[leader] = format!("127.0.0.1:{}", relay.port);
     let log = Log::new(addresses);
     let Ok(Reply::Written(revision)) = put(&log, "k0".to_owned()).await else {
         panic!("no first write");
@@ -180,7 +95,7 @@ async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
     let notice = timeout(Duration::from_secs(60), watch.next()).await;
     assert!(matches!(notice, Ok(Some(Notice::Events(_)))), "{notice:?}");
     written(&log, "unwatched").await;
-    relay.is_frozen.send_replace(true);
+    relay.freeze();
     let lost = put(&log, "k2".to_owned()).await;
     assert!(
         matches!(&lost, Err(Error::Unknown(why)) if why.contains("does not respond")),

@@ -25,7 +25,7 @@ async fn a_removal_must_keep_the_quorum() {
     trio.end(down).await;
     let has_noticed = || {
         let servers = trio.member(leader).statistics().servers;
-        servers.into_iter().find(|it| !it.is_reachable)
+        servers.iter().any(|it| !it.is_reachable)
     };
     until("an unreachable server", has_noticed).await;
     let servers = log.servers().await.expect("a list");
@@ -89,7 +89,7 @@ async fn a_complete_join_list_replaces_the_missing_voter_until_it_returns() {
     let newcomer = member(&address, &join, &folder).await;
     until_size(&newcomer, 3, 1).await;
     let has_learner = || newcomer.statistics().servers.iter().any(|it| !it.is_voter);
-    until("a learner", || has_learner().then_some(())).await;
+    until("a learner", has_learner).await;
     trio.end(1).await;
     written(&Log::new(join), "k2").await;
     trio.begin(0, "0").await;

@@ -98,10 +98,7 @@ async fn a_released_data_directory_opens_and_gets_an_identity() {
     let newcomer =
         crate::member("127.0.0.1:0", &[member.address().to_string()], other.path()).await;
     until_size(&newcomer, 2, 0).await;
-    until("all keys", || {
-        (newcomer.statistics().keys == statistics.keys).then_some(())
-    })
-    .await;
+    until("all keys", || newcomer.statistics().keys == statistics.keys).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

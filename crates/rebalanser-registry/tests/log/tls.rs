@@ -1,6 +1,5 @@
 //! Mutual TLS for clients and peers.
 
-use std::fs;
 use std::time::Duration;
 
 use registry::log::{Member, Settings};
@@ -22,21 +21,16 @@ impl Authority {
     fn new(name: &str) -> Self {
         let issuer = fixtures::Authority::new(name, None);
         let folder = TempDir::new().expect("a folder");
-        fs::write(folder.path().join("ca.pem"), &issuer.pem).expect("a file");
         Self { issuer, folder }
     }
 
     /// Writes or overwrites the files of `name`, with a certificate for `host`.
     fn issue(&self, name: &str, host: &str) -> Tls {
-        let leaf = self.issuer.issue(host);
-        let path = |file: &str| self.folder.path().join(file);
-        let (cert_file, key_file) = (path(&format!("{name}.pem")), path(&format!("{name}.key")));
-        fs::write(&cert_file, leaf.pem).expect("a file");
-        fs::write(&key_file, leaf.key.serialize_pem()).expect("a file");
+        let [cert, key] = self.issuer.issue(host).save(self.folder.path(), name);
         Tls {
-            cacert: Some(path("ca.pem")),
-            cert: Some(cert_file),
-            key: Some(key_file),
+            cacert: Some(self.issuer.file.path().into()),
+            cert: Some(cert),
+            key: Some(key),
         }
     }
 

@@ -4,7 +4,6 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -29,15 +28,8 @@ impl Ensemble {
                 0 | 1 => (files.server(&at.to_string(), address(at)), Kind::Postgres),
                 _ => (files.pooler(address(at), address(at - 2))?, Kind::PgBouncer),
             };
-            let (host, log) = (hosts[at % 2], folder.path().join(format!("{at}.log")));
-            servers.push(Server::new(
-                host,
-                Path::new(&line[0]),
-                &line[1..],
-                address(at).port(),
-                log,
-                kind,
-            ));
+            let (host, port) = (hosts[at % 2], address(at).port());
+            servers.push(Server::new(host, &line[0], &line[1..], port, kind));
         }
         let [.., one, other] = &servers[..] else {
             unreachable!("there are two or four servers")
@@ -46,7 +38,7 @@ impl Ensemble {
             url: format!("postgres://app@{},{}/app", one.address, other.address),
             servers,
             postgres: Some((files, 0)),
-            _folder: folder,
+            folder,
         };
         ensemble.start(0)?;
         ensemble.rebuild_replica()?;

@@ -9,20 +9,16 @@ use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
-use std::process::Command;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
 
 use amqprs::BasicProperties;
 use amqprs::channel::{BasicPublishArguments, Channel, QueueDeclareArguments};
 use amqprs::connection::{Connection, OpenConnectionArguments};
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use rebalanser::Group;
 use registry::log::{Member, Settings};
-use rustix::process::Signal;
+use testkit::{Process, Signal, Wait, command};
 use tokio::runtime::Runtime;
 
-use broker::Process;
 use history::History;
 
 const QUEUES: [&str; 6] = ["q0", "q1", "q2", "q3", "q4", "q 5"];
@@ -166,14 +162,14 @@ impl<'a> Test<'a> {
     fn join(&mut self) -> Result<()> {
         self.joined += 1;
         let name = format!("m{}", self.joined);
-        let member = Process::start(
-            Command::new(env!("CARGO_BIN_EXE_rebalanser-rabbitmq"))
+        let member = Process::spawn(
+            command(env!("CARGO_BIN_EXE_rebalanser-rabbitmq"))
                 .args(["--group", "orders", "--name", &name, "--ttl", "5s"])
                 .args(["--registry", &self.registry])
                 .arg(format!("--amqp=amqp://guest:guest@127.0.0.1:{}", self.port))
                 .stdout(self.output()?)
                 .stderr(File::create(self.folder.join(format!("{name}.log")))?),
-        )?;
+        );
         self.members.push_back((name.clone(), member));
         self.wait_until_busy(&name)
     }
@@ -224,11 +220,10 @@ fn terminate(mut member: Process) -> Result<()> {
     Ok(())
 }
 
+/// Waits until `done` returns true. An error ends the wait at once.
 fn wait(what: &str, mut done: impl FnMut() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(120);
-    while !done()? {
-        ensure!(Instant::now() < deadline, "timed out: {what}");
-        sleep(Duration::from_millis(200));
-    }
-    Ok(())
+    Wait::secs(120).every_ms(200).poll(|| match done() {
+        Ok(false) => Err(anyhow!("timed out: {what}")),
+        result => Ok(result.map(drop)),
+    })?
 }

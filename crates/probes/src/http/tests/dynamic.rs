@@ -8,7 +8,8 @@ use model::{CheckResult, Phase, Reason};
 use net::proxy::basic;
 use serde_json::json;
 use testkit::Wait;
-use testkit::fixtures::{Recorder, TempFile, header, ok, response};
+use testkit::fixtures::{TempFile, header, ok, response};
+use testkit::http::Server;
 
 use crate::http::prepare::{HttpCheck, PreparedHttp};
 use crate::tests::servers::{Target, assert_failed, assert_passed, parse};
@@ -38,7 +39,7 @@ fn a_swapped_secret_file_is_read_after_status_401_and_its_content_is_redacted() 
         symlink("primrose", path("..data")).unwrap();
         symlink("..data/token", path("token")).unwrap();
         let sent = sent.to_owned();
-        let api = Recorder::start(move |request, _| match header(request, "Authorization") {
+        let api = Server::start(move |request| match header(request, "Authorization") {
             value if value == sent => ok(&json!(value).to_string()),
             _ => response(401, "", ""),
         });
@@ -58,7 +59,7 @@ fn a_swapped_secret_file_is_read_after_status_401_and_its_content_is_redacted() 
 #[test]
 fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
     let file = TempFile::new("primrose");
-    let api = Recorder::accepting();
+    let api = Server::accepting();
     let target = Target::new(&format!(
         "http: {{ url: 'http://{}', auth: {{ bearer: {{ token_file: {file} }} }} }}",
         api.address
@@ -84,7 +85,7 @@ fn an_unusable_secret_file_is_reported_while_its_previous_content_is_used() {
 #[test]
 fn a_websocket_handshake_uses_a_rotated_file() {
     let file = TempFile::new("primrose");
-    let api = Recorder::start(|_, _| response(401, "", ""));
+    let api = Server::start(|_| response(401, "", ""));
     let target = Target::new(&format!(
         "websocket: {{ url: 'ws://{}', auth: {{ bearer: {{ token_file: {file} }} }} }}",
         api.address
@@ -95,7 +96,7 @@ fn a_websocket_handshake_uses_a_rotated_file() {
     assert!(last.contains("Bearer marigold"), "{last}");
 }
 
-fn traced(api: &Recorder, keys: &str) -> Target {
+fn traced(api: &Server, keys: &str) -> Target {
     let api = api.address;
     Target::new(&format!(
         "http: {{ url: 'http://{api}', traceparent: true, {keys} }}"
@@ -104,14 +105,15 @@ fn traced(api: &Recorder, keys: &str) -> Target {
 
 #[test]
 fn each_check_has_a_new_trace_id_that_follows_redirects_and_is_reported_on_failure() {
-    let last = Recorder::start(|_, number| response(if number == 1 { 200 } else { 500 }, "", ""));
+    let last =
+        Server::start(|request| response(if request.number == 1 { 200 } else { 500 }, "", ""));
     let moved = format!("Location: http://{}/\r\n", last.address);
-    let first = Recorder::start(move |_, _| response(302, &moved, ""));
+    let first = Server::start(move |_| response(302, &moved, ""));
     let target = traced(&first, "");
     assert_passed(&target.check());
     let outcome = target.check();
     let sent =
-        |server: &Recorder, at: usize| header(&server.requests()[at], "traceparent").to_owned();
+        |server: &Server, at: usize| header(&server.requests()[at], "traceparent").to_owned();
     let format = regex::Regex::new("^00-[0-9a-f]{32}-[0-9a-f]{16}-01$").unwrap();
     assert!(format.is_match(&sent(&first, 0)));
     assert_ne!(sent(&first, 0)[3..35], sent(&first, 1)[3..35]);
@@ -123,7 +125,7 @@ fn each_check_has_a_new_trace_id_that_follows_redirects_and_is_reported_on_failu
 #[test]
 fn a_trace_id_survives_a_timeout_and_a_long_error() {
     let has_id = regex::Regex::new("; trace id [0-9a-f]{32}$").unwrap();
-    let silent = Recorder::start(|_, _| String::new());
+    let silent = Server::start(|_| String::new());
     let outcome = traced(&silent, "").check_within(Duration::from_millis(50));
     assert!(matches!(
         outcome.result,
@@ -132,7 +134,7 @@ fn a_trace_id_survives_a_timeout_and_a_long_error() {
     assert!(has_id.is_match(&outcome.detail.unwrap()));
 
     let moved = format!("Location: /{}\r\n", "a".repeat(3_000));
-    let circle = Recorder::start(move |_, _| response(302, &moved, ""));
+    let circle = Server::start(move |_| response(302, &moved, ""));
     let detail = traced(&circle, "").check().detail.unwrap();
     assert!(detail.len() < 1_024 && has_id.is_match(&detail), "{detail}");
 }

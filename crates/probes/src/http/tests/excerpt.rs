@@ -1,6 +1,6 @@
 //! The excerpt of a failing response.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -8,14 +8,12 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use flate2::Compression;
-use flate2::write::GzEncoder;
 use model::{Outcome, Phase, Reason};
 use net::guard::Trust;
 use openssl::ssl::{AlpnError, Ssl, select_next_proto};
 use socket2::SockRef;
 use testkit::fixtures::{
-    Authority, Recorder, block_on, closed_port, header, ok, read_request, respond_with, response,
+    Authority, block_on, closed_port, hang_after, header, ok, read_request, respond_with, response,
     route, serve,
 };
 use tokio::sync::Notify;
@@ -23,7 +21,7 @@ use tokio::sync::Notify;
 use super::{check, expect};
 use crate::Shared;
 use crate::http::discard::STREAM_TIMEOUT;
-use crate::tests::servers::{Target, assert_passed, get, openssl_server, reason};
+use crate::tests::servers::{Target, assert_passed, get, gzip, openssl_server, reason};
 use crate::tests::worker::Crew;
 
 const MESSAGE: &str = "database pool exhausted";
@@ -66,8 +64,8 @@ fn every_kind_of_failure_has_an_excerpt_and_a_pass_has_none() {
     }
     let broken = expect([HEAD, b"database"].concat(), "");
     assert_excerpt(&broken, Reason::ClosedEarly, "database…");
-    let hanging = Recorder::start(|_, _| ok(MESSAGE).replace("23", "99"));
-    let url = format!("url: 'http://{}/'", hanging.address);
+    let hanging = hang_after(ok(MESSAGE).replace("23", "99"));
+    let url = format!("url: 'http://{hanging}/'");
     let target = Target::new(&format!(
         "http: {{ {url}, expect: {{ body: {{ matches: ok }} }} }}"
     ));
@@ -78,11 +76,6 @@ fn every_kind_of_failure_has_an_excerpt_and_a_pass_has_none() {
 
 #[test]
 fn the_body_is_decoded_and_put_on_one_line() {
-    let gzip = |text: &str| {
-        let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
-        packer.write_all(text.as_bytes()).unwrap();
-        packer.finish().unwrap()
-    };
     let page = "<!DOCTYPE html><html><head><title>503</title><style>p { top: 0 }</style>\
         <script>if (a<b) go()</script></head><body><!-- <p>old</p> --><p title='a>b'>Pool\n  \
         &amp; queue: 2 < 3</p></body></html>";
@@ -320,11 +313,7 @@ fn the_wait_for_a_body_never_changes_the_reason() {
         block_on(late.notified());
         let _ = SockRef::from(&stream).set_linger(Some(Duration::ZERO));
     });
-    let silent = serve(|mut stream| {
-        read_request(&mut stream);
-        let _ = stream.write_all(HEAD);
-        let _ = stream.read(&mut [0]);
-    });
+    let silent = hang_after(HEAD);
     // The wait for the silent server would outlast its timeout.
     for (address, seconds) in [(resetting, 20), (silent, 2)] {
         let target = Target::on(&shared, Trust::File, &format!("http: 'http://{address}/'"));

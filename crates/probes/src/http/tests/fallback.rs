@@ -16,8 +16,9 @@ use openssl::ssl::{
     Ssl, SslContext, SslContextBuilder, SslOptions, SslStream, SslVerifyMode, SslVersion,
 };
 use openssl::x509::X509;
-use rcgen::CertificateParams;
-use testkit::fixtures::{Authority, Identity, TempFile, block_on, ok, params, read_request, serve};
+use testkit::fixtures::{
+    Authority, CertificateParams, Identity, TempFile, block_on, ok, params, read_request, serve,
+};
 
 use crate::blackbox::{Exporter, ProbeRequest, modules};
 use crate::dns::{Dns, Transport};

@@ -10,9 +10,8 @@ use model::{CheckResult, Phase, Reason};
 use net::guard::{Guard, Trust};
 use serde_json::json;
 use testkit::Wait;
-use testkit::fixtures::{
-    Authority, Recorder, TempFile, closed_port, header, ok, response, serve_https,
-};
+use testkit::fixtures::{Authority, TempFile, closed_port, header, ok, response, serve_https};
+use testkit::http::{Request, Server};
 
 use crate::target::target_to_json;
 use crate::tests::servers::{Target, assert_failed, assert_passed, get, parse, reason};
@@ -29,7 +28,7 @@ fn config(api: SocketAddr, tokens: SocketAddr, oauth2: &str, http: &str) -> Stri
     )
 }
 
-fn target(api: &Recorder, tokens: &Recorder) -> Target {
+fn target(api: &Server, tokens: &Server) -> Target {
     Target::new(&config(api.address, tokens.address, SECRET, ""))
 }
 
@@ -38,13 +37,13 @@ fn token(number: usize, expires_in: &str) -> String {
     ok(&body)
 }
 
-fn issuer() -> Recorder {
-    Recorder::start(|_, number| token(number, "3600"))
+fn issuer() -> Server {
+    Server::start(|request| token(request.number, "3600"))
 }
 
 #[test]
 fn a_token_is_requested_once_and_sent_with_every_check() {
-    let (api, tokens) = (Recorder::accepting(), issuer());
+    let (api, tokens) = (Server::accepting(), issuer());
     let keys = format!("{SECRET}, scopes: [read, write], endpoint_params: {{ audience: 'a:b' }}");
     let target = Target::new(&config(api.address, tokens.address, &keys, ""));
     (0..3).for_each(|_| assert_passed(&target.check()));
@@ -70,7 +69,7 @@ fn the_response_formats_of_real_providers_are_accepted_and_cached() {
         r#"{"access_token": "t0ken", "token_type": "BEARER"}"#,
         "access_token=t0ken&token_type=bearer&expires_in=3600\n",
     ] {
-        let (api, tokens) = (Recorder::accepting(), Recorder::start(move |_, _| ok(body)));
+        let (api, tokens) = (Server::accepting(), Server::start(move |_| ok(body)));
         let target = target(&api, &tokens);
         (0..2).for_each(|_| assert_passed(&target.check()));
         assert_eq!(header(&api.requests()[1], "Authorization"), "Bearer t0ken");
@@ -80,23 +79,24 @@ fn the_response_formats_of_real_providers_are_accepted_and_cached() {
 
 #[test]
 fn credentials_move_to_the_body_if_the_header_is_rejected_and_stay_there() {
-    let tokens = Recorder::start(|request, number| {
+    let tokens = Server::start(|request| {
         match request.ends_with("&client_id=me&client_secret=plum+tree%2B7") {
-            true => token(number, "3600"),
+            true => token(request.number, "3600"),
             false => response(401, "", r#"{"error": "invalid_client"}"#),
         }
     });
-    let api = Recorder::start(|_, number| response(if number == 2 { 401 } else { 200 }, "", ""));
+    let api =
+        Server::start(|request| response(if request.number == 2 { 401 } else { 200 }, "", ""));
     let target = target(&api, &tokens);
     (0..2).for_each(|_| assert_passed(&target.check()));
-    let has_header = |request: &String| request.contains("Authorization");
+    let has_header = |request: &Request| request.contains("Authorization");
     let styles: Vec<bool> = tokens.requests().iter().map(has_header).collect();
     assert_eq!(styles, [true, false, false]);
 }
 
 #[test]
 fn a_failure_of_the_endpoint_is_named_and_reveals_no_secret() {
-    let (api, elsewhere) = (Recorder::accepting(), issuer());
+    let (api, elsewhere) = (Server::accepting(), issuer());
     let moved = format!("Location: http://{}/\r\n", elsewhere.address);
     let scope = r#"{"error": "invalid_scope", "error_description": "no\nsuch scope"}"#;
     let echo = r#"{"error": "plum tree+7 plum+tree%2B7"}"#;
@@ -117,7 +117,7 @@ fn a_failure_of_the_endpoint_is_named_and_reveals_no_secret() {
         (200, "", injection, Reason::Unexpected, "the token contains"),
     ] {
         let response = response(status, headers, body);
-        let outcome = target(&api, &Recorder::start(move |_, _| response.clone())).check();
+        let outcome = target(&api, &Server::start(move |_| response.clone())).check();
         let detail = format!("OAuth2 token request: {detail}");
         assert_failed(&outcome, expected, &detail);
         assert_eq!(outcome.http_status, None);
@@ -128,7 +128,7 @@ fn a_failure_of_the_endpoint_is_named_and_reveals_no_secret() {
 }
 
 /// Checks 100 targets with the same credentials at once, on two threads.
-fn crowd(api: &Recorder, tokens: &Recorder, timeout: Duration) -> Vec<model::Outcome> {
+fn crowd(api: &Server, tokens: &Server, timeout: Duration) -> Vec<model::Outcome> {
     let crew = Crew::of(2);
     let yaml = config(api.address, tokens.address, SECRET, "");
     let job = |slot| Job {
@@ -142,7 +142,7 @@ fn crowd(api: &Recorder, tokens: &Recorder, timeout: Duration) -> Vec<model::Out
 
 #[test]
 fn concurrent_targets_share_one_token_request() {
-    let (api, tokens) = (Recorder::accepting(), issuer());
+    let (api, tokens) = (Server::accepting(), issuer());
     let outcomes = crowd(&api, &tokens, Duration::from_secs(15));
     outcomes.iter().for_each(assert_passed);
     assert_eq!(tokens.requests().len(), 1);
@@ -154,10 +154,10 @@ fn concurrent_targets_share_a_failure_and_a_timeout() {
         (response(503, "", ""), 15_000, Reason::Status(503)),
         (String::new(), 300, Reason::Timeout(Phase::Processing)),
     ] {
-        let tokens = Recorder::start(move |_, _| response.clone());
+        let tokens = Server::start(move |_| response.clone());
         let started = Instant::now();
         for outcome in crowd(
-            &Recorder::accepting(),
+            &Server::accepting(),
             &tokens,
             Duration::from_millis(timeout),
         ) {
@@ -173,11 +173,11 @@ fn concurrent_targets_share_a_failure_and_a_timeout() {
 fn a_short_timeout_does_not_fail_a_check_with_a_longer_one() {
     let is_slow = Arc::new(AtomicUsize::new(1));
     let flag = Arc::clone(&is_slow);
-    let tokens = Recorder::start(move |_, number| match flag.load(SeqCst) {
+    let tokens = Server::start(move |request| match flag.load(SeqCst) {
         1 => String::new(),
-        _ => token(number, "3600"),
+        _ => token(request.number, "3600"),
     });
-    let target = target(&Recorder::accepting(), &tokens);
+    let target = target(&Server::accepting(), &tokens);
     let outcome = target.check_within(Duration::from_millis(50));
     assert_eq!(reason(&outcome), Reason::Timeout(Phase::Processing));
     is_slow.store(0, SeqCst);
@@ -185,7 +185,7 @@ fn a_short_timeout_does_not_fail_a_check_with_a_longer_one() {
 }
 
 /// Checks until the endpoint has received a second request.
-fn until_refreshed(target: &Target, tokens: &Recorder) -> model::Outcome {
+fn until_refreshed(target: &Target, tokens: &Server) -> model::Outcome {
     let refreshed = Wait::secs(60).every_ms(50).poll(|| {
         let outcome = target.check();
         (tokens.requests().len() > 1).then_some(outcome).ok_or(())
@@ -196,11 +196,11 @@ fn until_refreshed(target: &Target, tokens: &Recorder) -> model::Outcome {
 #[test]
 fn a_token_is_refreshed_and_a_failed_endpoint_is_retried() {
     for first in [token(1, "1"), response(503, "", "")] {
-        let tokens = Recorder::start(move |_, number| match number {
+        let tokens = Server::start(move |request| match request.number {
             1 => first.clone(),
-            _ => token(number, "3600"),
+            _ => token(request.number, "3600"),
         });
-        let api = Recorder::accepting();
+        let api = Server::accepting();
         assert_passed(&until_refreshed(&target(&api, &tokens), &tokens));
         assert_eq!(header(&api.last(), "Authorization"), "Bearer token-2");
     }
@@ -212,8 +212,8 @@ fn the_endpoint_gets_no_request_before_its_retry_after() {
         "Retry-After: 600\r\n",
         "Date: Tue, 01 Jan 2002 00:00:00 GMT\r\nRetry-After: Tue, 01 Jan 2002 00:10:00 GMT\r\n",
     ] {
-        let tokens = Recorder::start(move |_, _| response(429, headers, ""));
-        let target = target(&Recorder::accepting(), &tokens);
+        let tokens = Server::start(move |_| response(429, headers, ""));
+        let target = target(&Server::accepting(), &tokens);
         assert_eq!(reason(&target.check()), Reason::Status(429));
         // Longer than the first delay without the header.
         std::thread::sleep(Duration::from_millis(1_100));
@@ -224,12 +224,12 @@ fn the_endpoint_gets_no_request_before_its_retry_after() {
 
 #[test]
 fn a_failed_refresh_does_not_fail_a_check_while_the_token_is_valid() {
-    let tokens = Recorder::start(|_, number| match number {
+    let tokens = Server::start(|request| match request.number {
         1 => token(1, "2"),
         _ => response(503, "", ""),
     });
     let started = Instant::now();
-    let outcome = until_refreshed(&target(&Recorder::accepting(), &tokens), &tokens);
+    let outcome = until_refreshed(&target(&Server::accepting(), &tokens), &tokens);
     // On a slow machine, the token may have expired.
     assert!(outcome.result == CheckResult::Passed || started.elapsed() >= Duration::from_secs(2));
 }
@@ -238,7 +238,7 @@ fn a_failed_refresh_does_not_fail_a_check_while_the_token_is_valid() {
 fn a_revoked_token_is_replaced_within_the_check_but_not_for_every_check() {
     let (tokens, oldest) = (issuer(), Arc::new(AtomicUsize::new(1)));
     let accepted = Arc::clone(&oldest);
-    let api = Recorder::start(move |request, _| {
+    let api = Server::start(move |request| {
         let number = header(request, "Authorization").rsplit('-').next().unwrap();
         let is_valid = number.parse::<usize>().unwrap() >= accepted.load(SeqCst);
         response(if is_valid { 200 } else { 401 }, "", "")
@@ -262,7 +262,7 @@ fn a_revoked_token_is_replaced_within_the_check_but_not_for_every_check() {
 
 #[test]
 fn a_token_without_a_permission_is_replaced() {
-    let api = Recorder::start(|request, _| {
+    let api = Server::start(|request| {
         let is_old = header(request, "Authorization") == "Bearer token-1";
         response(if is_old { 403 } else { 200 }, "", "")
     });
@@ -273,13 +273,13 @@ fn a_token_without_a_permission_is_replaced() {
 
 #[test]
 fn a_token_reaches_neither_another_origin_nor_the_outcome() {
-    let other = Recorder::accepting();
+    let other = Server::accepting();
     let moved = format!("Location: http://{}/\r\n", other.address);
-    let api = Recorder::start(move |_, _| response(302, &moved, ""));
+    let api = Server::start(move |_| response(302, &moved, ""));
     assert_passed(&target(&api, &issuer()).check());
     assert!(!other.requests()[0].contains("token-1"));
 
-    let echo = Recorder::start(|request, _| {
+    let echo = Server::start(|request| {
         ok(&json!({ "seen": header(request, "Authorization") }).to_string())
     });
     let outcome = Target::new(&config(echo.address, issuer().address, SECRET, QUOTE)).check();
@@ -288,7 +288,7 @@ fn a_token_reaches_neither_another_origin_nor_the_outcome() {
 
 #[test]
 fn address_rules_apply_to_the_endpoint_even_if_a_token_is_cached() {
-    let (api, tokens, shared) = (Recorder::accepting(), issuer(), Arc::default());
+    let (api, tokens, shared) = (Server::accepting(), issuer(), Arc::default());
     let yaml = config(api.address, tokens.address, SECRET, "");
     let trusted = Target::on(&shared, Trust::File, &yaml);
     assert_passed(&trusted.check());
@@ -317,7 +317,7 @@ fn the_endpoint_has_its_own_tls_options() {
 #[test]
 fn a_rotated_client_secret_is_used_without_preparing_again() {
     let file = TempFile::new("first\n");
-    let (api, tokens) = (Recorder::accepting(), issuer());
+    let (api, tokens) = (Server::accepting(), issuer());
     let keys = format!("client_secret_file: {file}");
     let target = Target::new(&config(api.address, tokens.address, &keys, ""));
     assert_passed(&target.check());

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use model::{Outcome, Reason};
 use tempfile::TempDir;
-use testkit::Process;
+use testkit::{Process, run};
 
 use crate::http::Http;
 use crate::tests::servers::{assert_failed, assert_passed, run_http};
@@ -24,12 +24,6 @@ fn openssl(folder: &Path, arguments: &str) -> Command {
     command
 }
 
-#[track_caller]
-fn run(mut command: Command) {
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-}
-
 /// Creates a self-signed certificate for a new `key`. Records a skip if `openssl` is missing.
 fn certificate(folder: &Path, key: &str) -> Option<()> {
     if openssl(folder, "version").output().is_err() {
@@ -38,7 +32,7 @@ fn certificate(folder: &Path, key: &str) -> Option<()> {
     }
     let subject = "-subj /CN=card -addext subjectAltName=IP:127.0.0.1";
     let request = format!("req -x509 -nodes -keyout key.pem -out cert.pem -days 30 {subject}");
-    run(openssl(folder, &format!("{request} -newkey {key}")));
+    run(&mut openssl(folder, &format!("{request} -newkey {key}")));
     Some(())
 }
 
@@ -47,13 +41,13 @@ const SERVER: &str = "s_server -accept 127.0.0.1:0 -cert cert.pem -key key.pem";
 fn serve(folder: &Path, arguments: &str) -> Server {
     let mut command = openssl(folder, &format!("{SERVER} -www {arguments}"));
     let piped = command.stdout(Stdio::piped()).stderr(Stdio::null());
-    let mut child = piped.spawn().unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    let mut process = Process::spawn(piped);
+    let mut lines = BufReader::new(process.0.stdout.take().unwrap()).lines();
     let address = lines.find_map(|line| Some(line.ok()?.strip_prefix("ACCEPT ")?.to_owned()));
     // The pipe must stay open. The remaining output is too short to fill it.
     std::mem::forget(lines);
     Server {
-        _process: Process(child),
+        _process: process,
         address: address.expect("the server prints its address"),
     }
 }
@@ -81,8 +75,8 @@ fn renegotiating(folder: &Path, suite: &str) -> Server {
     let mut command = openssl(folder, &format!("{SERVER} {options}"));
     command.stdin(Stdio::piped());
     command.stdout(writer.try_clone().unwrap()).stderr(writer);
-    let mut child = command.spawn().unwrap();
-    let mut input = child.stdin.take().unwrap();
+    let mut process = Process::spawn(&mut command);
+    let mut input = process.0.stdin.take().unwrap();
     let mut lines = BufReader::new(output).lines().map_while(Result::ok);
     drop(command);
     let address = lines.find_map(|line| Some(line.strip_prefix("ACCEPT ")?.to_owned()));
@@ -96,7 +90,7 @@ fn renegotiating(folder: &Path, suite: &str) -> Server {
         }
     });
     Server {
-        _process: Process(child),
+        _process: process,
         address: address.expect("the server prints its address"),
     }
 }
@@ -189,11 +183,11 @@ fn private_cas_may_use_any_nist_curve_or_rsa_pss() {
         }
         let request =
             "req -new -nodes -newkey rsa:2048 -keyout leaf.key -subj /CN=shop -out leaf.csr";
-        run(openssl(folder.path(), request));
+        run(&mut openssl(folder.path(), request));
         std::fs::write(folder.path().join("ext"), "subjectAltName=IP:127.0.0.1\n").unwrap();
         let sign = "x509 -req -in leaf.csr -CA cert.pem -CAkey key.pem -set_serial 2 -extfile ext";
         let sign = format!("{sign} {hash} -days 20 -out leaf.pem");
-        run(openssl(folder.path(), &sign));
+        run(&mut openssl(folder.path(), &sign));
         passes(&folder, "-cert leaf.pem -key leaf.key");
     }
 }

@@ -6,9 +6,9 @@ use std::net::{SocketAddr, TcpStream};
 use model::Reason;
 use net::guard::{Guard, Trust};
 use testkit::fixtures::{
-    Authority, Recorder, TempFile, ok, read_request, respond_with, route, serve, serve_https,
-    tunnel,
+    Authority, TempFile, ok, read_request, respond_with, route, serve, serve_https, tunnel,
 };
+use testkit::http::Server;
 
 use crate::http::Http;
 use crate::tests::servers::{assert_failed, assert_passed, define, get, run_http, trusting};
@@ -129,7 +129,7 @@ fn a_proxy_that_refuses_is_named() {
 #[test]
 fn a_header_may_come_out_of_a_file() {
     let file = TempFile::new("s3cret\n");
-    let server = Recorder::accepting();
+    let server = Server::accepting();
     let mut http = get(server.address);
     http.header_files = [("X-Key".into(), file.path().into())].into();
     assert_passed(&run_http(http.clone()));

@@ -8,11 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use model::{CheckResult, Outcome, Reason};
 use net::tls::options::{Tls, TlsVersion};
-use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, IsCa};
 use rustls::HandshakeKind;
 use testkit::fixtures::{
-    Authority, Identity, TempFile, accept_tls, ok, params, read_request, respond_ok, respond_with,
-    response, serve, serve_https, serve_tls,
+    Authority, Identity, TempFile, accept_tls, as_authority, as_client, ok, params, params_for,
+    read_request, respond_ok, respond_with, response, serve, serve_https, serve_tls,
 };
 
 use crate::http::Http;
@@ -32,10 +31,6 @@ fn https(address: SocketAddr, tls: Tls) -> Http {
 
 fn check(identity: &Identity, tls: Tls) -> Outcome {
     run_http(https(serve_https(identity.config()), tls))
-}
-
-fn as_authority(params: &mut CertificateParams) {
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
 }
 
 /// A server that presents `first` once and then `renewed`, and can resume the first session.
@@ -58,8 +53,7 @@ fn a_server_that_wants_to_know_who_asks_is_told() {
     let address = serve_https(config);
     let refused = run_http(https(address, trusting(&authority)));
     assert_failed(&refused, Reason::TlsHandshake, "certificate");
-    let client = authority
-        .leaf(|it| it.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]);
+    let client = authority.leaf(as_client);
     let (file, mut tls) = (TempFile::new(client.bundle()), trusting(&authority));
     tls.client = Some(Box::new((file.path().into(), file.path().into())));
     assert_passed(&run_http(https(address, tls)));
@@ -176,9 +170,7 @@ fn an_authority_made_anew_under_its_old_name_is_untrusted() {
 
 #[test]
 fn a_self_made_certificate_passes_once_it_is_trusted_itself() {
-    let mut params = params("self");
-    as_authority(&mut params);
-    let identity = Identity::new(&params, None);
+    let identity = Identity::self_signed_authority("self", &["shop.test", "127.0.0.1"]);
     let address = serve_https(identity.config());
     let outcome = run_http(https(address, trusting(&Authority::default())));
     assert_failed(&outcome, Reason::CertUntrusted, "CN=self is self-signed");
@@ -297,8 +289,8 @@ fn the_server_hears_that_http_will_be_spoken() {
 #[test]
 fn a_wrong_certificate_after_a_renewal_shows_within_ten_checks() {
     let authority = Authority::default();
-    let mut wrong = CertificateParams::new(vec!["other.test".to_owned()]).unwrap();
-    wrong.distinguished_name = DistinguishedName::new();
+    let mut wrong = params_for("", &["other.test"]);
+    wrong.distinguished_name = Default::default();
     let address = renewing(
         &authority.leaf(|_| {}),
         &Identity::new(&wrong, Some(&authority)),

@@ -12,7 +12,9 @@ use openssl::pkey::{PKey, Private};
 use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode, SslVersion};
 use openssl::x509::extension::{BasicConstraints, SubjectAlternativeName};
 use openssl::x509::{X509, X509Name};
-use testkit::fixtures::{TempFile, serve};
+use testkit::fixtures::{
+    self, Authority, TempFile, as_end_entity, limit_to_domain, params_for, serve,
+};
 
 use super::{check, fatal, read};
 use crate::tests::servers::reason;
@@ -163,30 +165,22 @@ fn a_version_1_certificate_needs_the_signature_of_the_root() {
 
 #[test]
 fn the_common_name_does_not_escape_the_name_constraints_of_a_ca() {
-    use rcgen::{
-        CertificateParams, DnType, GeneralSubtree, IsCa, Issuer, KeyPair, NameConstraints,
-    };
-
-    let load = |certificate: rcgen::Certificate, key: &KeyPair| Identity {
-        certificate: X509::from_der(certificate.der()).unwrap(),
-        key: PKey::private_key_from_der(&key.serialize_der()).unwrap(),
-        file: TempFile::new(certificate.pem()),
+    let load = |pem: &str, key: Vec<u8>| Identity {
+        certificate: X509::from_pem(pem.as_bytes()).unwrap(),
+        key: PKey::private_key_from_der(&key).unwrap(),
+        file: TempFile::new(pem),
     };
     for (is_constrained, is_accepted) in [(false, true), (true, false)] {
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-        params.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        params.name_constraints = is_constrained.then(|| NameConstraints {
-            permitted_subtrees: vec![GeneralSubtree::DnsName("dev.test".to_owned())],
-            excluded_subtrees: Vec::new(),
-        });
-        let root = load(params.self_signed(&key).unwrap(), &key);
-        let issuer = Issuer::new(params, key);
-        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
-        params.is_ca = IsCa::ExplicitNoCa;
-        params
-            .distinguished_name
-            .push(DnType::CommonName, "db.prod.test");
-        let leaf = load(params.signed_by(&key, &issuer).unwrap(), &key);
+        let mut params = params_for("root", &[]);
+        if is_constrained {
+            limit_to_domain(&mut params, "dev.test");
+        }
+        let authority = Authority::from_params(params, None);
+        let root = load(&authority.pem, authority.issuer.key().serialize_der());
+        let mut params = params_for("db.prod.test", &[]);
+        as_end_entity(&mut params);
+        let leaf = fixtures::Identity::new(&params, Some(&authority));
+        let leaf = load(&leaf.pem, leaf.key.serialize_der());
         let address = server(&leaf, SslVersion::TLS1_3, None);
         let found = result(address, "verify-full", &root, "server_name: db.prod.test");
         assert_eq!(found == ACCEPTED, is_accepted, "{found:?}");

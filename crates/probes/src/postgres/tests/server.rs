@@ -1,26 +1,19 @@
 //! The `postgres` probe against a real PostgreSQL server.
 
-use std::fs::{self, File, Permissions};
-use std::io::{Read, Write};
+use std::fs;
+use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::os::unix::process::CommandExt;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use model::{CheckResult, Outcome, Phase, Reason};
-use rustix::process::Signal;
 use tempfile::TempDir;
 use testkit::fixtures::Authority;
-use testkit::{Graceful, Process, Wait};
+use testkit::{Graceful, Postgres, Signal, Wait};
 
 use super::{check, check_within};
 use crate::tests::servers::{Target, assert_failed, assert_passed, reason};
 
-/// PostgreSQL does not run as root.
-const NOBODY: u32 = 65_534;
-const ACCESS: &str = "host all idle all trust\nhost all all all scram-sha-256\n";
+const ACCESS: &str = "host all postgres,idle all trust\nhost all all all scram-sha-256\n";
 
 struct Server {
     process: Graceful,
@@ -29,53 +22,28 @@ struct Server {
 }
 
 impl Server {
-    fn start(initdb: &Path, authority: &Authority) -> Self {
-        let (folder, address) = (tempfile::tempdir().unwrap(), testkit::free_address());
-        let root = folder.path();
-        let owner = (root.metadata().unwrap().uid() == 0).then_some(NOBODY);
-        chown(root, owner, owner).unwrap();
-        let write = |name: &str, content: &[u8]| {
-            let path = root.join(name);
-            fs::write(&path, content).unwrap();
-            fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
-            chown(&path, owner, owner).unwrap();
-        };
-        let command = |name: &str| {
-            let mut command = Command::new(initdb.with_file_name(name));
-            command
-                .current_dir(root)
-                .env("LC_ALL", "C")
-                .args(["-D", "data"]);
-            if let Some(id) = owner {
-                command.uid(id).gid(id);
-            }
-            command
-        };
-        write("password", b"p@ss w/rd\n");
-        let arguments = ["-N", "-U", "probe", "-E", "UTF8", "--pwfile", "password"];
-        let output = command("initdb").args(arguments).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
-        let identity = authority.leaf(|_| {});
-        write("data/server.crt", identity.pem.as_bytes());
-        write("data/server.key", identity.key.serialize_pem().as_bytes());
-        write("data/pg_hba.conf", ACCESS.as_bytes());
-        let process = command("postgres")
-            .args(["-h", "127.0.0.1", "-p", &address.port().to_string()])
-            .args(["-F", "-l", "-k", "", "-c", "shared_buffers=1MB"])
-            .stderr(File::create(root.join("log")).unwrap())
-            .spawn()
-            .unwrap();
-        let server = Self {
-            process: Process(process).ending_with(Signal::QUIT),
+    fn start(authority: &Authority) -> io::Result<Self> {
+        let (folder, address) = (tempfile::tempdir()?, testkit::free_address());
+        let (files, identity) = (Postgres::new(folder.path())?, authority.leaf(|_| {}));
+        files.create("data", "fsync = off\nssl = on\n")?;
+        files.write("password", "p@ss w/rd\n")?;
+        files.write("data/server.crt", &identity.pem)?;
+        files.write("data/server.key", &identity.key.serialize_pem())?;
+        files.write("data/pg_hba.conf", ACCESS)?;
+        let process = files.serve("data", address)?;
+        files.sql(
+            address,
+            "CREATE ROLE probe LOGIN SUPERUSER PASSWORD 'p@ss w/rd'",
+        )?;
+        Ok(Self {
+            process,
             address,
             folder,
-        };
-        server.wait_until(|| server.log().contains("ready to accept connections"));
-        server
+        })
     }
 
     fn log(&self) -> String {
-        fs::read_to_string(self.folder.path().join("log")).unwrap()
+        fs::read_to_string(self.folder.path().join("server.log")).unwrap()
     }
 
     fn wait_until(&self, condition: impl Fn() -> bool) {
@@ -95,11 +63,11 @@ impl Server {
 /// One test, because creating a database takes most of the time.
 #[test]
 fn checks_of_a_real_server_report_its_state() {
-    let Some(initdb) = testkit::program("ROUNDSMAN_TEST_INITDB", "initdb") else {
+    if !Postgres::is_installed() {
         return;
-    };
+    }
     let authority = Authority::default();
-    let server = Server::start(&initdb.canonicalize().unwrap(), &authority);
+    let server = Server::start(&authority).unwrap();
     sessions_use_tls_as_configured_and_are_not_logged(&server, &authority);
     results_are_compared(&server);
     errors_carry_the_message_and_sqlstate(&server);

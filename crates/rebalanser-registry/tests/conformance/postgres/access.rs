@@ -3,7 +3,7 @@
 use registry::{Refusal, Tls, open, open_with};
 use testkit::fixtures::Authority;
 
-use super::{Database, refusal};
+use super::{Database, assert_refused, refusal};
 use crate::steps::{put, written};
 
 const ACCESS: &str = "local all all trust\nhost all postgres all trust\nhostssl all holder all cert\n\
@@ -116,12 +116,7 @@ async fn postgres_logins_and_tls_modes_work_as_in_libpq() {
     };
     let with_files = |host| open_with(&url("holder", host, ""), &tls).expect("a valid URL");
     written(&*with_files("localhost"), vec![put("key", "")]).await;
-    assert!(
-        refusal(&*with_files(ip))
-            .await
-            .to_string()
-            .contains("not for 127.0.0.1")
-    );
+    assert_refused(&*with_files(ip), "not for 127.0.0.1").await;
 
     // Once the tables exist, a role needs no CREATE.
     database.sql("GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO guest");
@@ -130,10 +125,5 @@ async fn postgres_logins_and_tls_modes_work_as_in_libpq() {
     database.sql("ALTER SYSTEM SET ssl = off");
     database.restart();
     let required = open(&url(secure, ip, "sslmode=require")).expect("a valid URL");
-    assert!(
-        refusal(&*required)
-            .await
-            .to_string()
-            .contains("does not offer TLS")
-    );
+    assert_refused(&*required, "does not offer TLS").await;
 }

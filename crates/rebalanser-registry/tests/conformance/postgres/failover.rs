@@ -4,17 +4,16 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use registry::{Notice, Registry, Revision};
+use testkit::fixtures::Relay;
 
-use super::{Database, client, refusal, until_refused};
+use super::{Database, assert_refused, client, until_refused};
 use crate::fixture::until_ready;
-use crate::relay::Relay;
 use crate::steps::{next, put, read, text, written};
 
 async fn assert_paused(registry: &dyn Registry, seconds: u32) {
     let why = format!("reads and writes pause for {seconds} s");
     until_refused(registry, &why).await;
-    let refusal = refusal(registry).await.to_string();
-    assert!(refusal.contains(&why), "{refusal}");
+    assert_refused(registry, &why).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -42,7 +41,7 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     let began = Instant::now();
     files.sql(new, "SELECT pg_promote()").expect("a promotion");
     // An address that moves, as a virtual IP address does.
-    let relay = Relay::new(new.port(), Duration::ZERO).await;
+    let relay = Relay::new(new.port(), Duration::ZERO);
     let moving = client(&[([127, 0, 0, 1], relay.port).into()]);
     assert_paused(&*moving, 11).await;
     // The replica has never seen this lease, and the longer period applies to all clients.
@@ -71,7 +70,7 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     written(&*client(&[old, new]), vec![put("key", "new")]).await;
     assert_eq!(text(&read(&*both, "key").await.1[0]), "new");
     relay.switch(old.port());
-    assert!(refusal(&*moving).await.to_string().contains("superseded"));
+    assert_refused(&*moving, "superseded").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -85,11 +84,7 @@ async fn a_restored_postgres_snapshot_or_dump_counts_as_a_failover() {
     let shell = |script: &str| {
         database.stop();
         let mut command = Command::new("sh");
-        let status = command
-            .args(["-c", script])
-            .current_dir(&database.folder)
-            .status();
-        assert!(status.expect("a shell").success());
+        testkit::run(command.args(["-c", script]).current_dir(&database.folder));
         database.restart();
     };
     shell("cp -a data snapshot");

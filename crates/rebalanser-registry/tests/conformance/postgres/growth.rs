@@ -76,15 +76,12 @@ async fn postgres_keeps_a_bounded_history_and_warns_while_vacuum_is_blocked() {
 
 /// Starts a transaction, which lasts until the standard input of the process is closed.
 fn block_vacuum(database: &Database) -> Graceful {
-    let mut blocker = database.spawn(&database.files.psql(database.address));
+    let mut blocker = database.files.spawn(&database.files.psql(database.address));
     let input = blocker.0.stdin.as_mut().expect("a pipe");
     writeln!(input, "BEGIN; SELECT txid_current();").expect("a session");
     let began = "SELECT count(*) > 0 FROM pg_stat_activity WHERE backend_xid IS NOT NULL \
                  AND state = 'idle in transaction'";
-    database
-        .files
-        .wait_until(database.address, began)
-        .expect("a transaction");
+    database.wait_until(began);
     blocker
 }
 

@@ -56,11 +56,7 @@ async fn running_clients_do_not_abort_a_postgres_restore() {
     for _ in 0..4 {
         keep_busy(&mut tasks, database.client());
     }
-    let busy = "SELECT revision > 50 FROM rebalanser_meta";
-    database
-        .files
-        .wait_until(database.address, busy)
-        .expect("writes");
+    database.wait_until("SELECT revision > 50 FROM rebalanser_meta");
     restore(&["--clean", "--if-exists"]);
     until_refused(&*running, "has failed over or been restored").await;
 

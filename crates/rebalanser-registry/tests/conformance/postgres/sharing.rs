@@ -23,9 +23,7 @@ async fn a_postgres_database_gets_a_second_registry_only_on_request() {
     database.sql(
         r#"CREATE SCHEMA tenant AUTHORIZATION app; CREATE SCHEMA "x$$ ""Y'" AUTHORIZATION app"#,
     );
-    let address = testkit::free_address();
-    let pooler = database.files.pooler(address, database.address);
-    let _pooler = database.spawn(&pooler.expect("its files"));
+    let (_pooler, address) = database.pooler();
     let running = client(&[address]);
     until_ready(&*running).await;
     let identity = running.identity().await;
