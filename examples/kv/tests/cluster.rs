@@ -42,7 +42,7 @@ impl Node {
         if !join.is_empty() {
             command.args(["--join", &join.join(",")]);
         }
-        self.process = Some(Process(command.spawn().expect("the binary was built")));
+        self.process = Some(Process::spawn(&mut command));
         wait(|| self.request(&["members"]).is_some(), || self.name.into());
     }
 

@@ -237,16 +237,16 @@ mod tests {
 
     /// Waits until the response to `path` contains `text`.
     async fn until(address: &str, path: &str, text: &str) {
-        let (mut response, deadline) = (String::new(), Instant::now() + Duration::from_secs(60));
-        while !response.contains(text) {
-            assert!(Instant::now() < deadline, "{path} lacks {text}: {response}");
-            sleep(Duration::from_millis(20)).await;
+        let attempt = || async {
             let mut stream = TcpStream::connect(address).await.unwrap();
             let request = format!("GET {path} HTTP/1.1\r\nhost: test\r\n\r\n");
             stream.write_all(request.as_bytes()).await.unwrap();
-            response.clear();
+            let mut response = String::new();
             stream.read_to_string(&mut response).await.unwrap();
-        }
+            response.contains(text).then_some(()).ok_or(response)
+        };
+        let found = testkit::Wait::secs(60).poll_async(attempt).await;
+        found.unwrap_or_else(|response| panic!("{path} lacks {text}: {response}"));
     }
 
     #[tokio::test]

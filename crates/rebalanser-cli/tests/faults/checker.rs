@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use testkit::fixtures::serve_at;
 use testkit::network::OBSERVER;
 
 /// The members' command, which uses its resource until it is killed or rejected.
@@ -78,19 +79,13 @@ pub(crate) struct Checker {
 impl Checker {
     /// Listens until the test ends.
     pub(crate) fn start(log: fs::File) -> Self {
-        let listener = TcpListener::bind((OBSERVER, 0)).expect("a port");
-        let checker = Self {
+        let mut checker = Self {
             ledger: Arc::default(),
             log: Arc::new(log),
-            port: listener.local_addr().expect("an address").port(),
+            port: 0,
         };
         let this = checker.clone();
-        thread::spawn(move || {
-            for user in listener.incoming().flatten() {
-                let checker = this.clone();
-                thread::spawn(move || checker.serve(user));
-            }
-        });
+        checker.port = serve_at(&format!("{OBSERVER}:0"), move |user| this.serve(user)).port();
         checker
     }
 

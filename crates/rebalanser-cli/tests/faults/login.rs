@@ -2,12 +2,10 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use rustix::process::Signal;
 use tempfile::TempDir;
-use testkit::{Postgres, Process, log};
+use testkit::{Postgres, Process, log, wait_until};
 
 const PASSWORD: &str = "s3cr@t";
 
@@ -19,15 +17,7 @@ fn commands_do_not_see_a_postgres_password_in_the_query_or_in_pgpassword() -> Re
     let (data, folder, address) = (TempDir::new()?, TempDir::new()?, testkit::free_address());
     let files = Postgres::new(data.path())?;
     files.create("data", "fsync = off\n")?;
-    let line = files.server("data", address);
-    let mut server = Command::new(&line[0]);
-    let mut server = Process(
-        server
-            .args(&line[1..])
-            .stderr(log(data.path(), "server"))
-            .spawn()?,
-    );
-    files.wait_until(address, "SELECT true")?;
+    let _server = files.serve("data", address)?;
     files.sql(
         address,
         &format!("CREATE ROLE ann LOGIN PASSWORD '{PASSWORD}' IN ROLE app"),
@@ -54,21 +44,13 @@ fn commands_do_not_see_a_postgres_password_in_the_query_or_in_pgpassword() -> Re
         ensure!(program(&["add", "resource"]).status()?.success());
         let script = r#"env > tmp && mv tmp "$REBALANSER_GROUP.env"; exec sleep 60"#;
         let _member = Process(program(&["run", "--ttl", "2s", "--", "sh", "-c", script]).spawn()?);
-        let (file, began) = (folder.path().join(format!("{group}.env")), Instant::now());
-        while !file.exists() {
-            ensure!(
-                began.elapsed() < Duration::from_secs(60),
-                "the command does not start"
-            );
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let file = folder.path().join(format!("{group}.env"));
+        wait_until("the command starts", || file.exists());
         ensure!(fs::read_to_string(file)?.contains(&format!("PGPASSWORD={seen}\n")));
     }
     for file in fs::read_dir(&folder)? {
         let text = fs::read_to_string(file?.path())?;
         ensure!(!text.contains(PASSWORD), "{text}");
     }
-    server.signal(Signal::INT);
-    server.0.wait()?;
     Ok(())
 }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use rebalanser::{Backup, Deletion, Group, groups};
+use testkit::Wait;
 use testkit::ensemble::{Ensemble, LOOPBACK};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::cluster::Kind;
 
@@ -17,9 +18,8 @@ const NAMES: [&str; 2] = ["orders", "orders/é"];
 /// backup from in between, and the largest token.
 async fn visit(url: &str, backup: &Backup, last_token: u64) -> anyhow::Result<(Backup, u64)> {
     let registry = registry::open(url)?;
-    while groups(registry.clone()).await.is_err() {
-        sleep(Duration::from_millis(200)).await;
-    }
+    let wait = Wait::secs(120).every_ms(200);
+    wait.poll_async(|| groups(registry.clone())).await?;
     backup.restore(registry.clone(), None).await?;
     let [group, idle] = NAMES.map(|name| Group::new(registry.clone(), name));
     let (started, mut tokens) = mpsc::unbounded_channel();

@@ -31,10 +31,7 @@ fn values(text: &str, key: &str) -> Vec<String> {
 /// Parses the arguments without running anything, and returns the subcommand's help.
 fn parse<'a>(arguments: impl Iterator<Item = &'a str>) -> String {
     let flags: Vec<&str> = arguments.take_while(|word| *word != "--").collect();
-    let output = program().args(&flags).arg("--help").output();
-    let output = output.expect("the program starts");
-    assert!(output.status.success(), "{flags:?}: {output:?}");
-    String::from_utf8_lossy(&output.stdout).into_owned()
+    testkit::run(program().args(&flags).arg("--help"))
 }
 
 #[test]
@@ -78,8 +75,7 @@ fn the_default_commands_of_the_container_and_the_unit_serve_a_log() {
         let folder = tempfile::tempdir().unwrap();
         // This makes the data directory relative.
         let arguments = arguments.iter().map(|word| word.trim_start_matches('/'));
-        let server = program().args(arguments).current_dir(&folder).spawn();
-        let mut server = Process(server.unwrap());
+        let mut server = Process::spawn(program().args(arguments).current_dir(&folder));
         let mut add = program();
         add.args(["add", "--group", "orders", "one"]);
         wait_until("the server accepts a write", || {

@@ -20,20 +20,6 @@ impl TestGroup {
         self.wait("it is ready", || get(&http, "/readyz").0 == 200);
         (member, http)
     }
-
-    /// Restarts the only log server without its data.
-    fn wipe(&mut self) {
-        self.serve.0.kill().expect("a server");
-        self.serve.0.wait().expect("an exit");
-        let mut serve = program();
-        serve.args([
-            "serve",
-            "--listen",
-            self.registry.trim_start_matches("log://"),
-        ]);
-        self.serve = self.spawn("serve", serve.args(["--data", &self.path("empty")]));
-        self.wait_until_succeeds(&["status"]);
-    }
 }
 
 #[test]
@@ -144,7 +130,7 @@ fn a_declared_list_is_restored_when_the_log_returns_empty() {
     let members = ["ann", "bob"].map(|name| group.monitored(name, &["--resources", &list]));
     group.wait_until_served(&["a", "b"]);
     let warnings = metric(&members[0].1, "warnings");
-    group.wipe();
+    group.wipe_registry();
     group.wait_until_served(&["a", "b"]);
     assert_eq!(group.status()["resources"][1]["weight"], 2);
     for (_, http) in &members {
@@ -160,7 +146,7 @@ fn the_loss_of_an_undeclared_list_is_reported_even_after_all_members_have_restar
     let mut members = ["ann", "bob"].map(|name| (name, group.monitored(name, &[])));
     group.wait_until_served(&["a", "b"]);
     let warnings = metric(&members[0].1.1, "warnings");
-    group.wipe();
+    group.wipe_registry();
     let reports = |http: &str, lost: f64| {
         group.wait_for_metric(http, "group_resources_lost", lost);
         group.wait_for_metric(http, "warnings", warnings + lost.min(1.0));

@@ -69,11 +69,7 @@ fn in_container() -> Option<Command> {
         command.args(["--map-root-user", "--pid", "--mount-proc", "--kill-child"]);
         command
     };
-    if !unshare()
-        .arg("true")
-        .output()
-        .is_ok_and(|output| output.status.success())
-    {
+    if !testkit::succeeds(unshare().arg("true")) {
         testkit::skip("needs PID namespaces and unshare");
         return None;
     }

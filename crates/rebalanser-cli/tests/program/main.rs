@@ -20,7 +20,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-use testkit::{Process, Wait, log};
+use testkit::fixtures::block_on;
+use testkit::{Process, Wait, log, run};
 
 /// Locks a file for its resource, and records an overlap if the file is locked already. Its child
 /// process inherits the lock.
@@ -61,8 +62,7 @@ impl TestGroup {
     /// A group that is open already, so that its first member does not wait for a TTL.
     fn new() -> Self {
         let group = Self::unopened();
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        runtime.block_on(async {
+        block_on(async {
             let registry = registry::open(&group.registry).expect("a registry");
             let library = rebalanser::Group::new(registry, "orders");
             let mut config = library.config();
@@ -104,12 +104,21 @@ impl TestGroup {
         }
     }
 
+    /// Restarts the only log server without its data.
+    fn wipe_registry(&mut self) {
+        self.serve.signal(Signal::KILL);
+        self.serve.0.wait().expect("an exit");
+        let (address, data) = (&self.registry["log://".len()..], self.path("empty"));
+        let serve = ["serve", "--listen", address, "--data", &data];
+        self.serve = self.spawn("serve", program().args(serve));
+        self.wait_until_succeeds(&["status"]);
+    }
+
     /// Starts a process that logs to `NAME.log`, and finds the test's folder in `$TEST_DIR`.
     fn spawn(&self, name: &str, command: &mut Command) -> Process {
         command.env("TEST_DIR", self.folder.path());
         command.env("TMPDIR", self.folder.path());
-        let child = command.stderr(log(self.folder.path(), name)).spawn();
-        Process(child.expect("the process starts"))
+        Process::spawn(command.stderr(log(self.folder.path(), name)))
     }
 
     fn member(&self, name: &str, arguments: &[&str], command: &[&str]) -> Process {
@@ -160,8 +169,7 @@ impl TestGroup {
         let path = self.folder.path().join("list");
         fs::write(&path, list).expect("a list");
         let list = fs::File::open(path).expect("the list");
-        let added = self.command(&["add", "-"]).stdin(list).output();
-        assert!(added.expect("the program").status.success());
+        run(self.command(&["add", "-"]).stdin(list));
     }
 
     fn wait_for_lines(&self, file: &str, count: usize) {
@@ -204,9 +212,7 @@ impl TestGroup {
     }
 
     fn succeeds(&self, arguments: &[&str]) -> String {
-        let output = self.output(arguments);
-        assert!(output.status.success(), "{arguments:?}: {output:?}");
-        String::from_utf8(output.stdout).expect("text")
+        run(&mut self.command(arguments))
     }
 
     fn status(&self) -> Value {

@@ -2,9 +2,11 @@
 
 use std::fs;
 use std::io::ErrorKind;
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Signal;
+use testkit::fixtures::TempFile;
 
 use super::{SLEEP, TestGroup, assert_contains};
 use crate::program;
@@ -97,20 +99,16 @@ fn promtool_accepts_the_metrics_and_the_manual_lists_them() {
     for name in words.filter(|word| word.starts_with("rebalanser_")) {
         assert_contains(&metrics, &format!("\n{name}{{"));
     }
-    let file = group.folder.path().join("input");
-    for (text, arguments) in [(&*metrics, &["metrics"][..]), (rules, &["rules", "input"])] {
-        fs::write(&file, text).expect("a file");
-        let mut check = Command::new(&promtool);
-        check
-            .arg("check")
-            .args(arguments)
-            .current_dir(group.folder.path());
-        let output = check
-            .stdin(fs::File::open(&file).expect("a file"))
-            .output()
-            .expect("promtool");
-        assert!(output.status.success(), "{output:?}");
-    }
+    assert_valid(&promtool, &["metrics"], &metrics);
+    assert_valid(&promtool, &["rules", "/dev/stdin"], rules);
+}
+
+/// Requires that `promtool check` accepts `text` on its standard input.
+pub(super) fn assert_valid(promtool: &Path, arguments: &[&str], text: &str) {
+    let file = TempFile::new(text);
+    let mut check = Command::new(promtool);
+    check.stdin(fs::File::open(file.path()).expect("a file"));
+    testkit::run(check.arg("check").args(arguments));
 }
 
 fn manual() -> String {

@@ -34,8 +34,7 @@ struct ScriptedChild<'a> {
 impl<'a> ScriptedChild<'a> {
     fn new(group: &'a TestGroup) -> Self {
         let path = group.folder.path().join("responses");
-        let created = Command::new("mkfifo").arg(&path).status();
-        assert!(created.expect("mkfifo").success());
+        testkit::run(Command::new("mkfifo").arg(&path));
         let responses = File::options().read(true).write(true).open(path);
         Self {
             group,

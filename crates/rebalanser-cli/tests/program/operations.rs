@@ -44,21 +44,6 @@ impl TestGroup {
         };
         Value::Object(resources.map(weight).collect())
     }
-
-    fn wipe_registry(&mut self) {
-        self.serve.signal(Signal::KILL);
-        self.serve.0.wait().expect("an exit");
-        let mut serve = program();
-        serve.args([
-            "serve",
-            "--listen",
-            &self.registry["log://".len()..],
-            "--data",
-        ]);
-        serve.arg(self.folder.path().join("empty"));
-        self.serve = self.spawn("serve", &mut serve);
-        self.wait_until_succeeds(&["plan"]);
-    }
 }
 
 #[test]

@@ -166,11 +166,7 @@ fn a_container_with_a_read_only_tmp_keeps_progress_files_in_shared_memory() {
         command.args([&format!(r#"{mounts} && exec env -u TMPDIR "$@""#), "sh"]);
         command
     };
-    if !container()
-        .arg("true")
-        .output()
-        .is_ok_and(|output| output.status.success())
-    {
+    if !testkit::succeeds(container().arg("true")) {
         return testkit::skip("needs mount namespaces and unshare");
     }
     let group = TestGroup::with_resources(&["a"]);

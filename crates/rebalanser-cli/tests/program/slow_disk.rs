@@ -5,8 +5,7 @@ mod crashes;
 mod servers;
 
 use std::fs;
-use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Duration;
 
 use registry::log::Log;
@@ -17,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::assert_contains;
+use crate::monitoring::assert_valid;
 use servers::Servers;
 
 async fn put(log: Log, key: String) -> Result<Reply, Error> {
@@ -84,16 +84,7 @@ async fn concurrent_writes_share_their_fsyncs_on_every_server() {
         }
     }
     if let Some(promtool) = testkit::program("PROMTOOL", "promtool") {
-        let mut check = Command::new(promtool);
-        let check = check.args(["check", "metrics"]).stdin(Stdio::piped());
-        let mut check = check.spawn().unwrap();
-        check
-            .stdin
-            .take()
-            .unwrap()
-            .write_all(metrics.as_bytes())
-            .unwrap();
-        assert!(check.wait().unwrap().success(), "{metrics}");
+        assert_valid(&promtool, &["metrics"], &metrics);
     }
 }
 
@@ -227,7 +218,7 @@ async fn members_are_warned_before_the_disk_is_full_and_no_write_is_lost_when_it
     fs::create_dir(&data).unwrap();
     let mut mount = Command::new("mount");
     let mount = mount.args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"]);
-    assert!(mount.arg(&data).status().unwrap().success());
+    testkit::run(mount.arg(&data));
     servers.serve(0, 0, testkit::rebalanser!().as_ref());
     written(&log, "first").await;
     assert_eq!(log.warnings().await.unwrap(), [""; 0]);

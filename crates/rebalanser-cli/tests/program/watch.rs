@@ -1,15 +1,12 @@
 //! A member that reaches etcd through nginx, which passes reads and writes but no watch events.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::thread;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use testkit::{Nginx, Process, free_address, log};
+use testkit::ensemble::single_etcd;
+use testkit::fixtures::Relay;
+use testkit::{Nginx, Process, free_address};
 
 use super::monitoring::{get, metric};
 use super::{TestGroup, WORKER, assert_contains};
@@ -76,64 +73,12 @@ impl Proxied {
 }
 
 fn start_etcd(address: SocketAddr) -> Option<TestGroup> {
-    let program = testkit::program("ROUNDSMAN_TEST_ETCD", "etcd")?;
     let folder = TempDir::new().expect("a folder");
-    let (clients, peers) = (
-        format!("http://{address}"),
-        format!("http://{}", free_address()),
-    );
-    let etcd = Command::new(program)
-        .args([
-            "--listen-client-urls",
-            &clients,
-            "--advertise-client-urls",
-            &clients,
-        ])
-        .args([
-            "--listen-peer-urls",
-            &peers,
-            "--initial-advertise-peer-urls",
-            &peers,
-        ])
-        .args(["--initial-cluster", &format!("default={peers}")])
-        .args(["--logger=zap", "--log-level=error"])
-        .current_dir(&folder)
-        .stderr(log(folder.path(), "etcd"))
-        .spawn();
     Some(TestGroup {
         registry: format!("etcd://{address}"),
-        serve: Process(etcd.expect("etcd starts")),
+        serve: single_etcd(&format!("http://{address}"), folder.path(), &[])?,
         folder,
     })
-}
-
-/// Relays connections to `server`. While `is_stalled`, it keeps them open but holds all data back.
-fn relay(server: SocketAddr, is_stalled: Arc<AtomicBool>) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = listener.local_addr().expect("an address");
-    let copy = move |from: &TcpStream, to: &TcpStream| {
-        let [mut from, mut to] = [from, to].map(|stream| stream.try_clone().expect("a socket"));
-        let is_stalled = is_stalled.clone();
-        thread::spawn(move || {
-            let mut buffer = [0; 8192];
-            while let Ok(count @ 1..) = from.read(&mut buffer) {
-                while is_stalled.load(Relaxed) {
-                    thread::sleep(Duration::from_millis(50));
-                }
-                let _ = to.write_all(&buffer[..count]);
-            }
-            to.shutdown(std::net::Shutdown::Both)
-        });
-    };
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            if let Ok(server) = TcpStream::connect(server) {
-                copy(&client, &server);
-                copy(&server, &client);
-            }
-        }
-    });
-    address
 }
 
 #[test]
@@ -145,16 +90,19 @@ fn a_member_whose_watches_are_refused_polls_and_stays_ready() {
 
 #[test]
 fn a_member_polls_while_its_watch_is_silently_stalled_and_then_watches_again() {
-    let is_stalled = Arc::new(AtomicBool::new(false));
-    let through_relay = |etcd| format!("grpc_pass grpc://{}", relay(etcd, is_stalled.clone()));
+    let relay = Relay::new(0, Duration::ZERO);
+    let through_relay = |etcd: SocketAddr| {
+        relay.switch(etcd.port());
+        format!("grpc_pass grpc://127.0.0.1:{}", relay.port)
+    };
     let Some(proxied) = Proxied::start(through_relay) else {
         return;
     };
     let Proxied { group, http, .. } = &proxied;
     group.wait_for_metric(http, "watch_stalled", 0.0);
-    is_stalled.store(true, Relaxed);
+    relay.freeze();
     proxied.assert_bob_polls_and_says_so();
-    is_stalled.store(false, Relaxed);
+    relay.thaw();
     group.wait_for_metric(http, "watch_stalled", 0.0);
     assert!(!get(http, "/readyz").1.contains("stalled"));
 }

@@ -251,12 +251,6 @@ async fn a_deletion_puts_the_settings_back_for_a_member_that_is_about_to_join() 
     put_back.await.unwrap();
     assert!(group.view().await.unwrap().charter.is_none());
     deleter.open();
-    let is_back = async {
-        while group.view().await.unwrap().charter.is_none() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), is_back)
-        .await
-        .unwrap();
+    let charter = || async { group.view().await.unwrap().charter.ok_or(()) };
+    Wait::secs(60).poll_async(charter).await.unwrap();
 }

@@ -66,11 +66,14 @@ async fn a_million_resources_leave_no_keys_and_no_memory_behind() {
         .await;
         group.remove(&names).await.unwrap();
         // Only the token floor is new.
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while keys(&registry).await > fresh_keys + 1 {
-            assert!(Instant::now() < deadline, "keys remain after batch {batch}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let shrunk = || async {
+            let count = keys(&registry).await;
+            (count <= fresh_keys + 1)
+                .then_some(())
+                .ok_or((batch, count))
+        };
+        let wait = Wait::secs(60).every_ms(50);
+        wait.poll_async(shrunk).await.expect("no keys remain");
         // By batch 10 the registry's bounded history is full. Stop timers last one TTL.
         if [10, 100].contains(&batch) {
             tokio::time::sleep(Duration::from_secs(11)).await;

@@ -5,6 +5,7 @@ use rebalanser::protocol::{Input, LogEvent};
 use rebalanser::registry::{Answer, Key, Memory, Op, Registry, Reply, Revision, Watch};
 use rebalanser::{ConfigError, Ending};
 
+use super::catalog::put;
 use super::*;
 
 #[tokio::test]
@@ -68,27 +69,14 @@ async fn work_that_panics_or_fails_moves_and_the_statistics_show_it() {
 /// `forget` relies on this: a member with a long TTL is alive even if its next heartbeat takes more than ten seconds.
 #[tokio::test]
 async fn a_member_with_a_long_ttl_is_not_silent_between_its_heartbeats() {
-    use rebalanser::registry::Change;
     let registry = Memory::new();
     let group = Group::new(registry.clone(), "g");
-    let put = async |key: &str, value: &str| {
-        let changes = vec![Change::Put(
-            format!("rebalanser/g/{key}").into(),
-            value.as_bytes().into(),
-        )];
-        let compares = Vec::new();
-        registry
-            .submit(Op::Write { compares, changes })
-            .await
-            .unwrap();
-    };
     let heartbeat = || {
-        put(
-            "m/00000000000000aa",
-            r#"{"name":"ann","count":1,"ttl_ms":60000,"silence":"wait"}"#,
-        )
+        let value = r#"{"name":"ann","count":1,"ttl_ms":60000,"silence":"wait"}"#;
+        put(&registry, "rebalanser/g/m/00000000000000aa".into(), value)
     };
-    put("s/member/ann", r#"{"life":"aa","share":1}"#).await;
+    let record = r#"{"life":"aa","share":1}"#;
+    put(&registry, "rebalanser/g/s/member/ann".into(), record).await;
     heartbeat().await;
     let next_heartbeat = async {
         tokio::time::sleep(Duration::from_secs(11)).await;

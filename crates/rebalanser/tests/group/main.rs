@@ -14,7 +14,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use rebalanser::{Config, Event, Group, Silence, Work};
-use testkit::Wait;
+use testkit::fixtures::block_on;
+use testkit::{Wait, until};
 
 /// Tracks which member works on each resource, and records every overlap.
 #[derive(Clone, Default)]
@@ -69,11 +70,8 @@ impl Tracker {
                 .eq(members.iter().copied())
                 && counts.values().all(|count| *count == each)
         };
-        assert!(
-            eventually(even).await,
-            "{members:?} x {each}: {:?}",
-            self.counts()
-        );
+        let is_even = Wait::secs(60).every_ms(5).holds_async(even).await;
+        assert!(is_even, "{members:?} x {each}: {:?}", self.counts());
         let seen = self.0.lock().expect("the lock is not poisoned");
         assert!(seen.overlaps.is_empty(), "{:?}", seen.overlaps);
     }
@@ -108,15 +106,6 @@ impl Tracker {
 
 fn config(group: &Group, name: &str) -> Config {
     group.config().named(name)
-}
-
-/// Whether a condition comes to hold within a minute.
-async fn eventually(holds: impl FnMut() -> bool) -> bool {
-    Wait::secs(60).every_ms(5).holds_async(holds).await
-}
-
-async fn until(what: &str, holds: impl FnMut() -> bool) {
-    assert!(eventually(holds).await, "timed out waiting until {what}");
 }
 
 fn numbered(count: usize) -> impl Iterator<Item = String> {
@@ -257,13 +246,9 @@ async fn draining_moves_resources_and_pausing_prevents_rebalancing() {
 
 #[test]
 fn a_crashed_member_with_the_wait_policy_keeps_its_resources_until_it_is_declared_gone() {
-    let runtime = || {
-        let mut builder = tokio::runtime::Builder::new_current_thread();
-        builder.enable_time().build().expect("a runtime")
-    };
     let (group, tracker) = (Group::in_memory("orders"), Tracker::default());
     // Dropping the runtime ends the member's tasks without notifying the registry.
-    runtime().block_on(async {
+    block_on(async {
         group.add(["one"]).await.expect("in memory");
         let mut config = config(&group, "ann").with_ttl(Duration::from_millis(300));
         config.silence = Silence::Wait;
@@ -271,7 +256,7 @@ fn a_crashed_member_with_the_wait_policy_keeps_its_resources_until_it_is_declare
         tracker.until(&["ann"], 1).await;
     });
     tracker.crashed("ann");
-    runtime().block_on(async {
+    block_on(async {
         let config = config(&group, "ben").with_ttl(Duration::from_millis(300));
         let _ben = tracker.join_with(&group, config);
         // Ann was also the coordinator. Ben must take that over, or new resources stay unassigned.

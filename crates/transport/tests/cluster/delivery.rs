@@ -1,16 +1,13 @@
 //! Two nodes of one cluster.
 
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::Way;
-use roundsman_transport::{
-    DATAGRAM_MAX, Keyring, OpenError, PACKET_MAX, Reason, Settings, Transport,
-};
+use roundsman_transport::{DATAGRAM_MAX, Keyring, OpenError, PACKET_MAX, Reason, Transport};
 use testkit::wait_until;
 
-use crate::fixtures::{Peer, key, pair, ring};
+use crate::fixtures::{Peer, key, pair, ring, settings};
 
 #[test]
 fn two_nodes_exchange_messages_with_and_without_a_key() {
@@ -20,12 +17,7 @@ fn two_nodes_exchange_messages_with_and_without_a_key() {
         for way in [Way::Datagram, Way::Stream] {
             for (one, other) in [(&alice, &bob), (&bob, &alice)] {
                 one.send(other.address(), way, "hello");
-                wait_until("it arrives", || {
-                    other
-                        .inbox()
-                        .iter()
-                        .any(|a| (a.from, a.way, &*a.bytes) == (one.address(), way, b"hello"))
-                });
+                other.wait_for_arrival(one.address(), way, "hello");
             }
         }
         assert_eq!((alice.inbox().len(), bob.inbox().len()), (2, 2));
@@ -125,31 +117,15 @@ fn a_node_on_a_wildcard_address_is_identified_by_its_source_address() {
         let address = SocketAddr::from(([127, 0, 0, 1], alice.address().port()));
         for way in [Way::Datagram, Way::Stream] {
             alice.send(bob.address(), way, "out");
-            wait_until("known", || {
-                bob.inbox()
-                    .iter()
-                    .any(|a| a.from == address && a.way == way)
-            });
+            bob.wait_for_arrival(address, way, "out");
             bob.send(address, way, "back");
-            wait_until("known", || {
-                alice
-                    .inbox()
-                    .iter()
-                    .any(|a| a.from == bob.address() && a.way == way)
-            });
+            alice.wait_for_arrival(bob.address(), way, "back");
         }
     }
 }
 
 #[test]
 fn a_non_loopback_address_requires_a_key_at_startup_and_on_rekey() {
-    let settings = |listen: &str, keyring: Keyring| Settings {
-        listen: listen.parse().expect("an address"),
-        label: "".into(),
-        keyring,
-        traffic: Arc::default(),
-        has_router: true,
-    };
     for open in ["0.0.0.0:0", "[::]:0", "192.0.2.1:0"] {
         let refused = Transport::open(settings(open, Keyring::plain()), Err);
         let error = refused.expect_err("it is open").to_string();
@@ -164,13 +140,7 @@ fn a_non_loopback_address_requires_a_key_at_startup_and_on_rekey() {
 #[test]
 fn a_bind_error_names_the_address() {
     let alice = Peer::open("", ring(&[&key()]));
-    let settings = Settings {
-        listen: alice.address(),
-        label: "".into(),
-        keyring: Keyring::plain(),
-        traffic: Arc::default(),
-        has_router: true,
-    };
+    let settings = settings(&alice.address().to_string(), Keyring::plain());
     let error = Transport::open(settings, Err)
         .expect_err("taken")
         .to_string();

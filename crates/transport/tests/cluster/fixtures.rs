@@ -26,6 +26,17 @@ pub(crate) fn pair() -> (Peer, Peer) {
     (Peer::open("", keys.clone()), Peer::open("", keys))
 }
 
+/// The settings of a transport with a router and without a label.
+pub(crate) fn settings(listen: &str, keyring: Keyring) -> Settings {
+    Settings {
+        listen: listen.parse().expect("an address"),
+        label: "".into(),
+        keyring,
+        traffic: Arc::default(),
+        has_router: true,
+    }
+}
+
 /// A transport and the messages that it received.
 pub(crate) struct Peer {
     pub(crate) transport: Transport,
@@ -52,16 +63,14 @@ impl Peer {
 
     fn new(listen: &str, label: &str, keyring: Keyring, has_router: bool) -> Self {
         crate::logs::capture();
-        let traffic = Arc::new(Traffic::default());
         let inbox: Arc<Mutex<Vec<Arrival>>> = Arc::default();
         let is_full: Arc<AtomicBool> = Arc::default();
         let settings = Settings {
-            listen: listen.parse().expect("an address"),
             label: label.into(),
-            keyring,
-            traffic: Arc::clone(&traffic),
             has_router,
+            ..settings(listen, keyring)
         };
+        let traffic = Arc::clone(&settings.traffic);
         let (full, received) = (Arc::clone(&is_full), Arc::clone(&inbox));
         let transport = Transport::open(settings, move |arrival| {
             if full.load(Relaxed) {
@@ -98,6 +107,13 @@ impl Peer {
 
     pub(crate) fn wait_for(&self, texts: &[&str]) {
         wait_until(&format!("{texts:?}"), || self.texts() == texts);
+    }
+
+    /// Waits until this message has arrived from this sender and in this way.
+    #[track_caller]
+    pub(crate) fn wait_for_arrival(&self, from: SocketAddr, way: Way, text: &str) {
+        let is_it = |it: &Arrival| (it.from, it.way, &*it.bytes) == (from, way, text.as_bytes());
+        wait_until(text, || self.inbox().iter().any(is_it));
     }
 
     pub(crate) fn dropped(&self, way: Way, reason: Reason) -> u64 {

@@ -6,10 +6,12 @@
 #![expect(clippy::print_stderr, reason = "the results of a measurement")]
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rebalanser::{Group, Member};
 use rustix::process::{Resource, Rlimit, Signal, getrlimit, setrlimit};
+use testkit::Wait;
+use testkit::ensemble::etcd_flags;
 use tokio::time::sleep;
 
 use super::servers::Servers;
@@ -18,33 +20,27 @@ const DELAY_MS: u64 = 100;
 const GROUP_SIZE: usize = 5;
 
 fn start_etcd(servers: &mut Servers, etcd: &Path) {
-    let peer = |(at, address)| format!("n{at}=http://{address}");
-    let peers: Vec<_> = servers.http.iter().enumerate().map(peer).collect();
-    for at in 0..peers.len() {
+    let url = |address: &String| format!("http://{address}");
+    let peers: Vec<_> = servers.http.iter().map(url).collect();
+    for (at, own) in peers.iter().enumerate() {
+        let flags = etcd_flags(
+            &url(&servers.addresses[at]),
+            own,
+            &peers,
+            at,
+            &servers.data(at),
+        );
         let mut command = servers.command(at, DELAY_MS, etcd);
-        command.args([
-            format!("--name=n{at}"),
-            format!("--initial-cluster={}", peers.join(",")),
-        ]);
-        for flag in ["listen-client", "advertise-client"] {
-            command.arg(format!("--{flag}-urls=http://{}", servers.addresses[at]));
-        }
-        for flag in ["listen-peer", "initial-advertise-peer"] {
-            command.arg(format!("--{flag}-urls=http://{}", servers.http[at]));
-        }
-        servers.spawn(at, command.arg("--data-dir").arg(servers.data(at)));
+        servers.spawn(at, command.args(flags));
     }
 }
 
 async fn become_ready(members: &[Member]) -> Result<(), String> {
-    let deadline = Instant::now() + Duration::from_secs(45);
-    while let Some(waiting) = members.iter().map(Member::statistics).find(|it| !it.ready) {
-        if Instant::now() >= deadline {
-            return Err(format!("a member is not ready: {waiting:?}"));
-        }
-        sleep(Duration::from_millis(500)).await;
-    }
-    Ok(())
+    let check = || async {
+        let waiting = members.iter().map(Member::statistics).find(|it| !it.ready);
+        waiting.map_or(Ok(()), |it| Err(format!("a member is not ready: {it:?}")))
+    };
+    Wait::secs(45).every_ms(500).poll_async(check).await
 }
 
 async fn carry(servers: &Servers, members: &[Member]) -> Result<(), String> {

@@ -74,8 +74,8 @@ impl Servers {
 
     pub(super) fn spawn(&mut self, at: usize, command: &mut Command) {
         let errors = log(self.folder.path(), &at.to_string());
-        let child = command.stdin(Stdio::null()).stderr(errors).spawn();
-        self.processes[at] = Some(Process(child.expect("a server")));
+        command.stdin(Stdio::null()).stderr(errors);
+        self.processes[at] = Some(Process::spawn(command));
     }
 
     fn strace(&self, at: usize, delay_ms: u64) -> Command {
@@ -101,8 +101,7 @@ impl Servers {
     /// Blocks the fsyncs of a server that has no delay, until the result is dropped.
     pub(super) async fn stall(&self, at: usize) -> Process {
         let mut strace = self.strace(at, 600_000);
-        let strace = strace.args(["-p", &self.process(at).0.id().to_string()]);
-        let strace = Process(strace.spawn().expect("strace"));
+        let strace = Process::spawn(strace.args(["-p", &self.process(at).0.id().to_string()]));
         let tracer = format!("TracerPid:\t{}\n", strace.0.id());
         self.until_all_threads(at, &tracer).await;
         strace
