@@ -245,13 +245,7 @@ impl Checked {
                 (phase.name().to_owned(), json!(ms))
             })
             .collect();
-        let reason = match result {
-            CheckResult::Passed => None,
-            CheckResult::Failed(reason) => Some(reason.code()),
-            CheckResult::Inconclusive(inconclusive) => {
-                Some(inconclusive.description().replace(' ', "_"))
-            }
-        };
+        let reason = config_reader::text::result_code(*result);
         json!({
             "target": &*self.target,
             "at": humantime::format_rfc3339_millis(self.at).to_string(),

@@ -47,6 +47,7 @@ use tls::ServerTls;
 pub use api_access::ReadCredentials;
 pub use config_reader::values::check_node_name;
 pub use directory::{read, reject_empty};
+pub use lint::covers;
 pub use oidc::Oidc;
 pub use outline::Outline;
 pub use schema::schema;

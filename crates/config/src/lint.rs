@@ -292,7 +292,9 @@ fn abbreviate(names: &[&str]) -> String {
     }
 }
 
-fn covers(matcher: &Matcher, target: &Definition) -> bool {
+/// Whether the matcher selects some kind of alert about the target.
+#[must_use]
+pub fn covers(matcher: &Matcher, target: &Definition) -> bool {
     let selects = |kind| matcher.selects(target, kind, Patterns(pattern_matches));
     match &*matcher.name {
         "alertname" => Kind::ALL.iter().copied().any(selects),

@@ -19,7 +19,7 @@ use base::{Duration, Slot, Time, Version, Wall};
 use model::definition::is_zone_check;
 use model::{State, split_zone};
 
-use crate::cluster::{ClusterView, Freshness, Owned, view};
+use crate::cluster::{ClusterView, Freshness, MemberView, Owned, view};
 use crate::targets::{OpenRow, Pauses, Row, Rows, place, rows};
 use notice::Notice;
 
@@ -200,6 +200,12 @@ impl View {
     #[must_use]
     pub fn cluster_view(&self) -> Option<&Arc<ClusterView>> {
         self.cluster().filter(|cluster_view| !cluster_view.is_alone)
+    }
+
+    /// The members of the cluster; none on a standalone node.
+    #[must_use]
+    pub fn members(&self) -> &[MemberView] {
+        self.cluster_view().map_or(&[], |it| &it.members)
     }
 
     /// The cluster state, even on a standalone node; `None` until the node has published it.

@@ -173,10 +173,7 @@ impl Alerts {
         if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
             let failure = Failure {
                 at: delivery.failures.timestamp(wall),
-                since: delivery
-                    .failures
-                    .since(delivery.delivered_at)
-                    .unwrap_or(wall),
+                since: delivery.failing_since().unwrap_or(wall),
                 why: "the connection loses packets".into(),
                 times: 1,
                 is_partial: true,
@@ -206,10 +203,7 @@ impl Alerts {
             if delivery.failures.get(&node).is_none() {
                 let failure = Failure {
                     at: wall,
-                    since: delivery
-                        .failures
-                        .since(delivery.delivered_at)
-                        .unwrap_or(wall),
+                    since: delivery.failing_since().unwrap_or(wall),
                     why: format!("node '{node}' runs a release that would omit alerts; upgrade it")
                         .into(),
                     times: 1,

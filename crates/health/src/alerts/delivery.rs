@@ -158,6 +158,10 @@ impl Delivery {
         self.records.get(id).map_or(&[], Vec::as_slice)
     }
 
+    pub(super) fn failing_since(&self) -> Option<Wall> {
+        self.failures.since(self.delivered_at)
+    }
+
     /// Whether the sink is known to have received an outage alert about `id`.
     pub(super) fn has_outage(&self, id: &str) -> bool {
         let mut records = self.records(id).iter();

@@ -72,7 +72,7 @@ impl Alerts {
         why: &Arc<str>,
     ) {
         delivery.retries.succeeded(&batch.alerts);
-        let since = delivery.failures.since(delivery.delivered_at);
+        let since = delivery.failing_since();
         let failure = failure(wall, since.unwrap_or(wall), why);
         self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
         self.set_failure(sink, delivery, now, Arc::clone(&self.me), None);

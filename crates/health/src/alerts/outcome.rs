@@ -112,10 +112,7 @@ impl Alerts {
         let diagnosis = delivery.retries.failed(batch, answer, may_split, now);
         let failure = Failure {
             at: delivery.failures.timestamp(wall),
-            since: delivery
-                .failures
-                .since(delivery.delivered_at)
-                .unwrap_or(wall),
+            since: delivery.failing_since().unwrap_or(wall),
             why: Arc::clone(why).into(),
             times: delivery.retries.streak,
             is_partial: !delivery.retries.blame_sink(),

@@ -142,10 +142,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
 
 fn is_for_another_member(running: &Running, view: &View, config: &Config) -> bool {
     let name = &config.node.name;
-    let mut members = view
-        .cluster_view()
-        .into_iter()
-        .flat_map(|it| it.members.iter());
+    let mut members = view.members().iter();
     running.fixed.name.as_ref().is_some_and(|own| own != name)
         && members.any(|member| member.name == *name)
 }

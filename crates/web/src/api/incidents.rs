@@ -188,10 +188,7 @@ fn error(seen: &Observation, audience: Audience) -> String {
 }
 
 fn vote(vote: &Vote, view: &View) -> IncidentVote {
-    let mut members = view
-        .cluster_view()
-        .into_iter()
-        .flat_map(|it| it.members.iter());
+    let mut members = view.members().iter();
     let member = members.find(|member| member.name == vote.node && !member.zone.is_empty());
     IncidentVote {
         node: vote.node.to_string(),

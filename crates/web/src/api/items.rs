@@ -247,10 +247,7 @@ pub(crate) async fn store(
 /// An older release would ignore the item. For example, it would send notifications during a window.
 pub(crate) fn reject_older_members(handle: &NodeHandle, noun: &str) -> Result<(), Problem> {
     let view = handle.view.load();
-    let mut members = view
-        .cluster_view()
-        .into_iter()
-        .flat_map(|it| it.members.iter());
+    let mut members = view.members().iter();
     let is_older = |it: &&health::MemberView| {
         it.release.is_empty() && it.state != "left" && it.name != handle.identity.name
     };

@@ -8,8 +8,7 @@ use std::time::Instant;
 
 use agent::handle::NodeHandle;
 use base::{Duration, Wall};
-use health::Definition;
-use health::alerting::{Kind, Matcher, Patterns};
+use health::alerting::Matcher;
 use tokio::sync::Mutex;
 
 /// Counting stops after this.
@@ -61,7 +60,7 @@ impl Survey {
             || view.rows(None).all(|row| {
                 let target = row.definition();
                 for (matchers, count) in &mut counts {
-                    *count += usize::from(matchers.iter().all(|it| selects(it, &target)));
+                    *count += usize::from(matchers.iter().all(|it| config::covers(it, &target)));
                 }
                 started.elapsed() < TIME_MAX
             });
@@ -77,14 +76,5 @@ impl Survey {
     pub(crate) fn count(&self, matchers: &[Matcher]) -> Option<usize> {
         let found = self.counts.iter().find(|it| *it.0 == *matchers);
         found.map(|it| it.1)
-    }
-}
-
-/// Whether the matcher selects some kind of alert about the target.
-fn selects(matcher: &Matcher, target: &Definition) -> bool {
-    let selects = |kind| matcher.selects(target, kind, Patterns(notify::pattern_matches));
-    match &*matcher.name {
-        "alertname" => Kind::ALL.iter().copied().any(selects),
-        _ => selects(Kind::Outage),
     }
 }
