@@ -24,6 +24,8 @@ mod pending;
 mod quorum;
 mod responder;
 mod roster;
+#[cfg(test)]
+pub(crate) mod testing;
 pub(crate) mod view;
 mod wire;
 mod zones;

@@ -19,10 +19,10 @@ struct Harness {
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     /// The default response of all sinks.
     answer: Answer,
-    /// A sink that refuses every message.
-    refusing_sink: Option<&'static str>,
-    /// Computes the response from the message and the default; `None` for a request that hangs.
-    respond: fn(&Message, Answer) -> Option<Answer>,
+    /// Selects the messages that are delivered despite `answer`.
+    unaffected: fn(&Message) -> bool,
+    /// Selects the messages whose request hangs.
+    hangs: fn(&Message) -> bool,
     attempted: Vec<Message>,
     received: Vec<Message>,
     others_fail: bool,
@@ -34,9 +34,7 @@ impl Harness {
     fn with(sink: Sink) -> Self {
         let plan = Plan {
             sinks: vec![sink],
-            elsewhere: Vec::new(),
-            windows: Vec::new(),
-            is_new: false,
+            ..Plan::default()
         };
         let mut harness = Self {
             core: Alerts::new("a".into(), Patterns::default(), SLICE, None),
@@ -45,8 +43,8 @@ impl Harness {
             plan,
             subjects: BTreeMap::new(),
             answer: Answer::Delivered,
-            refusing_sink: None,
-            respond: |_, answer| Some(answer),
+            unaffected: |_| false,
+            hangs: |_| false,
             attempted: Vec::new(),
             received: Vec::new(),
             others_fail: false,
@@ -57,6 +55,14 @@ impl Harness {
 
     fn new() -> Self {
         Self::with(Sink::new("oncall"))
+    }
+
+    /// Has one sink, which receives an outage after `minutes`.
+    fn delayed(minutes: u64) -> Self {
+        Self::with(Sink {
+            after: Duration::from_mins(minutes),
+            ..Sink::new("boss")
+        })
     }
 
     fn wall(&self) -> Wall {
@@ -96,16 +102,13 @@ impl Harness {
                 }
                 Output::Send(message) => {
                     let id = message.id;
-                    let answer = match self
-                        .refusing_sink
-                        .is_some_and(|refusing_sink| *message.sink == *refusing_sink)
-                    {
-                        true => Answer::Refused("no".into()),
-                        false => self.answer.clone(),
-                    };
                     self.attempted.push(Message::clone(&message));
-                    let Some(answer) = (self.respond)(&message, answer) else {
+                    if (self.hangs)(&message) {
                         continue;
+                    }
+                    let answer = match (self.unaffected)(&message) {
+                        true => Answer::Delivered,
+                        false => self.answer.clone(),
                     };
                     if answer == Answer::Delivered {
                         self.received.push(*message);
@@ -135,19 +138,19 @@ impl Harness {
         self.set_state_with(name, state, |_| {});
     }
 
+    /// Puts a target in `state`, and leaves it there for `minutes`.
+    fn stays(&mut self, name: &str, state: State, minutes: i64) {
+        self.set_state(name, state);
+        self.run_minutes(minutes);
+    }
+
     fn set_state_with(&mut self, name: &str, state: State, change: impl FnOnce(&mut Subject)) {
         let wall = self.wall();
         let mut subject = Subject::example(name, state, "refused");
         subject.since = wall;
         subject.rises_in = Duration::from_secs(5);
         subject.incidents = match state {
-            State::Down => [Incident {
-                kind: Kind::Outage,
-                began: wall,
-                level: CERTAIN,
-                floor: wall,
-            }]
-            .into(),
+            State::Down => [incident(Kind::Outage, wall)].into(),
             State::Up | State::Unknown | State::Paused => Box::default(),
         };
         change(&mut subject);
@@ -201,11 +204,36 @@ impl Harness {
     }
 }
 
+const fn incident(kind: Kind, began: Wall) -> Incident {
+    Incident {
+        kind,
+        began,
+        level: CERTAIN,
+        floor: began,
+    }
+}
+
+const fn flapping_since(began: Wall) -> Incident {
+    Incident {
+        kind: Kind::Flapping,
+        began,
+        level: 1,
+        floor: Wall(i64::MIN),
+    }
+}
+
+/// Marks a subject as flapping, with three outages at the time of its last change.
+fn mark_flapping(subject: &mut Subject, began: Wall) {
+    let incidents = subject.incidents.iter().cloned();
+    subject.incidents = incidents.chain([flapping_since(began)]).collect();
+    subject.downs = [subject.since; 3].into();
+    subject.look_at = Some(after(subject.since, FLAPS_FOR));
+}
+
 #[test]
 fn an_alert_and_its_recovery_are_each_sent_once_despite_restarts() {
     let mut harness = Harness::new();
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Down, 1);
     assert_eq!(harness.received(), ["Begins 0 web"]);
     harness.boot();
     harness.run_minutes(60);
@@ -222,8 +250,7 @@ fn a_recovery_is_sent_only_if_the_sink_may_have_received_the_alert() {
     let mut harness = Harness::new();
     harness.answer = Answer::Refused("refused".into());
     harness.set_state("web", State::Down);
-    harness.set_state("db", State::Down);
-    harness.run_minutes(10);
+    harness.stays("db", State::Down, 10);
     harness.set_state("db", State::Up);
     harness.answer = Answer::Delivered;
     harness.run_minutes(2);
@@ -231,11 +258,9 @@ fn a_recovery_is_sent_only_if_the_sink_may_have_received_the_alert() {
     assert_eq!(harness.received(), ["Begins 0 web"]);
     // After `Answer::Lost`, the sink may have received the alert, so the recovery must be sent.
     harness.answer = Answer::Lost("no answer".into());
-    harness.set_state("db", State::Down);
-    harness.run_minutes(1);
+    harness.stays("db", State::Down, 1);
     harness.answer = Answer::Delivered;
-    harness.set_state("db", State::Up);
-    harness.run_minutes(2);
+    harness.stays("db", State::Up, 2);
     assert_eq!(harness.received(), ["Ends 0 db"]);
 }
 
@@ -243,12 +268,12 @@ fn a_recovery_is_sent_only_if_the_sink_may_have_received_the_alert() {
 fn a_failing_sink_causes_no_duplicates_at_another_sink() {
     let mut harness = Harness::new();
     harness.plan.sinks.push(Sink::new("chat"));
-    harness.refusing_sink = Some("chat");
+    harness.answer = Answer::Refused("no".into());
+    harness.unaffected = |m| &*m.sink != "chat";
     harness.boot();
-    harness.set_state("web", State::Down);
-    harness.run_minutes(60);
+    harness.stays("web", State::Down, 60);
     assert_eq!(harness.received(), ["Begins 0 web"]);
-    harness.refusing_sink = None;
+    harness.answer = Answer::Delivered;
     harness.run_minutes(2);
     assert_eq!(harness.received[0].sink.as_ref(), "chat");
     assert_eq!(harness.received(), ["Begins 0 web"]);
@@ -325,8 +350,7 @@ fn reminders_are_numbered() {
         remind: Some(Duration::from_hours(1)),
         ..Sink::new("oncall")
     });
-    harness.set_state("web", State::Down);
-    harness.run_minutes(130);
+    harness.stays("web", State::Down, 130);
     let received = harness.received();
     assert_eq!(received, ["Begins 0 web", "Begins 1 web", "Begins 2 web"]);
 }
@@ -337,16 +361,13 @@ fn an_acknowledgement_stops_reminders_until_the_next_outage() {
         remind: Some(Duration::from_mins(5)),
         ..Sink::new("oncall")
     });
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Down, 1);
     let outage = harness.subjects["web"].incidents[0].began;
     harness.silence("web", 10_000, Quieting::Acknowledgement(outage));
     harness.run_minutes(60);
     assert_eq!(harness.received(), ["Begins 0 web"]);
-    harness.set_state("web", State::Up);
-    harness.run_minutes(1);
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Up, 1);
+    harness.stays("web", State::Down, 1);
     assert_eq!(harness.received(), ["Ends 1 web", "Begins 0 web"]);
 }
 
@@ -354,8 +375,7 @@ fn an_acknowledgement_stops_reminders_until_the_next_outage() {
 fn an_alert_that_was_delayed_by_a_silence_names_that_silence() {
     let mut harness = Harness::new();
     harness.silence("web", 30, Quieting::Silence);
-    harness.set_state("web", State::Down);
-    harness.run_minutes(29);
+    harness.stays("web", State::Down, 29);
     assert!(harness.received().is_empty());
     harness.run_minutes(2);
     let held_by = harness.received[0].items[0].held_by.as_deref();
@@ -366,11 +386,9 @@ fn an_alert_that_was_delayed_by_a_silence_names_that_silence() {
 #[test]
 fn the_recovery_of_a_notified_outage_is_sent_during_a_silence() {
     let mut harness = Harness::new();
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Down, 1);
     harness.silence("web", 60, Quieting::Silence);
-    harness.set_state("web", State::Up);
-    harness.run_minutes(1);
+    harness.stays("web", State::Up, 1);
     assert_eq!(harness.received(), ["Begins 0 web", "Ends 1 web"]);
 }
 
@@ -391,8 +409,7 @@ fn a_maintenance_window_suppresses_alerts_like_a_silence() {
     harness.boot();
     let db = |subject: &mut Subject| subject.group = Some("db".into());
     harness.set_state_with("db", State::Down, db);
-    harness.set_state("web", State::Down);
-    harness.run_minutes(29);
+    harness.stays("web", State::Down, 29);
     assert_eq!(harness.received(), ["Begins 0 web"]);
     harness.run_minutes(2);
     let held_by = harness.received[0].items[0].held_by.clone();
@@ -403,8 +420,7 @@ fn a_maintenance_window_suppresses_alerts_like_a_silence() {
 fn the_end_of_a_silence_does_not_repeat_earlier_alerts() {
     let mut harness = Harness::new();
     harness.set_state("web", State::Down);
-    harness.set_state("db", State::Down);
-    harness.run_minutes(1);
+    harness.stays("db", State::Down, 1);
     harness.silence("web", 30, Quieting::Silence);
     harness.run_minutes(60);
     assert_eq!(harness.received(), ["Begins 0 db+web"]);
@@ -424,26 +440,14 @@ fn a_certificate_warning_is_sent_once_at_each_threshold_before_the_expiry() {
         harness.run_minutes(5);
     }
     assert_eq!(harness.received().len(), 5);
-    harness.set_state("web", State::Up);
-    harness.run_minutes(1);
+    harness.stays("web", State::Up, 1);
     assert_eq!(harness.received(), ["Ends 5 web"], "a new certificate");
 }
 
 #[test]
 fn a_flapping_target_causes_one_alert_and_one_recovery() {
     let mut harness = Harness::new();
-    let flaps = |subject: &mut Subject| {
-        let mut incidents = std::mem::take(&mut subject.incidents).into_vec();
-        incidents.push(Incident {
-            kind: Kind::Flapping,
-            began: Wall(1_000),
-            level: 1,
-            floor: Wall(i64::MIN),
-        });
-        subject.incidents = incidents.into();
-        subject.downs = [subject.since; 3].into();
-        subject.look_at = Some(after(subject.since, FLAPS_FOR));
-    };
+    let flaps = |subject: &mut Subject| mark_flapping(subject, Wall(1_000));
     for _ in 0..10 {
         harness.set_state_with("web", State::Down, flaps);
         harness.run_minutes(1);
@@ -458,12 +462,8 @@ fn a_flapping_target_causes_one_alert_and_one_recovery() {
 
 #[test]
 fn a_sink_with_a_delay_receives_an_outage_only_after_that_delay() {
-    let mut harness = Harness::with(Sink {
-        after: Duration::from_mins(30),
-        ..Sink::new("boss")
-    });
-    harness.set_state("web", State::Down);
-    harness.run_minutes(29);
+    let mut harness = Harness::delayed(30);
+    harness.stays("web", State::Down, 29);
     harness.set_state("db", State::Down);
     assert!(harness.received().is_empty());
     harness.run_minutes(31);
@@ -474,27 +474,20 @@ fn a_sink_with_a_delay_receives_an_outage_only_after_that_delay() {
 fn the_recovery_is_sent_if_the_response_to_the_alert_was_lost() {
     let mut harness = Harness::new();
     harness.answer = Answer::Lost("no answer".into());
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Down, 1);
     // Delete the stored record, as another node would after sending the recovery. This node is not notified.
     let key = Key::Delivery("oncall".into(), "web".into());
     harness.entries.remove(&key);
     harness.subjects.remove("web");
     harness.answer = Answer::Delivered;
-    harness.set_state("web", State::Up);
-    harness.run_minutes(2);
+    harness.stays("web", State::Up, 2);
     assert_eq!(harness.received(), ["Ends 0 web"]);
 }
 
 #[test]
 fn a_flapping_target_that_stays_down_causes_an_outage_alert() {
     let mut harness = Harness::new();
-    let flapping = Incident {
-        kind: Kind::Flapping,
-        began: harness.wall(),
-        level: 1,
-        floor: Wall(i64::MIN),
-    };
+    let flapping = flapping_since(harness.wall());
     harness.set_state_with("web", State::Down, |subject| {
         let mut incidents = subject.incidents.to_vec();
         incidents.push(flapping);
@@ -513,9 +506,7 @@ fn a_flapping_target_that_stays_down_causes_an_outage_alert() {
 
 #[test]
 fn a_sink_with_a_delay_gets_one_message_for_outages_that_begin_seconds_apart() {
-    let mut sink = Sink::new("boss");
-    sink.after = Duration::from_mins(5);
-    let mut harness = Harness::with(sink);
+    let mut harness = Harness::delayed(5);
     for n in 0..8 {
         harness.set_state(&format!("t{n}"), State::Down);
         harness.now += Duration::from_secs(1);
@@ -532,13 +523,8 @@ fn certificate_warnings_obey_a_sinks_delay_but_not_its_reminder_interval() {
         let mut harness = Harness::with(sink);
         let ends = Wall(harness.wall().0 + days * day);
         harness.set_state_with("web", State::Up, |subject| {
-            subject.incidents = [Incident {
-                kind: Kind::Certificate,
-                began: ends,
-                level,
-                floor: ends,
-            }]
-            .into();
+            subject.incidents = [incident(Kind::Certificate, ends)].into();
+            subject.incidents[0].level = level;
         });
         harness.run_minutes(60);
         harness.received.len()
@@ -554,15 +540,11 @@ fn certificate_warnings_obey_a_sinks_delay_but_not_its_reminder_interval() {
 
 #[test]
 fn an_outage_with_a_start_time_in_the_future_is_sent_despite_the_sinks_delay() {
-    let mut late = Sink::new("boss");
-    late.after = Duration::from_mins(5);
-    let mut harness = Harness::with(late);
+    let mut harness = Harness::delayed(5);
     let ahead = Wall(harness.wall().0 + 120 * MINUTE);
     harness.set_state_with("web", State::Down, |web| {
         web.since = ahead;
-        let mut incidents = std::mem::take(&mut web.incidents).into_vec();
-        incidents[0].began = ahead;
-        web.incidents = incidents.into();
+        web.incidents[0].began = ahead;
     });
     harness.run_minutes(1);
     assert_eq!(harness.received.len(), 1);
@@ -584,8 +566,7 @@ fn an_outage_whose_start_time_changes_is_not_sent_again() {
         harness.run_minutes(1);
     }
     assert_eq!(harness.received(), ["Begins 0 web"]);
-    harness.set_state("web", State::Up);
-    harness.run_minutes(1);
+    harness.stays("web", State::Up, 1);
     assert_eq!(harness.received(), ["Ends 1 web"]);
 }
 
@@ -595,17 +576,11 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
     let mut harness = Harness::new();
     let now = harness.wall();
     let record = |began, level| DeliveryRecord {
-        is_restored: false,
-        kind: Kind::Outage,
-        began: Wall(now.0 + began),
         level,
         is_delivered: true,
-        at: now,
         times: 1,
         group: 7,
-        reached: Vec::new(),
-        is_ending: false,
-        doubt: None,
+        ..DeliveryRecord::new(&incident(Kind::Outage, Wall(now.0 + began)), now)
     };
     let key = Key::Delivery("oncall".into(), "web".into());
     let sides = [record(0, UNCERTAIN), record(300, CERTAIN)];
@@ -615,8 +590,7 @@ fn an_outage_that_both_sides_of_a_partition_have_sent_is_not_sent_again() {
     let side = DeliveryRecord::encode_all(&[record(0, UNCERTAIN)]);
     harness.handle(Input::Stored(key, vec![side]));
     harness.set_state("web", State::Down);
-    harness.set_state("db", State::Down);
-    harness.run_minutes(5);
+    harness.stays("db", State::Down, 5);
     assert_eq!(harness.received(), ["Begins 0 db"]);
 }
 

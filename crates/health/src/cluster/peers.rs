@@ -568,20 +568,23 @@ const fn is_living(state: State) -> bool {
 mod tests {
     use super::*;
 
+    fn stored(name: &str, host: u8) -> StoredMember {
+        StoredMember {
+            name: name.into(),
+            address: SocketAddr::from(([10, 0, 0, host], 7718)),
+            zone: None,
+        }
+    }
+
     #[test]
     fn the_stored_member_list_round_trips() {
         let mut known = Known::nobody(NodeId(7));
         let other = StoredMember {
-            name: "n2".into(),
-            address: "10.0.0.2:7718".parse().unwrap(),
             zone: Some("eu".into()),
+            ..stored("n2", 2)
         };
         known.others.insert(NodeId(9), other);
-        let home = StoredMember {
-            name: "n1".into(),
-            address: "10.0.0.1:7718".parse().unwrap(),
-            zone: None,
-        };
+        let home = stored("n1", 1);
         known.home = Some(home.clone());
         known.former.insert(NodeId(5), home.clone());
         known.met.insert(home.address);
@@ -594,11 +597,7 @@ mod tests {
 
     #[test]
     fn the_never_had_peers_flag_survives_restarts_until_a_peer_is_seen() {
-        let home = StoredMember {
-            name: "n1".into(),
-            address: "10.0.0.1:7718".parse().unwrap(),
-            zone: None,
-        };
+        let home = stored("n1", 1);
         let mut peers = Peers::new(Known::nobody(NodeId(7)));
         for _ in 0..3 {
             assert!(peers.has_never_had_peers(true));
@@ -613,12 +612,7 @@ mod tests {
 
     #[test]
     fn a_node_on_a_copied_data_directory_takes_a_new_id() {
-        let other = |name: &str, host: u8| StoredMember {
-            name: name.into(),
-            address: SocketAddr::from(([10, 0, 0, host], 7718)),
-            zone: None,
-        };
-        let (ann, bob) = (other("ann", 1), other("bob", 2));
+        let (ann, bob) = (stored("ann", 1), stored("bob", 2));
         let mut known = Known::nobody(NodeId(7));
         known.home = Some(ann.clone());
         known.others.insert(NodeId(9), bob.clone());

@@ -388,25 +388,7 @@ pub fn format_votes(votes: &[Vote]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn member(id: u64, name: &str, state: &'static str) -> MemberView {
-        MemberView {
-            id: NodeId(id),
-            name: name.into(),
-            address: "10.0.0.1:7718"
-                .parse()
-                .unwrap_or_else(|_| unreachable!("an address")),
-            state,
-            incarnation: 1,
-            zone: "".into(),
-            weight: 1,
-            is_draining: false,
-            owned: 0,
-            wire: 1,
-            release: "".into(),
-            file: None,
-        }
-    }
+    use crate::cluster::testing::member;
 
     #[test]
     fn a_node_that_returned_under_another_id_counts_as_alive() {

@@ -52,9 +52,9 @@ use super::*;
 use crate::cluster::{ClusterConfig, Key, LogEvent, WIRE, Write};
 use crate::defect::Defect;
 use crate::explain::{CheckRecord, Missing, OwnerStats, RecentResults};
-use crate::targets::testing::definition;
+use crate::targets::testing::{changed, definition};
 use crate::view::Reach;
-use operations::{edited, numbered, numbered_every};
+use operations::{edited, every, located, numbered, numbered_every};
 use test_cluster::{TestCluster, address, host, target};
 
 const MS: u64 = 1_000;
@@ -64,8 +64,7 @@ const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Unable
 
 #[test]
 fn three_nodes_share_the_targets_and_each_shows_all_of_them_as_fresh() {
-    let mut cluster = TestCluster::new(3, 30);
-    cluster.run(12);
+    let cluster = TestCluster::new(3, 30).after(12);
     let mut owned = [0; 3];
     for i in 0..30 {
         let name = format!("t{i}");
@@ -174,8 +173,7 @@ fn a_target_keeps_its_check_schedule_when_it_is_taken_over_from_a_dead_node() {
 
 #[test]
 fn a_target_created_or_deleted_on_one_node_appears_or_disappears_on_all() {
-    let mut cluster = TestCluster::new(3, 3);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(3, 3).after(8);
     cluster.handle(0, Input::Put(Request(7), target("new", 2)));
     cluster.run(3);
     let (_, answer) = cluster.hosts[0].replies[0];
@@ -251,8 +249,7 @@ fn a_graceful_leave_misses_no_check() {
 
 #[test]
 fn a_node_that_restarts_with_the_old_file_does_not_undo_a_new_revision() {
-    let mut cluster = TestCluster::new(3, 5);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(3, 5).after(8);
     let old = cluster.file.clone();
     let mut new = old.clone();
     new.remove(0);
@@ -279,8 +276,7 @@ fn a_node_that_restarts_with_the_old_file_does_not_undo_a_new_revision() {
 
 #[test]
 fn the_reason_of_a_confirmed_timeout_names_the_phase_that_timed_out() {
-    let mut cluster = TestCluster::new(2, 2);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(2, 2).after(8);
     cluster.all_see("t0", TIMEOUT);
     cluster.run(8);
     let row = cluster.row(0, "t0");

@@ -8,12 +8,11 @@ mod writes;
 use std::collections::BTreeMap;
 
 use base::{Duration, Origin, Version, Wall};
-use model::outcome::Probed;
 use model::{Check, CheckResult, Definition, Phase, Reason, Rule, Source, State};
 
 use super::*;
 use crate::cluster::{Batch, ClusterConfig, Key, Record, Write};
-use crate::targets::testing::definition;
+use crate::targets::testing::{changed, definition, outcome};
 use crate::view::Diff;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -87,16 +86,26 @@ impl Harness {
 
     /// A new node that has loaded these targets.
     fn with(definitions: &[Arc<Definition>]) -> Self {
-        let mut harness = Self::fresh();
+        Self::on(BTreeMap::new(), definitions)
+    }
+
+    /// A new node that has checked the target `web` every second for two seconds.
+    fn with_web_up() -> Self {
+        let mut harness = Self::with(&[every_second("web")]);
+        harness.run_for(2 * SECOND);
+        harness
+    }
+
+    /// A node that has started from `disk` and loaded these targets.
+    fn on(disk: BTreeMap<Key, Vec<u8>>, definitions: &[Arc<Definition>]) -> Self {
+        let mut harness = Self::new(Config::default(), disk);
         harness.load(definitions);
         harness
     }
 
     /// Starts another node from this node's disk, as after a crash, and loads these targets.
     fn restart(self, definitions: &[Arc<Definition>]) -> Self {
-        let mut harness = Self::new(Config::default(), self.disk);
-        harness.load(definitions);
-        harness
+        Self::on(self.disk, definitions)
     }
 
     fn handle(&mut self, input: Input) {
@@ -223,37 +232,14 @@ fn probed(check: Check, result: CheckResult) -> Input {
     Input::Probed(outcome(check.slot, check.ticket, result))
 }
 
-/// The result of a probe of a public address, during which the node did not stall.
-pub(super) fn outcome(slot: Slot, ticket: base::Ticket, result: CheckResult) -> Probed {
-    Probed {
-        slot,
-        ticket,
-        result,
-        late: Duration::ZERO,
-        timeout: SECOND,
-        local: false,
-        address: Some(crate::targets::testing::host(slot, [198, 18])),
-        transit: model::Transit::default(),
-        latency: None,
-        expiry: None,
-        excerpt: None,
-        detail: None,
-    }
-}
-
 fn every_second(name: &str) -> Arc<Definition> {
-    Arc::new(Definition {
-        interval: SECOND,
-        timeout: SECOND,
-        ..Definition::clone(&definition(name))
+    changed(definition(name), |it| {
+        (it.interval, it.timeout) = (SECOND, SECOND)
     })
 }
 
 fn paused(definition: Arc<Definition>) -> Arc<Definition> {
-    Arc::new(Definition {
-        paused: true,
-        ..Arc::unwrap_or_clone(definition)
-    })
+    changed(definition, |it| it.paused = true)
 }
 
 fn many(n: u32) -> Vec<Arc<Definition>> {
@@ -262,8 +248,7 @@ fn many(n: u32) -> Vec<Arc<Definition>> {
 
 #[test]
 fn a_targets_state_follows_the_fall_and_rise_thresholds() {
-    let mut harness = Harness::with(&[every_second("web")]);
-    harness.run_for(2 * SECOND);
+    let mut harness = Harness::with_web_up();
     assert_eq!(harness.state("web"), State::Up);
     harness.set("web", REFUSED);
     harness.run_for(2 * SECOND);
@@ -292,10 +277,7 @@ fn no_status_or_event_is_published_before_it_is_on_disk() {
 
 #[test]
 fn a_restart_keeps_statuses_counters_and_api_targets() {
-    let web = Arc::new(Definition {
-        interval: 5 * SECOND,
-        ..Definition::clone(&definition("web"))
-    });
+    let web = changed(definition("web"), |it| it.interval = 5 * SECOND);
     let mut harness = Harness::with(std::slice::from_ref(&web));
     harness.handle(Input::Put(Request(1), every_second("api-made")));
     harness.set("web", REFUSED);
@@ -324,8 +306,7 @@ fn event_sequence_numbers_are_not_reused_after_restarts() {
     let mut seen = Vec::new();
     let mut disk = BTreeMap::new();
     for _ in 0..5 {
-        let mut harness = Harness::new(Config::default(), disk);
-        harness.load(&[every_second("web")]);
+        let mut harness = Harness::on(disk, &[every_second("web")]);
         harness.set("web", REFUSED);
         harness.run_for(4 * SECOND);
         harness.set("web", CheckResult::Passed);
@@ -584,8 +565,7 @@ fn a_concurrency_limit_of_zero_is_rejected() {
 
 #[test]
 fn an_unreadable_record_does_not_prevent_restoring_the_other_records() {
-    let mut harness = Harness::with(&[every_second("web")]);
-    harness.run_for(2 * SECOND);
+    let mut harness = Harness::with_web_up();
     harness.disk.insert(Key::Status("bad".into()), vec![1, 99]);
     let restarted = harness.restart(&[every_second("web"), every_second("bad")]);
     assert_eq!(restarted.node.totals().unreadable, 1);
@@ -597,8 +577,7 @@ fn an_unreadable_record_does_not_prevent_restoring_the_other_records() {
 
 #[test]
 fn a_stopping_node_starts_no_check_and_writes_its_counters_at_once() {
-    let mut harness = Harness::with(&[every_second("web")]);
-    harness.run_for(2 * SECOND);
+    let mut harness = Harness::with_web_up();
     harness.set("web", REFUSED);
     while harness.explain("web").failures == 0 {
         harness.run_for(SECOND / 20);
@@ -615,8 +594,7 @@ fn a_stopping_node_starts_no_check_and_writes_its_counters_at_once() {
 
 #[test]
 fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check() {
-    let mut harness = Harness::with(&[every_second("web")]);
-    harness.run_for(2 * SECOND);
+    let mut harness = Harness::with_web_up();
     harness.starts.clear();
     harness.hang = true;
     // Simulate checks whose timeout equals the interval: each result arrives just after the next due time.
@@ -638,9 +616,8 @@ fn loading_many_rarely_checked_targets_does_not_delay_frequently_checked_ones() 
     let mut harness = Harness::with(&many(10));
     harness.run_for(3 * SECOND);
     let rare = (0..2_000).map(|i| {
-        Arc::new(Definition {
-            interval: 60 * SECOND,
-            ..Definition::clone(&definition(&format!("rare{i}")))
+        changed(definition(&format!("rare{i}")), |it| {
+            it.interval = 60 * SECOND
         })
     });
     harness.load(&many(10).into_iter().chain(rare).collect::<Vec<_>>());
@@ -706,8 +683,7 @@ fn an_api_definition_that_the_file_shadows_does_not_change_the_status_at_a_resta
 
 #[test]
 fn counters_of_an_old_definition_do_not_come_back_after_a_crash() {
-    let mut harness = Harness::with(&[every_second("web")]);
-    harness.run_for(2 * SECOND);
+    let mut harness = Harness::with_web_up();
     harness.set("web", REFUSED);
     let failures = |harness: &Harness| harness.explain("web").failures;
     while failures(&harness) < 2 {
@@ -750,8 +726,7 @@ fn a_restart_during_an_uplink_outage_marks_no_target_down() {
 
 #[test]
 fn a_lasting_new_kind_of_failure_changes_the_reason_of_an_outage_but_not_its_start() {
-    let mut harness = Harness::with(&[every_second("web")]);
-    harness.run_for(2 * SECOND);
+    let mut harness = Harness::with_web_up();
     harness.set("web", CheckResult::Failed(Reason::CertExpired));
     harness.run_for(9 * SECOND);
     let status = |harness: &Harness| harness.row("web").status();

@@ -219,7 +219,7 @@ impl Catalogue {
 mod tests {
     use super::*;
     use crate::targets::row::OpenRow;
-    use crate::targets::testing::definition;
+    use crate::targets::testing::{changed, definition};
     use base::{Rng, Wall};
     use model::Status;
     use std::collections::BTreeSet;
@@ -258,10 +258,7 @@ mod tests {
         let mut fixture = Fixture::default();
         let (slot, before, after) = fixture.set("web", Source::Api, Some(definition("web")));
         assert_eq!((before, after.map(|w| w.source)), (None, Some(Source::Api)));
-        let other = Arc::new(Definition {
-            confirm: 9,
-            ..Definition::clone(&definition("web"))
-        });
+        let other = changed(definition("web"), |it| it.confirm = 9);
         let (_, _, after) = fixture.set("web", Source::File, Some(other));
         let seen = after.map(|w| (w.source, w.shadowed, w.definition.confirm));
         assert_eq!(seen, Some((Source::File, true, 9)));
@@ -275,10 +272,7 @@ mod tests {
     fn a_shadowed_api_definition_takes_effect_when_the_file_definition_is_removed() {
         let mut fixture = Fixture::default();
         fixture.set("web", Source::File, Some(definition("web")));
-        let shadowed_by_file = Arc::new(Definition {
-            confirm: 9,
-            ..Definition::clone(&definition("web"))
-        });
+        let shadowed_by_file = changed(definition("web"), |it| it.confirm = 9);
         let (_, before, after) =
             fixture.set("web", Source::Api, Some(Arc::clone(&shadowed_by_file)));
         assert_eq!(before.map(|w| w.definition), Some(definition("web")));

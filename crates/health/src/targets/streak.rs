@@ -216,18 +216,10 @@ mod tests {
 
     fn probed(result: CheckResult, late_ms: u64, local: bool) -> Probed {
         Probed {
-            slot: Slot(0),
-            ticket: Ticket(0),
-            result,
             late: Duration::from_millis(late_ms),
-            timeout: Duration::from_secs(1),
             local,
             address: None,
-            transit: model::Transit::default(),
-            latency: None,
-            expiry: None,
-            excerpt: None,
-            detail: None,
+            ..crate::targets::testing::outcome(Slot(0), Ticket(0), result)
         }
     }
 

@@ -301,37 +301,20 @@ mod tests {
             epoch,
             ..Owned::default()
         };
+        let epochs = |it: &Staging| (it.owned(Slot(3)).epoch, it.view.owned(Slot(3)).epoch);
         let mut staging = Staging::default();
         for epoch in [1, 2, 1] {
             staging.open.writes.push(Write::Remove(Key::Origin));
             staging.own(Slot(3), owned(epoch));
             staging.seal(version(1));
         }
-        assert_eq!(
-            (
-                staging.owned(Slot(3)).epoch,
-                staging.view.owned(Slot(3)).epoch
-            ),
-            (1, 0)
-        );
+        assert_eq!(epochs(&staging), (1, 0));
         staging.persisted(Batch(2));
         shown(&mut staging);
-        assert_eq!(
-            (
-                staging.owned(Slot(3)).epoch,
-                staging.view.owned(Slot(3)).epoch
-            ),
-            (1, 2)
-        );
+        assert_eq!(epochs(&staging), (1, 2));
         staging.persisted(Batch(3));
         shown(&mut staging);
-        assert_eq!(
-            (
-                staging.owned(Slot(3)).epoch,
-                staging.view.owned(Slot(3)).epoch
-            ),
-            (1, 1)
-        );
+        assert_eq!(epochs(&staging), (1, 1));
         assert!(staging.pending_owners.is_empty());
     }
 

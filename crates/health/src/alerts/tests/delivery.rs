@@ -53,13 +53,7 @@ fn an_undeliverable_alert_does_not_block_the_alerts_batched_with_it() {
     for error in errors() {
         let mut harness = keyed();
         harness.answer = error.clone();
-        harness.respond = |m, error| {
-            Some(if mentions(m, "t0") {
-                error
-            } else {
-                Answer::Delivered
-            })
-        };
+        harness.unaffected = |m| !mentions(m, "t0");
         harness.all(40, State::Down);
         harness.run_minutes(if matches!(error, Answer::Refused(_)) {
             5
@@ -84,7 +78,7 @@ fn an_undeliverable_alert_does_not_block_the_alerts_batched_with_it() {
 #[test]
 fn a_request_that_hangs_does_not_block_later_messages() {
     let mut harness = keyed();
-    harness.respond = |m, answer| (!mentions(m, "bad")).then_some(answer);
+    harness.hangs = |m| mentions(m, "bad");
     harness.set_state("bad", State::Down);
     harness.seconds(1);
     for _ in 0..20 {
@@ -100,11 +94,9 @@ fn a_request_that_hangs_does_not_block_later_messages() {
 #[test]
 fn a_recovery_that_the_sink_keeps_rejecting_is_eventually_abandoned() {
     let mut harness = keyed();
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Down, 1);
     harness.answer = rejected();
-    harness.set_state("web", State::Up);
-    harness.run_minutes(60);
+    harness.stays("web", State::Up, 60);
     assert_eq!(harness.failure_flags(), (false, true));
     assert!(harness.attempted.len() < 20);
     harness.run_minutes(25 * 60);
@@ -131,13 +123,8 @@ fn a_repaired_sink_gets_all_open_outages_in_at_most_two_messages() {
 #[test]
 fn a_message_that_is_too_large_is_split() {
     let mut harness = Harness::new();
-    harness.respond = |m, answer| {
-        Some(if m.items.len() > 10 {
-            rejected()
-        } else {
-            answer
-        })
-    };
+    harness.answer = rejected();
+    harness.unaffected = |m| m.items.len() <= 10;
     harness.all(500, State::Down);
     harness.seconds(20);
     assert_eq!(harness.delivered(Act::Begins), 500);
@@ -169,19 +156,11 @@ fn after_a_restart_new_outages_are_sent_before_pending_recoveries() {
 #[test]
 fn an_undeliverable_outage_alert_does_not_block_the_retry_of_a_recovery() {
     let mut harness = keyed();
-    harness.set_state("web", State::Down);
-    harness.run_minutes(1);
+    harness.stays("web", State::Down, 1);
     harness.answer = Answer::Lost("500".into());
     harness.set_state("bad", State::Down);
-    harness.set_state("web", State::Up);
-    harness.run_minutes(10);
-    harness.respond = |m, error| {
-        Some(if mentions(m, "bad") {
-            error
-        } else {
-            Answer::Delivered
-        })
-    };
+    harness.stays("web", State::Up, 10);
+    harness.unaffected = |m| !mentions(m, "bad");
     harness.run_minutes(1);
     assert_eq!(harness.delivered(Act::Ends), 1);
 }
@@ -196,8 +175,7 @@ fn the_recovery_is_sent_if_any_attempt_of_the_alert_may_have_arrived() {
             harness.run_minutes(2);
         }
         harness.answer = Answer::Delivered;
-        harness.set_state("web", State::Up);
-        harness.run_minutes(1);
+        harness.stays("web", State::Up, 1);
         assert_eq!(harness.received(), ["Ends 0 web"]);
     }
 }
@@ -229,8 +207,7 @@ fn warnings_and_outages_are_sent_in_separate_messages_with_different_group_ids()
     let mut harness = Harness::new();
     let warning = Warning::Expiry(model::Expiry::certificate(Wall(1_000 * MINUTE)), 0).incident();
     harness.set_state_with("a", State::Up, |a| a.incidents = [warning].into());
-    harness.set_state("db", State::Down);
-    harness.run_minutes(1);
+    harness.stays("db", State::Down, 1);
     assert_ne!(
         harness.received[0].items[0].group,
         harness.received[1].items[0].group
@@ -244,8 +221,7 @@ fn a_sink_stops_counting_as_failing_when_nothing_is_left_to_send() {
     for error in [rejected(), Answer::Refused("refused".into()), later] {
         let mut harness = keyed();
         harness.answer = error;
-        harness.set_state("web", State::Down);
-        harness.run_minutes(1);
+        harness.stays("web", State::Down, 1);
         assert!(harness.failure_flags().0);
         harness.set_state("web", State::Up);
         harness.seconds(1);
@@ -258,8 +234,7 @@ fn retries_skip_the_recipients_that_were_already_reached_even_after_a_restart() 
     let mut harness = Harness::new();
     harness.answer = Answer::Partial(vec![7], "mailbox full".into());
     for state in [State::Down, State::Up] {
-        harness.set_state("web", state);
-        harness.run_minutes(2);
+        harness.stays("web", state, 2);
         harness.boot();
         harness.run_minutes(2);
         let attempted = std::mem::take(&mut harness.attempted);
@@ -327,8 +302,7 @@ fn other_nodes_see_that_a_sink_is_throttled() {
     };
     let mut harness = Harness::new();
     harness.answer = Answer::Later(Duration::from_secs(30), "429".into());
-    harness.set_state("web", State::Down);
-    harness.run_minutes(30);
+    harness.stays("web", State::Down, 30);
     assert!(fails_elsewhere(&harness));
     harness.answer = Answer::Delivered;
     harness.run_minutes(1);
@@ -344,8 +318,7 @@ fn a_failed_recovery_is_abandoned_within_five_minutes_if_the_sink_expires_alerts
     harness.set_state("web", State::Down);
     harness.seconds(10);
     harness.answer = Answer::Partial(vec![7], "503".into());
-    harness.set_state("web", State::Up);
-    harness.run_minutes(3);
+    harness.stays("web", State::Up, 3);
     assert_eq!(harness.failure_flags(), (false, true));
     harness.run_minutes(2);
     assert!(harness.entries.is_empty());
@@ -375,12 +348,6 @@ fn a_sink_stays_avoided_after_a_reconnection_only_if_the_disconnection_was_long(
 #[test]
 fn an_outage_record_that_arrives_before_the_down_status_causes_no_false_recovery() {
     let mut harness = Harness::new();
-    let incident = |kind, began| Incident {
-        kind,
-        began,
-        level: CERTAIN,
-        floor: began,
-    };
     let slow = incident(Kind::Condition(Condition::Slow), harness.wall());
     harness.set_state_with("web", State::Up, |it| it.incidents = [slow.clone()].into());
     harness.run_minutes(1);

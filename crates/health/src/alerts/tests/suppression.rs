@@ -11,17 +11,7 @@ impl Harness {
 
     /// Sets the state of the target `db`, and marks it as flapping with three outages at the current time.
     fn flap(&mut self, state: State) {
-        self.set_state_with("db", state, |db| {
-            let flapping = Incident {
-                kind: Kind::Flapping,
-                began: db.since,
-                level: 1,
-                floor: Wall(i64::MIN),
-            };
-            db.incidents = db.incidents.iter().cloned().chain([flapping]).collect();
-            db.downs = [db.since; 3].into();
-            db.look_at = Some(after(db.since, FLAPS_FOR));
-        });
+        self.set_state_with("db", state, |db| mark_flapping(db, db.since));
     }
 }
 
@@ -47,13 +37,7 @@ fn a_dependency_that_the_sink_is_not_notified_of_suppresses_nothing() {
     ];
     for (n, obstacle) in obstacles.into_iter().enumerate() {
         let mut harness = Harness::new();
-        harness.respond = |m, answer| {
-            Some(if &*m.items[0].subject.name == "gateway" {
-                answer
-            } else {
-                Answer::Delivered
-            })
-        };
+        harness.unaffected = |m| &*m.items[0].subject.name != "gateway";
         harness.set_state("gateway", State::Down);
         harness.down_behind("shop", "gateway");
         obstacle(&mut harness);
@@ -65,14 +49,10 @@ fn a_dependency_that_the_sink_is_not_notified_of_suppresses_nothing() {
 
 #[test]
 fn a_dependency_whose_alert_is_not_due_yet_suppresses_nothing() {
-    let mut harness = Harness::with(Sink {
-        after: Duration::from_mins(30),
-        ..Sink::new("boss")
-    });
+    let mut harness = Harness::delayed(30);
     harness.down_behind("shop", "gateway");
     harness.run_minutes(20);
-    harness.set_state("gateway", State::Down);
-    harness.run_minutes(11);
+    harness.stays("gateway", State::Down, 11);
     assert_eq!(harness.received(), ["Begins 0 shop"]);
 }
 
@@ -168,8 +148,7 @@ fn a_flapping_alert_does_not_end_while_the_target_is_down() {
     harness.flap(State::Down);
     harness.run_minutes(60);
     assert_eq!(harness.received(), ["Begins 0 db"; 2]);
-    harness.set_state("db", State::Up);
-    harness.run_minutes(11);
+    harness.stays("db", State::Up, 11);
     assert_eq!(harness.received(), ["Ends 1 db"; 2]);
 }
 
@@ -178,8 +157,7 @@ fn a_forward_jump_of_the_wall_clock_deletes_no_stored_entry() {
     let mut harness = Harness::new();
     harness.silence("web", 60, Quieting::Silence);
     harness.flap(State::Up);
-    harness.set_state("shop", State::Down);
-    harness.run_minutes(1);
+    harness.stays("shop", State::Down, 1);
     let before = harness.entries.clone();
     harness.now += Duration::from_mins(1);
     harness

@@ -349,6 +349,16 @@ mod tests {
         }
     }
 
+    /// A table that has recorded the same watermark from each of `owners`.
+    fn of_owners(owners: std::ops::Range<u64>, now: Time, like: &Watermark) -> Watermarks {
+        let mut watermarks = Watermarks::default();
+        for owner in owners.map(NodeId) {
+            let like = like.clone();
+            watermarks.record(now, Watermark { owner, ..like });
+        }
+        watermarks
+    }
+
     fn held(watermarks: &Watermarks) -> Option<(Time, u32)> {
         watermarks
             .held()
@@ -440,13 +450,8 @@ mod tests {
     /// Regression test: a watermark that failed its first evaluation was never evaluated again.
     #[test]
     fn with_many_pending_watermarks_only_a_full_scan_evaluates_old_ones_again() {
-        let mut watermarks = Watermarks::default();
         let many = FEW as u64 + 2;
-        for owner in 0..many {
-            let owner = NodeId(owner);
-            let watermark = watermark(1_000, 1, 9);
-            watermarks.record(Time(5_000_000), Watermark { owner, ..watermark });
-        }
+        let mut watermarks = of_owners(0..many, Time(5_000_000), &watermark(1_000, 1, 9));
         let settle = |watermarks: &mut Watermarks, scan, is_seen| {
             let mut evaluated = 0;
             let epoch = |_, _, _| {
@@ -505,14 +510,7 @@ mod tests {
 
     #[test]
     fn each_watermark_is_sent_the_given_number_of_times_in_bounded_batches() {
-        let mut watermarks = Watermarks::default();
-        for owner in 0..10 {
-            let watermark = Watermark {
-                owner: NodeId(owner),
-                ..watermark(0, 1, 0)
-            };
-            watermarks.record(Time(5_000_000), watermark);
-        }
+        let mut watermarks = of_owners(0..10, Time(5_000_000), &watermark(0, 1, 0));
         let mut sent = BTreeMap::new();
         let mut rounds = 0;
         while watermarks.has_news() {
@@ -550,14 +548,7 @@ mod tests {
 
     #[test]
     fn in_a_cluster_of_a_thousand_an_owner_sends_a_watermark_every_ten_seconds() {
-        let mut watermarks = Watermarks::default();
-        for owner in 100..1_188 {
-            let watermark = Watermark {
-                owner: NodeId(owner),
-                ..watermark(0, 1, 0)
-            };
-            watermarks.record(Time(1_000_000), watermark);
-        }
+        let mut watermarks = of_owners(100..1_188, Time(1_000_000), &watermark(0, 1, 0));
         while watermarks.has_news() {
             watermarks.news(Time(1_000_000), 2, 100);
         }

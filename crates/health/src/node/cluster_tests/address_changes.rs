@@ -20,8 +20,7 @@ fn assert_fully_connected(cluster: &TestCluster) {
 
 /// Returns three nodes that have restarted at new addresses, one after the other.
 fn moved() -> TestCluster {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 6).after(12);
     for at in 0..3 {
         move_away(&mut cluster, at);
         cluster.run(8);
@@ -42,8 +41,7 @@ fn nodes_that_have_all_moved_rejoin_through_the_addresses_on_their_disks() {
 
 #[test]
 fn nodes_that_swap_addresses_keep_their_identities() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 6).after(12);
     cluster.kill(0);
     cluster.kill(1);
     cluster.world.readdress(host(0), address(1));
@@ -75,8 +73,7 @@ fn a_node_with_a_wiped_disk_is_found_by_peers_that_remember_its_address() {
 /// address, even if a node of an older release had taken that address.
 #[test]
 fn an_older_node_at_a_just_killed_nodes_address_gets_packets_in_the_older_wire_version() {
-    let mut cluster = TestCluster::new(4, 8);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(4, 8).after(12);
     cluster.kill(1);
     cluster.wipe(0);
     cluster.world.readdress(host(0), address(1));
@@ -117,8 +114,7 @@ fn a_restarted_node_that_reaches_only_one_peer_shows_no_outdated_status_as_fresh
 
 #[test]
 fn a_running_node_that_advertises_a_new_address_stays_the_same_member() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 6).after(12);
     cluster.world.readdress(host(0), address(100));
     cluster.handle(0, Input::Moved(address(100)));
     cluster.run(12);
@@ -129,8 +125,7 @@ fn a_running_node_that_advertises_a_new_address_stays_the_same_member() {
 
 #[test]
 fn a_node_behind_nat_gets_a_streamed_response_at_its_advertised_address() {
-    let mut cluster = TestCluster::new(2, 1);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(2, 1).after(12);
     // `Join` requests the whole member table, which is sent back over a stream.
     let now = cluster.now();
     let requester = cluster.node_mut(1).shared.cluster.membership_mut();

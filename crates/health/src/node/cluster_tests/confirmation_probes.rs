@@ -18,8 +18,7 @@ fn request(cluster: &mut TestCluster, requester: usize, at: usize, vote_round: u
 /// request while a probe for another node's vote still needs the definition.
 #[test]
 fn confirmation_probes_continue_after_a_node_stops_checking_the_target() {
-    let mut cluster = TestCluster::new(3, 1);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 1).after(12);
     let owner = cluster.owner_host("t0");
     cluster.probe_ms = 400;
     cluster.handle(owner, Input::Drain(Request(1)));

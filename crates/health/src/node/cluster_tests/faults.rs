@@ -161,7 +161,7 @@ fn the_warning_of_a_stopped_node_lasts_until_the_node_is_forgotten() {
 fn a_target_has_a_warning_while_its_pause_without_expiry_is_over_a_week_old() {
     for hosts in [1, 3] {
         let mut cluster = new_cluster(hosts);
-        let now = cluster.node(0).shared.clock.wall(cluster.now());
+        let now = cluster.wall(0);
         let names = |names: &[&str]| -> Vec<Selector> {
             let names = names.iter();
             names.map(|name| Selector::Name((*name).into())).collect()

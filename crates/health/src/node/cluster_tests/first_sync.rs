@@ -60,14 +60,7 @@ fn begin_sync(cluster: &mut TestCluster, new: usize) {
     }
     for _ in 0..1_000 {
         cluster.run_ms(20);
-        if cluster
-            .node(0)
-            .shared
-            .cluster
-            .names_under(b"f".into())
-            .count()
-            > 1
-        {
+        if cluster.stored_targets(0) > 1 {
             return cluster.run_ms(20);
         }
     }
@@ -90,15 +83,7 @@ fn assert_config_is_kept(cluster: &mut TestCluster, source: usize) {
     for _ in 0..120 {
         cluster.run_ms(250);
         assert!(shown(cluster, source) >= TARGETS);
-        assert!(
-            cluster
-                .node(source)
-                .shared
-                .cluster
-                .names_under(b"f".into())
-                .count()
-                >= TARGETS
-        );
+        assert!(cluster.stored_targets(source) >= TARGETS);
     }
     for at in cluster.running() {
         assert_eq!(shown(cluster, at), TARGETS, "n{at}");
@@ -148,15 +133,7 @@ fn new_nodes_publish_no_config_if_their_peer_dies_during_the_first_sync() {
             (0..new).for_each(|at| cluster.boot(at));
         }
         cluster.run(700);
-        assert!(
-            cluster
-                .node(0)
-                .shared
-                .cluster
-                .names_under(b"f".into())
-                .count()
-                < TARGETS
-        );
+        assert!(cluster.stored_targets(0) < TARGETS);
         assert!(!(0..new).any(|at| has_published(&cluster, at)));
         cluster.heal();
         (0..new).for_each(|at| set_link(&mut cluster, new, at, None));

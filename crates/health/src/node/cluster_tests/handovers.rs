@@ -6,19 +6,12 @@ use super::*;
 #[test]
 fn a_second_handover_of_a_target_still_lasts_a_full_interval() {
     let file = edited(numbered(8, 0), |it| it.interval = Duration::from_secs(30));
-    let mut cluster = TestCluster::with_file(2, file);
-    cluster.run(40);
+    let mut cluster = TestCluster::with_file(2, file).after(40);
     let name = cluster.first_owned_by(1);
     let slot = cluster.row(0, &name).slot;
     let role = |cluster: &TestCluster| cluster.node(0).shared.active[slot.index()].role;
     let until = |cluster: &mut TestCluster, wanted: Role| {
-        for _ in 0..5_000 {
-            if role(cluster) == wanted {
-                return;
-            }
-            cluster.run_ms(10);
-        }
-        panic!("it never becomes {wanted:?}");
+        cluster.run_until(10, 5_000, |it| role(it) == wanted);
     };
     for _ in 0..2 {
         cluster.handle(1, Input::Leave(Duration::from_secs(1)));
@@ -58,15 +51,12 @@ fn a_standby_still_accepts_streaks_after_receiving_many_stale_ones() {
 
 #[test]
 fn a_new_owner_continues_the_failure_count_even_with_a_long_interval() {
-    let mut cluster = TestCluster::with_file(3, numbered_every(4, 120));
-    cluster.run(130);
+    let mut cluster = TestCluster::with_file(3, numbered_every(4, 120)).after(130);
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);
     let checks = |cluster: &TestCluster| cluster.probes_of("t1", Time::ZERO, cluster.now());
     let before = checks(&cluster);
-    while checks(&cluster) < before + 2 {
-        cluster.run_ms(500);
-    }
+    cluster.run_until(500, 1_000, |it| checks(it) >= before + 2);
     cluster.run(90);
     cluster.kill(owner);
     cluster.run(45);

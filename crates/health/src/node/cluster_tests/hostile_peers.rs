@@ -153,18 +153,14 @@ fn entry(rng: &mut Rng, cluster: &TestCluster) -> (Vec<u8>, Option<Vec<u8>>) {
 
 fn run_scenario(seed: u64) {
     let mut rng = Rng::new(seed);
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(9);
+    let mut cluster = TestCluster::new(3, 6).after(9);
     for _ in 0..60 {
         let sent = section(&mut rng, &cluster);
         let bytes = pack(WIRE, NodeId(2), &sent.encode_for(WIRE));
         cluster.handle(0, Input::Received(address(1), Way::Stream, bytes));
         let (key, value) = entry(&mut rng, &cluster);
-        let now = cluster.now();
         if key.len() < store::KEY_MAX {
-            let node = cluster.node_mut(1);
-            node.shared.cluster.write(now, key, value);
-            cluster.handle(1, Input::Tick);
+            cluster.write(1, key, value);
         }
         if rng.chance(20) {
             let of = format!("t{}", rng.below(6));

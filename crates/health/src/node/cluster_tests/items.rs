@@ -18,14 +18,7 @@ fn write(cluster: &mut TestCluster, at: usize, name: &str, content: Option<&str>
             .wall(cluster.node(at).shared.now),
         ..ApiItem::default()
     });
-    cluster.handle(at, Input::Item(Request(1), id, item.map(Arc::new)));
-    for _ in 0..4_000 {
-        if let Some((_, answer)) = cluster.hosts[at].replies.pop() {
-            return answer;
-        }
-        cluster.run_ms(1);
-    }
-    panic!("no response");
+    cluster.request(at, Input::Item(Request(1), id, item.map(Arc::new)))
 }
 
 fn shown(cluster: &TestCluster, at: usize) -> String {
@@ -37,8 +30,7 @@ fn shown(cluster: &TestCluster, at: usize) -> String {
 
 #[test]
 fn a_confirmed_write_survives_the_loss_of_its_node_and_a_restart_of_the_others() {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(3, 0).after(8);
     assert!(matches!(
         write(&mut cluster, 0, "a", Some("1")),
         Answer::Created(_)
@@ -62,8 +54,7 @@ fn a_confirmed_write_survives_the_loss_of_its_node_and_a_restart_of_the_others()
 
 #[test]
 fn writes_on_both_sides_of_a_partition_converge() {
-    let mut cluster = TestCluster::new(2, 0);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(2, 0).after(8);
     write(&mut cluster, 0, "revoked", Some("1"));
     cluster.partition(0, 1);
     write(&mut cluster, 0, "revoked", None);
@@ -84,8 +75,7 @@ fn writes_on_both_sides_of_a_partition_converge() {
 
 #[test]
 fn a_full_section_accepts_only_replacements() {
-    let mut cluster = TestCluster::new(1, 0);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(1, 0).after(8);
     let huge = "x".repeat(store::VALUE_MAX);
     assert_eq!(write(&mut cluster, 0, "huge", Some(&huge)), Answer::Full);
     for number in 0..ApiItem::COUNT_MAX {
@@ -101,8 +91,7 @@ fn a_full_section_accepts_only_replacements() {
 #[test]
 fn of_two_concurrent_writes_of_an_item_or_a_target_the_later_one_applies() {
     for order in [[0, 1], [1, 0]] {
-        let mut cluster = TestCluster::new(2, 0);
-        cluster.run(8);
+        let mut cluster = TestCluster::new(2, 0).after(8);
         cluster.isolate(0);
         for (at, (content, confirm)) in order.into_iter().zip([("old", 1), ("new", 0)]) {
             write(&mut cluster, at, "a", Some(content));

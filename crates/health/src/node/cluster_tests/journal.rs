@@ -49,13 +49,7 @@ fn an_incident_survives_the_death_of_its_owner_and_a_restart_of_all_other_nodes(
     cluster.run(1);
     cluster.kill(owner);
     cluster.run(15);
-    let ongoing = Selection {
-        limit: 9,
-        ..Selection::default()
-    };
-    let ongoing = cluster.hosts[other]
-        .journal
-        .incidents(cluster.view(other), &ongoing);
+    let ongoing = cluster.incidents(other);
     assert_eq!(Vec::from_iter(ongoing.iter().map(ending)), [None]);
     cluster.all_see("t1", CheckResult::Passed);
     cluster.run(15);

@@ -18,8 +18,7 @@ fn fail_every(cluster: &mut TestCluster, nth: usize) {
 /// be repeated before its vote arrives, so only the first few outages would ever be confirmed.
 #[test]
 fn every_outage_is_confirmed_when_half_of_all_targets_fail_at_once() {
-    let mut cluster = TestCluster::new(3, 1_200);
-    cluster.run(15);
+    let mut cluster = TestCluster::new(3, 1_200).after(15);
     assert_eq!(counts(&cluster, 0), (1_200, 0, 0));
     let probes = |cluster: &TestCluster| -> u64 {
         let totals = (0..3).map(|at| cluster.node(at).totals());
@@ -47,8 +46,7 @@ fn every_outage_is_confirmed_when_half_of_all_targets_fail_at_once() {
 
 #[test]
 fn late_votes_do_not_double_the_writes_of_a_mass_outage() {
-    let mut cluster = TestCluster::new(3, 1_200);
-    cluster.run(15);
+    let mut cluster = TestCluster::new(3, 1_200).after(15);
     let writes = |cluster: &TestCluster| -> u64 {
         let versions = (0..3).map(|at| cluster.node(at).shared.cluster.store.version());
         versions.flatten().map(|it| it.seq).sum()
@@ -65,8 +63,7 @@ fn late_votes_do_not_double_the_writes_of_a_mass_outage() {
 /// would wait another minute for its verdict.
 #[test]
 fn votes_that_arrive_after_the_timeout_still_confirm_an_outage() {
-    let mut cluster = TestCluster::new(3, 1);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 1).after(12);
     // Make every probe take longer than the vote timeout of 1.5 s.
     cluster.probe_ms = 1_800;
     fail_every(&mut cluster, 1);

@@ -24,8 +24,8 @@ impl TestCluster {
 fn a_nodes_death_delays_a_check_by_at_most_the_detection_time() {
     for (interval, dies_after) in [(1, 0), (2, 700), (10, 0), (10, 3_300), (10, 7_900), (60, 0)] {
         for dies in 0..3 {
-            let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
-            cluster.run(10 + 2 * interval);
+            let mut cluster =
+                TestCluster::with_file(3, numbered_every(60, interval)).after(10 + 2 * interval);
             let before = cluster.now();
             cluster.run_ms(interval * 1_000 + dies_after);
             cluster.kill(dies);
@@ -41,8 +41,8 @@ fn a_nodes_death_delays_a_check_by_at_most_the_detection_time() {
 #[test]
 fn a_nodes_death_causes_at_most_one_extra_check_per_target() {
     for interval in [1, 2, 10, 60] {
-        let mut cluster = TestCluster::with_file(3, numbered_every(60, interval));
-        cluster.run(10 + 2 * interval);
+        let mut cluster =
+            TestCluster::with_file(3, numbered_every(60, interval)).after(10 + 2 * interval);
         let from = cluster.now();
         cluster.kill(0);
         cluster.run(3 * interval + 20);
@@ -64,8 +64,7 @@ fn a_nodes_death_causes_at_most_one_extra_check_per_target() {
 #[test]
 fn a_node_that_restarts_before_its_death_is_detected_makes_up_for_missed_checks() {
     for away_ms in [200, 1_000, 2_500] {
-        let mut cluster = TestCluster::with_file(3, numbered_every(60, 60));
-        cluster.run(130);
+        let mut cluster = TestCluster::with_file(3, numbered_every(60, 60)).after(130);
         let before = cluster.now();
         cluster.run(60);
         cluster.kill(1);
@@ -83,8 +82,7 @@ fn a_node_that_restarts_before_its_death_is_detected_makes_up_for_missed_checks(
 
 #[test]
 fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
-    let mut cluster = TestCluster::with_file(3, numbered_every(60, 10));
-    cluster.run(35);
+    let mut cluster = TestCluster::with_file(3, numbered_every(60, 10)).after(35);
     let from = cluster.now();
     cluster.handle(1, Input::Leave(Duration::from_secs(30)));
     cluster.run(15);
@@ -105,8 +103,7 @@ fn a_graceful_restart_misses_no_check_and_adds_few_duplicates() {
 
 #[test]
 fn catching_up_on_many_missed_checks_raises_the_check_rate_by_less_than_half() {
-    let mut cluster = TestCluster::with_file(3, numbered_every(900, 10));
-    cluster.run(35);
+    let mut cluster = TestCluster::with_file(3, numbered_every(900, 10)).after(35);
     let before = cluster.now();
     cluster.run(10);
     cluster.kill(2);

@@ -5,11 +5,23 @@ use store::Store;
 use super::*;
 use crate::alerts::{Plan, Sink};
 use crate::cluster::{ClusterView, pack};
+use crate::history::journal::{Incident, Selection};
 
 /// Returns `count` targets named `t0`, `t1` and so on.
 pub(super) fn numbered(count: usize, confirm: u8) -> Vec<Arc<Definition>> {
     let define = |i| target(&format!("t{i}"), confirm);
     (0..count).map(define).collect()
+}
+
+/// A target with `confirm: 2` and an interval of `seconds`.
+pub(super) fn every(seconds: u64, name: &str) -> Arc<Definition> {
+    let interval = Duration::from_secs(seconds);
+    changed(target(name, 2), |it| it.interval = interval)
+}
+
+/// A target with `confirm: 2` that is checked from these locations.
+pub(super) fn located(name: &str, from: model::Locations) -> Arc<Definition> {
+    changed(target(name, 2), |it| it.from = Some(from))
 }
 
 /// The targets `t0`, `t1` and so on, with `confirm: 2` and an interval of `seconds`.
@@ -30,9 +42,13 @@ pub(super) fn edited(
 impl TestCluster {
     /// A cluster that has run for ten seconds, which is enough to form and to check all targets.
     pub(super) fn settled(hosts: usize, targets: usize) -> Self {
-        let mut cluster = Self::new(hosts, targets);
-        cluster.run(10);
-        cluster
+        Self::new(hosts, targets).after(10)
+    }
+
+    /// The cluster after it has run for `seconds`.
+    pub(super) fn after(mut self, seconds: u64) -> Self {
+        self.run(seconds);
+        self
     }
 
     /// Kills a node and erases its disk.
@@ -71,6 +87,25 @@ impl TestCluster {
         self.handle(at, Input::Put(Request(500), target(name, 2)));
     }
 
+    /// Handles a request, and runs until its response arrives.
+    pub(super) fn request(&mut self, at: usize, input: Input) -> Answer {
+        self.handle(at, input);
+        self.run_until(1, 4_000, |it| !it.hosts[at].replies.is_empty());
+        self.hosts[at].replies.pop().expect("a response").1
+    }
+
+    /// Runs in steps of `step_ms` until `is_done` holds, which it must in fewer than `steps` steps.
+    #[track_caller]
+    pub(super) fn run_until(&mut self, step_ms: u64, steps: u32, is_done: impl Fn(&Self) -> bool) {
+        for _ in 0..steps {
+            if is_done(self) {
+                return;
+            }
+            self.run_ms(step_ms);
+        }
+        panic!("the condition never holds");
+    }
+
     /// Makes node `on` forget the dead node `name`.
     pub(super) fn forget(&mut self, on: usize, name: &str) -> Answer {
         let request = Request(77);
@@ -78,6 +113,13 @@ impl TestCluster {
         self.run_ms(50);
         let reply = self.hosts[on].replies.iter().rfind(|it| it.0 == request);
         reply.expect("the node has responded").1
+    }
+
+    /// Writes an entry directly to a node's store.
+    pub(super) fn write(&mut self, at: usize, key: Vec<u8>, value: Option<Vec<u8>>) {
+        let now = self.now();
+        self.node_mut(at).shared.cluster.write(now, key, value);
+        self.handle(at, Input::Tick);
     }
 
     /// Delivers a section to node `to` at once, in a datagram that appears to come from node `from`.
@@ -100,6 +142,17 @@ impl TestCluster {
 
     pub(super) fn store(&self, at: usize) -> &Store {
         &self.node(at).shared.cluster.store
+    }
+
+    /// How many of the config file's targets are in a node's store.
+    pub(super) fn stored_targets(&self, at: usize) -> usize {
+        let cluster = &self.node(at).shared.cluster;
+        cluster.names_under(b"f".into()).count()
+    }
+
+    /// A node's own idea of the wall time.
+    pub(super) fn wall(&self, at: usize) -> Wall {
+        self.node(at).shared.clock.wall(self.now())
     }
 
     pub(super) fn has_target(&self, at: usize, name: &str) -> bool {
@@ -141,6 +194,20 @@ impl TestCluster {
         let probes = self.probes.iter();
         let probes = probes.filter(|(at, _, of)| &**of == name && *at >= from);
         probes.map(|(at, ..)| *at).collect()
+    }
+
+    pub(super) fn probes_of(&self, name: &str, from: Time, to: Time) -> usize {
+        let starts = self.starts(name, from);
+        starts.iter().filter(|at| **at < to).count()
+    }
+
+    /// The newest incidents that a node lists.
+    pub(super) fn incidents(&self, at: usize) -> Vec<Incident> {
+        let selection = Selection {
+            limit: 9,
+            ..Selection::default()
+        };
+        self.hosts[at].journal.incidents(self.view(at), &selection)
     }
 
     /// The events in a host's log that `select` accepts.

@@ -10,13 +10,9 @@ impl TestCluster {
         let request = Request(1_000 + self.hosts[at].stats.len() as u64);
         let from = self.now();
         self.handle(at, Input::StatsRequest(request, name.into()));
-        while self.hosts[at].stats.last().is_none_or(|t| t.1 != request) {
-            assert!(
-                self.now().since(from) < Duration::from_secs(5),
-                "no response"
-            );
-            self.run_ms(1);
-        }
+        self.run_until(1, 5_001, |it| {
+            it.hosts[at].stats.last().is_some_and(|t| t.1 == request)
+        });
         let (when, _, stats) = self.hosts[at].stats.last().unwrap().clone();
         (when.since(from), stats)
     }

@@ -13,22 +13,18 @@ fn team(value: &str) -> Selector {
 }
 
 fn of_team(name: &str, team: &str) -> Arc<Definition> {
-    Arc::new(Definition {
-        labels: [("team".into(), team.into())].into(),
-        ..Definition::clone(&target(name, 2))
+    changed(target(name, 2), |it| {
+        it.labels = [("team".into(), team.into())].into()
     })
 }
 
 fn teams() -> TestCluster {
     let file = [("a1", "a"), ("a2", "a"), ("a3", "a"), ("b1", "b")];
-    let mut cluster =
-        TestCluster::with_file(3, file.map(|(name, team)| of_team(name, team)).into());
-    cluster.run(10);
-    cluster
+    TestCluster::with_file(3, file.map(|(name, team)| of_team(name, team)).into()).after(10)
 }
 
 fn pause(cluster: &mut TestCluster, at: usize, selector: Selector, seconds: Option<i64>) {
-    let since = cluster.node(at).shared.clock.wall(cluster.now());
+    let since = cluster.wall(at);
     let pause = Pause {
         since,
         until: seconds.map(|seconds| Wall(since.0 + seconds * 1_000)),
@@ -71,9 +67,7 @@ fn assert_paused(cluster: &mut TestCluster, paused: &[&str]) {
 fn a_pause_survives_crashes_reloads_and_restarts() {
     let mut cluster = teams();
     pause(&mut cluster, 0, name("a1"), None);
-    while cluster.hosts[0].replies.is_empty() {
-        cluster.run_ms(1);
-    }
+    cluster.run_until(1, 20_000, |it| !it.hosts[0].replies.is_empty());
     cluster.kill(0);
     cluster.run(20);
     assert_paused(&mut cluster, &["a1"]);
@@ -153,12 +147,7 @@ fn extending_a_pause_wins_over_its_concurrent_expiry() {
 
 #[test]
 fn a_resumed_target_is_checked_without_waiting_for_its_interval() {
-    let daily = Definition {
-        interval: Duration::from_hours(24),
-        ..Definition::clone(&target("daily", 2))
-    };
-    let mut cluster = TestCluster::with_file(3, vec![Arc::new(daily)]);
-    cluster.run(10);
+    let mut cluster = TestCluster::with_file(3, vec![every(86_400, "daily")]).after(10);
     pause(&mut cluster, 0, name("daily"), Some(5));
     cluster.run(12);
     assert_eq!(cluster.state(1, "daily"), (State::Up, 4));
@@ -167,12 +156,9 @@ fn a_resumed_target_is_checked_without_waiting_for_its_interval() {
 #[test]
 fn a_pause_stops_the_checks_from_every_zone() {
     let zones = ["eu", "us"];
-    let shop = Definition {
-        from: Some(Locations::Each(Some(Locations::zones(zones)), DownIf::Any)),
-        ..Definition::clone(&target("shop", 2))
-    };
-    let mut cluster =
-        TestCluster::with_agents(2, vec![Arc::new(shop)], |at, it| it.zone = zones[at]);
+    let from = Locations::Each(Some(Locations::zones(zones)), DownIf::Any);
+    let shop = located("shop", from);
+    let mut cluster = TestCluster::with_agents(2, vec![shop], |at, it| it.zone = zones[at]);
     cluster.run(15);
     pause(&mut cluster, 0, name("shop"), Some(10));
     for (state, checks) in [(State::Paused, 0), (State::Up, 3)] {

@@ -36,8 +36,7 @@ impl Scenario {
         let mut rng = Rng::new(seed);
         let file = file(&mut rng);
         let files = vec![file.clone(); HOSTS];
-        let mut cluster = TestCluster::with_file(HOSTS, file);
-        cluster.run(8);
+        let cluster = TestCluster::with_file(HOSTS, file).after(8);
         Self {
             rng,
             cluster,

@@ -40,8 +40,7 @@ fn run_to_a_check(cluster: &mut TestCluster, at: usize, name: &str) {
 /// never published a watermark again.
 #[test]
 fn a_check_that_ends_after_its_target_was_paused_does_not_block_the_watermark() {
-    let mut cluster = TestCluster::new(1, 3);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(1, 3).after(8);
     // Make the checks of `t1` inconclusive, so that the node's watermark must exclude `t1`.
     cluster.sees(0, "t1", CheckResult::Inconclusive(InconclusiveReason::Late));
     cluster.run(8);
@@ -133,29 +132,20 @@ fn vote_round_numbers_are_not_reused_after_a_restart() {
 #[test]
 fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
     for change in [raise_rise as fn(&mut Definition), |d| d.paused = true] {
-        let mut cluster = TestCluster::with_file(3, numbered_every(6, 3));
-        cluster.run(12);
+        let mut cluster = TestCluster::with_file(3, numbered_every(6, 3)).after(12);
         let owner = cluster.owner_host("t1");
         cluster.all_see("t1", REFUSED);
         let slot = cluster.row(owner, "t1").slot;
         let failures =
             |cluster: &TestCluster| cluster.node(owner).explain(slot).map(|e| e.failures);
-        while failures(&cluster) != Some(2) {
-            cluster.run_ms(5);
-        }
+        cluster.run_until(5, 10_000, |it| failures(it) == Some(2));
         cluster.handle(owner, Input::Drain(Request(1)));
         // Slow the probes down, so that the definition changes before the votes arrive.
         cluster.probe_ms = 200;
         let requesting =
             |cluster: &TestCluster| (0..3).find(|at| !vote_rounds(cluster, *at).is_empty());
-        let mut steps = 0..2_000;
-        let owner = loop {
-            if let Some(at) = requesting(&cluster) {
-                break at;
-            }
-            steps.next().expect("a vote begins");
-            cluster.run_ms(5);
-        };
+        cluster.run_until(5, 2_001, |it| requesting(it).is_some());
+        let owner = requesting(&cluster).expect("a vote has begun");
         let changed = with(&cluster, "t1", change);
         load(&mut cluster, owner, changed);
         cluster.run_ms(1_000);
@@ -172,8 +162,7 @@ fn votes_on_an_old_definition_do_not_count_for_the_new_one() {
 /// The isolated owner does not learn that its target was deleted, and writes the target's status once more.
 #[test]
 fn a_recreated_target_does_not_show_the_status_of_the_deleted_one() {
-    let mut cluster = TestCluster::new(3, 0);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(3, 0).after(8);
     cluster.handle(0, Input::Put(Request(1), target("new", 2)));
     cluster.run(3);
     let owner = cluster.owner_host("new");

@@ -181,23 +181,9 @@ fn a_reload_that_resumes_after_a_crash_does_not_override_a_newer_reload() {
 fn peers_wait_for_a_reloading_node_whose_disk_is_slower_than_their_timeouts() {
     let mut cluster = reloading_cluster();
     cluster.disk(0).latency = Some(Duration::from_secs(15));
-    let before = cluster
-        .node(1)
-        .shared
-        .cluster
-        .names_under(b"f".into())
-        .count();
+    let before = cluster.stored_targets(1);
     cluster.run(14);
-    assert!(
-        before > 60
-            && cluster
-                .node(1)
-                .shared
-                .cluster
-                .names_under(b"f".into())
-                .count()
-                >= before
-    );
+    assert!(before > 60 && cluster.stored_targets(1) >= before);
     assert!(shows(&cluster, 1, old()));
     cluster.disk(0).latency = Some(Duration::from_millis(3));
     settles_on(&mut cluster, &new(), "slow");

@@ -6,11 +6,10 @@ use super::*;
 /// Node 1 joins after the cluster has garbage-collected a deletion, so it must resynchronize its whole store
 /// (a reset). It receives an API write meanwhile.
 fn write_during_reset() -> TestCluster {
-    let file = (0..15_000).map(|i| Definition {
-        interval: Duration::from_hours(1),
-        ..Definition::clone(&target(&format!("t{i}"), 0))
+    let file = edited(numbered(15_000, 0), |it| {
+        it.interval = Duration::from_hours(1)
     });
-    let mut cluster = TestCluster::with_agents(2, file.map(Arc::new).collect(), |_, agent| {
+    let mut cluster = TestCluster::with_agents(2, file, |_, agent| {
         agent.is_seed = true;
     });
     cluster.kill(1);
@@ -20,11 +19,7 @@ fn write_during_reset() -> TestCluster {
     cluster.reload(0, Cause::Requested);
     cluster.run(20);
     cluster.boot(1);
-    let end = cluster.now() + Duration::from_secs(20);
-    while !cluster.node(1).shared.cluster.store.is_resetting() {
-        assert!(cluster.now() < end, "no reset");
-        cluster.run_ms(1);
-    }
+    cluster.run_until(1, 20_001, |it| it.store(1).is_resetting());
     cluster.handle(1, Input::Put(Request(1), target("new", 0)));
     cluster
 }
@@ -41,9 +36,7 @@ fn a_write_during_a_long_store_resync_gets_no_response_before_it_is_on_disk() {
     let mut cluster = write_during_reset();
     cluster.world.skip(Duration::from_secs(4));
     cluster.handle(1, Input::Tick);
-    while cluster.hosts[1].replies.is_empty() {
-        cluster.run_ms(1);
-    }
+    cluster.run_until(1, 20_000, |it| !it.hosts[1].replies.is_empty());
     assert!(matches!(cluster.hosts[1].replies[0].1, Answer::Created(_)));
     assert!(survives_a_restart(cluster));
 }

@@ -44,8 +44,7 @@ fn assert_checksum(cluster: &TestCluster, at: usize) {
 fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
     let mut winners = BTreeSet::new();
     for variant in 0..6 {
-        let mut cluster = TestCluster::new(4, 12);
-        cluster.run(8);
+        let mut cluster = TestCluster::new(4, 12).after(8);
         for (a, b) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
             cluster.partition(a, b);
         }
@@ -89,8 +88,7 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
 #[test]
 fn an_older_file_from_a_partition_removes_no_target_after_the_newest_files_node_dies() {
     for variant in 0..6 {
-        let mut cluster = TestCluster::new(3, 12);
-        cluster.run(8);
+        let mut cluster = TestCluster::new(3, 12).after(8);
         cluster.partition(0, 2);
         cluster.partition(1, 2);
         let mut old = cluster.file.clone();

@@ -17,9 +17,7 @@ fn write(agent: &mut Agent, file: &str) {
 
 /// A cluster that has run for over a minute, which is long enough that joining nodes must adopt its config.
 fn new_cluster(files: [&str; 3]) -> TestCluster {
-    let mut cluster = TestCluster::with_agents(3, Vec::new(), |at, agent| write(agent, files[at]));
-    cluster.run(70);
-    cluster
+    TestCluster::with_agents(3, Vec::new(), |at, agent| write(agent, files[at])).after(70)
 }
 
 fn reload(cluster: &mut TestCluster, at: usize, file: &str) {

@@ -30,8 +30,7 @@ fn duplicates(cluster: &TestCluster, at: usize) -> Vec<String> {
 /// Fails if a row re-encodes its definition, or if the view copies its chunks.
 #[test]
 fn rows_share_memory_with_the_store_and_the_view_after_a_restart_and_a_change() {
-    let mut cluster = TestCluster::new(3, 70);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 70).after(12);
     cluster.create_target(1, "made");
     cluster.all_see("t3", REFUSED);
     cluster.run(8);

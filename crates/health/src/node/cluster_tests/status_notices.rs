@@ -6,22 +6,12 @@ use crate::view::notice::{Change, Progress, Update};
 const YEAR_MS: i64 = 365 * 86_400_000;
 
 fn new_cluster(skews_ms: [i64; 3]) -> TestCluster {
-    let mut cluster =
-        TestCluster::with_agents(3, Vec::new(), |at, agent| agent.skew_ms = skews_ms[at]);
-    cluster.run(8);
-    cluster
+    TestCluster::with_agents(3, Vec::new(), |at, agent| agent.skew_ms = skews_ms[at]).after(8)
 }
 
 /// Applies a change, and runs until the response arrives.
 fn change(cluster: &mut TestCluster, at: usize, change: Change) -> Answer {
-    cluster.handle(at, Input::ChangeNotice(Request(1), change));
-    for _ in 0..4_000 {
-        if let Some((_, answer)) = cluster.hosts[at].replies.pop() {
-            return answer;
-        }
-        cluster.run_ms(1);
-    }
-    panic!("no response");
+    cluster.request(at, Input::ChangeNotice(Request(1), change))
 }
 
 /// Posts an update whose text is its ID.

@@ -3,6 +3,7 @@
 use world::{Disk, Happened, Host, Link};
 
 use super::*;
+use crate::targets::testing::outcome;
 use model::section::{Item, Section};
 
 /// An input that the fake agent delivers to its node after a delay.
@@ -414,7 +415,7 @@ impl TestCluster {
                     timeout: Duration::from_millis(500),
                     local: is_local || !self.hosts[at].is_remote,
                     address: Some(crate::targets::testing::host(slot, [10, 1])),
-                    ..tests::outcome(slot, ticket, result.unwrap_or(CheckResult::Passed))
+                    ..outcome(slot, ticket, result.unwrap_or(CheckResult::Passed))
                 };
                 self.handle(at, Input::Probed(probed));
             }
@@ -440,10 +441,8 @@ impl TestCluster {
     }
 
     pub(super) fn owner_host(&self, name: &str) -> usize {
-        let at = (0..self.hosts.len()).find(|at| self.world.node(host(*at)).is_some());
-        self.owner(at.expect("a node is running"), name)[1..]
-            .parse()
-            .expect("names are n and a number")
+        let owner = self.owner(self.running()[0], name);
+        owner[1..].parse().expect("names are n and a number")
     }
 
     pub(super) fn sees(&mut self, at: usize, name: &str, result: CheckResult) {
@@ -473,11 +472,5 @@ impl TestCluster {
         (0..self.hosts.len())
             .filter(|at| self.world.node(host(*at)).is_some())
             .collect()
-    }
-
-    pub(super) fn probes_of(&self, name: &str, from: Time, to: Time) -> usize {
-        let within =
-            |(at, _, of): &&(Time, usize, Arc<str>)| &**of == name && *at >= from && *at < to;
-        self.probes.iter().filter(within).count()
     }
 }

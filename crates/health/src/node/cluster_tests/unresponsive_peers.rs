@@ -5,8 +5,7 @@ use super::*;
 /// The owner must replace the voter without waiting for the failure detector to suspect that voter.
 #[test]
 fn an_unresponsive_voter_is_replaced_by_another_live_node() {
-    let mut cluster = TestCluster::with_file(5, numbered(6, 1));
-    cluster.run(10);
+    let mut cluster = TestCluster::with_file(5, numbered(6, 1)).after(10);
     let owner = cluster.owner_host("t1");
     cluster.all_see("t1", REFUSED);
     let voters = |cluster: &TestCluster| {
@@ -61,8 +60,7 @@ fn an_owner_with_a_slow_disk_never_overwrites_a_newer_status_that_it_has_receive
 
 #[test]
 fn a_new_node_that_reaches_none_of_its_configured_peers_confirms_no_outage() {
-    let mut cluster = TestCluster::new(3, 3);
-    cluster.run(5);
+    let mut cluster = TestCluster::new(3, 3).after(5);
     cluster.isolate(0);
     // Let packets in flight arrive before the wipe. The new node would count one as contact with a peer.
     cluster.run(1);
@@ -84,8 +82,7 @@ fn a_new_node_that_reaches_none_of_its_configured_peers_confirms_no_outage() {
 /// n1 remembers all five members. n0 has lost its disk, and has met only n1 since.
 #[test]
 fn two_of_five_nodes_confirm_no_outage_although_one_has_lost_its_disk() {
-    let mut cluster = TestCluster::new(5, 8);
-    cluster.run(8);
+    let mut cluster = TestCluster::new(5, 8).after(8);
     for at in 0..2 {
         (2..5).for_each(|other| cluster.partition(at, other));
     }
@@ -107,8 +104,7 @@ fn two_of_five_nodes_confirm_no_outage_although_one_has_lost_its_disk() {
 #[test]
 fn rarely_checked_targets_stay_fresh_between_watermark_updates() {
     for (hosts, interval) in [(4, 30), (6, 30), (12, 5), (13, 30)] {
-        let mut cluster = TestCluster::with_file(hosts, numbered_every(60, interval));
-        cluster.run(120);
+        let mut cluster = TestCluster::with_file(hosts, numbered_every(60, interval)).after(120);
         for _ in 0..30 {
             cluster.run(2);
             for at in 0..hosts {

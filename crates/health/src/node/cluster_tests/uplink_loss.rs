@@ -251,8 +251,6 @@ fn a_target_added_during_a_mass_outage_does_not_go_down_after_one_check() {
     cluster.all_see("new", TIMEOUT);
     cluster.file.push(target("new", 0));
     (0..3).for_each(|at| cluster.load_file(at, cluster.file.clone()));
-    while cluster.starts("new", Time::ZERO).len() < 2 {
-        cluster.run_ms(20);
-    }
+    cluster.run_until(20, 2_000, |it| it.starts("new", Time::ZERO).len() >= 2);
     assert_ne!(cluster.state(1, "new").0, State::Down, "after one check");
 }

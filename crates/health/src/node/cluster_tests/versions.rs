@@ -26,8 +26,7 @@ fn refused(cluster: &TestCluster) -> u64 {
 
 #[test]
 fn each_pair_of_nodes_uses_the_newest_wire_version_that_both_support() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 6).after(12);
     replace(&mut cluster, 2, WIRE_OLDEST);
     cluster.packets.clear();
     cluster.run(5);
@@ -40,8 +39,7 @@ fn each_pair_of_nodes_uses_the_newest_wire_version_that_both_support() {
 
 #[test]
 fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
-    let mut cluster = TestCluster::new(3, 6);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 6).after(12);
     for (at, wire) in [
         (0, 1),
         (1, 1),
@@ -68,8 +66,7 @@ fn a_rolling_upgrade_and_a_downgrade_change_no_status() {
 
 #[test]
 fn no_target_is_stale_in_a_cluster_of_the_oldest_and_newest_wire_versions() {
-    let mut cluster = TestCluster::new(3, 9);
-    cluster.run(12);
+    let mut cluster = TestCluster::new(3, 9).after(12);
     replace(&mut cluster, 2, WIRE_OLDEST);
     cluster.run(5);
     for host in 0..3 {
@@ -106,17 +103,11 @@ fn an_older_node_checks_targets_with_a_newer_kind_of_probe_only_after_its_upgrad
 /// Asserts that a node with wire version `older` checks no target whose probe has this tag, until it is
 /// upgraded.
 fn older_node_yields(tag: u64, older: u8) {
-    let newer = |name: &str| {
-        Arc::new(Definition {
-            probe: ProbeSpec::new(tag, |_| {}),
-            ..Definition::clone(&target(name, 0))
-        })
-    };
+    let newer = |name: &str| changed(target(name, 0), |it| it.probe = ProbeSpec::new(tag, |_| {}));
     let names: Vec<String> = (0..12).map(|nth| format!("g{nth}")).collect();
     let file = names.iter().map(|name| newer(name));
     let plain = numbered(12, 0);
-    let mut cluster = TestCluster::with_file(3, file.chain(plain).collect());
-    cluster.run(12);
+    let mut cluster = TestCluster::with_file(3, file.chain(plain).collect()).after(12);
     let checked_by = |cluster: &mut TestCluster, at: usize| {
         cluster.probes.clear();
         cluster.run(5);

@@ -14,13 +14,6 @@ fn votes(cluster: &TestCluster, at: usize) -> [usize; 3] {
     [Some(false), Some(true), None].map(count)
 }
 
-fn every(seconds: u64, name: &str) -> Arc<Definition> {
-    Arc::new(Definition {
-        interval: Duration::from_secs(seconds),
-        ..Definition::clone(&target(name, 2))
-    })
-}
-
 #[test]
 fn a_passing_check_clears_contested_votes_even_after_a_restart_or_takeover() {
     let disruptions: [fn(&mut TestCluster, usize); 3] = [
@@ -52,8 +45,7 @@ fn votes_that_arrive_after_the_decision_are_shown_without_a_transition() {
         (CheckResult::Passed, [4, 1, 0]),
     ] {
         for voter in 1..5 {
-            let mut cluster = TestCluster::with_file(5, vec![target("t0", 4)]);
-            cluster.run(10);
+            let mut cluster = TestCluster::with_file(5, vec![target("t0", 4)]).after(10);
             cluster.all_see("t0", REFUSED);
             cluster.sees((cluster.owner_host("t0") + voter) % 5, "t0", result);
             cluster.run(6);
@@ -67,13 +59,10 @@ fn votes_that_arrive_after_the_decision_are_shown_without_a_transition() {
 
 #[test]
 fn votes_after_the_deadline_confirm_an_outage_before_the_next_check() {
-    let mut cluster = TestCluster::with_file(3, vec![every(20, "t0")]);
-    cluster.run(12);
+    let mut cluster = TestCluster::with_file(3, vec![every(20, "t0")]).after(12);
     cluster.probe_ms = 2_500;
     cluster.all_see("t0", REFUSED);
-    while cluster.state(0, "t0").0 == State::Up {
-        cluster.run_ms(100);
-    }
+    cluster.run_until(100, 2_000, |it| it.state(0, "t0").0 != State::Up);
     assert_eq!(cluster.state(0, "t0").0, State::Unknown);
     cluster.run(3);
     assert_eq!(cluster.state(0, "t0").0, State::Down);
@@ -92,8 +81,7 @@ fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
     // A watermark lists the new targets that it does not cover yet. Test 9 targets, which fit in that list,
     // and 150 targets, which do not.
     for (interval, count) in [(20, 9), (30, 150)] {
-        let mut cluster = TestCluster::with_file(3, vec![every(20, "old")]);
-        cluster.run(70);
+        let mut cluster = TestCluster::with_file(3, vec![every(20, "old")]).after(70);
         for n in 0..count {
             cluster.handle(
                 0,
@@ -116,8 +104,7 @@ fn new_targets_are_not_stale_on_any_node_until_their_checks_stop() {
 
 #[test]
 fn single_failed_checks_cause_no_disk_writes_in_a_cluster() {
-    let mut cluster = TestCluster::with_file(3, numbered_every(50, 10));
-    cluster.run(180);
+    let mut cluster = TestCluster::with_file(3, numbered_every(50, 10)).after(180);
     let disks = |cluster: &mut TestCluster| [0, 1, 2].map(|at| cluster.disk(at).read());
     let before = disks(&mut cluster);
     for n in 0..50 {
@@ -130,8 +117,7 @@ fn single_failed_checks_cause_no_disk_writes_in_a_cluster() {
 
 #[test]
 fn failures_of_one_target_do_not_make_the_others_stale() {
-    let mut cluster = TestCluster::with_file(3, numbered_every(15, 30));
-    cluster.run(100);
+    let mut cluster = TestCluster::with_file(3, numbered_every(15, 30)).after(100);
     for n in 0..4 {
         let failing = format!("t{n}");
         cluster.all_see(&failing, REFUSED);
@@ -149,8 +135,7 @@ fn failures_of_one_target_do_not_make_the_others_stale() {
 
 #[test]
 fn a_watermark_covers_a_new_target_after_its_first_check_although_delays_vary() {
-    let mut cluster = TestCluster::new(3, 12);
-    cluster.run(15);
+    let mut cluster = TestCluster::new(3, 12).after(15);
     for n in 0..12 {
         // Shorten the network delay each time, so that a new watermark appears older than the previous one.
         for (from, to) in [(0, 1), (0, 2), (1, 0), (1, 2), (2, 0), (2, 1)] {

@@ -35,21 +35,9 @@ fn run_asserting_freshness(
 
 /// Returns a cluster whose targets need no votes, after a run of 10 s, and a target that n0 owns.
 fn without_votes(hosts: usize) -> (TestCluster, String) {
-    let mut cluster = TestCluster::with_file(hosts, numbered(9, 0));
-    cluster.run(10);
+    let cluster = TestCluster::with_file(hosts, numbered(9, 0)).after(10);
     let name = cluster.first_owned_by(0);
     (cluster, name)
-}
-
-fn cluster_state(cluster: &mut TestCluster, at: usize) -> &mut Cluster {
-    let node = cluster.node_mut(at);
-    &mut node.shared.cluster
-}
-
-fn write(cluster: &mut TestCluster, at: usize, key: Vec<u8>, value: Vec<u8>) {
-    let now = cluster.now();
-    cluster_state(cluster, at).write(now, key, Some(value));
-    cluster.handle(at, Input::Tick);
 }
 
 /// The versions of the statuses that host `of` wrote in earlier boots, as stored on host `at`.
@@ -90,6 +78,10 @@ fn a_restarted_node_publishes_the_versions_of_the_statuses_from_its_earlier_boot
     assert!(!cluster.is_stale(1, &name));
 }
 
+fn found_on_peer(cluster: &mut TestCluster) -> &mut BTreeMap<NodeId, Vec<Version>> {
+    &mut cluster.node_mut(1).shared.freshness.found
+}
+
 /// A watermark also covers the statuses that its owner wrote before a restart. A peer must therefore receive
 /// those statuses before it trusts the watermark.
 #[test]
@@ -100,21 +92,11 @@ fn a_watermark_is_not_trusted_while_statuses_from_its_owners_earlier_boots_are_m
         origin: Origin(77),
         seq: 3,
     };
-    cluster
-        .node_mut(1)
-        .shared
-        .freshness
-        .found
-        .insert(NodeId(1), vec![missing]);
+    found_on_peer(&mut cluster).insert(NodeId(1), vec![missing]);
     cluster.run(12);
     assert!(cluster.is_stale(1, &name));
     assert!(!cluster.is_stale(0, &name), "the owner has the statuses");
-    cluster
-        .node_mut(1)
-        .shared
-        .freshness
-        .found
-        .remove(&NodeId(1));
+    found_on_peer(&mut cluster).remove(&NodeId(1));
     cluster.run(3);
     assert!(!cluster.is_stale(1, &name));
 }
@@ -139,12 +121,12 @@ fn a_watermark_does_not_make_an_up_status_fresh_while_a_down_verdict_awaits_the_
                 votes: None,
                 is_chosen: false,
             };
-            write(&mut cluster, at, status_key(&name), entry.encode());
+            cluster.write(at, status_key(&name), Some(entry.encode()));
         }
         let case = format!("{ms} ms after it failed");
         for _ in 0..30 {
             // Write a dummy key to keep n1's disk busy, because a pending write delays the next view.
-            write(&mut cluster, 1, b"zfuture".to_vec(), Vec::new());
+            cluster.write(1, b"zfuture".to_vec(), Some(Vec::new()));
             run_asserting_freshness(&mut cluster, 300, (&name, failed), &case);
         }
     }

@@ -83,11 +83,8 @@ fn a_target_that_was_yielded_before_a_restart_or_a_disk_loss_is_checked_again() 
 
 #[test]
 fn a_yielded_target_that_is_limited_to_a_zone_is_retried_only_in_that_zone() {
-    let restricted = Definition {
-        from: Some(Locations::Only(["office".into()].into())),
-        ..Definition::clone(&target("t0", 2))
-    };
-    let mut cluster = TestCluster::with_agents(3, vec![Arc::new(restricted)], |at, agent| {
+    let restricted = located("t0", Locations::Only(["office".into()].into()));
+    let mut cluster = TestCluster::with_agents(3, vec![restricted], |at, agent| {
         agent.zone = if at < 2 { "office" } else { "cloud" };
     });
     cluster.run(10);

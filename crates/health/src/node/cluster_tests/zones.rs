@@ -6,13 +6,6 @@ use model::{DownIf, Locations, zone_check_name};
 
 const SITES: [&str; 3] = ["ap", "eu", "us"];
 
-fn located(name: &str, from: Locations) -> Arc<Definition> {
-    Arc::new(Definition {
-        from: Some(from),
-        ..Definition::clone(&target(name, 2))
-    })
-}
-
 fn only(name: &str, zone: &str) -> Arc<Definition> {
     located(name, Locations::Only(Locations::zones([zone])))
 }
@@ -353,13 +346,7 @@ fn an_incident_stays_open_while_the_zone_of_its_target_has_no_live_node() {
     cluster.kill(1);
     cluster.run(20);
     assert!(cluster.view(0).get("printer").unwrap().has_no_live_node());
-    let selection = crate::history::journal::Selection {
-        limit: 9,
-        ..Default::default()
-    };
-    let found = cluster.hosts[0]
-        .journal
-        .incidents(cluster.view(0), &selection);
+    let found = cluster.incidents(0);
     let found = found.iter().map(|it| (it.cause().reason, it.ended));
     assert_eq!(Vec::from_iter(found), [(Reason::Refused, None)]);
 }

@@ -42,16 +42,13 @@ fn earlier() -> BTreeMap<Key, Vec<u8>> {
 fn the_disk_of_an_earlier_release_is_migrated_completely_and_once() {
     let mut disk = earlier();
     for boot in 0..3 {
-        let mut harness = Harness::new(Config::default(), disk);
-        harness.load(&[every_second("web")]);
-        let web = harness.node.view().get("web").expect("it is in the file");
-        let status = web.status();
+        let harness = Harness::on(disk, &[every_second("web")]);
+        let status = harness.row("web").status();
         assert_eq!(
             (status.state, status.since, status.transition),
             (State::Down, Wall(9), 2)
         );
-        let explanation = harness.node.explain(web.slot).expect("it is checked");
-        assert_eq!(explanation.successes, 1, "boot {boot}");
+        assert_eq!(harness.explain("web").successes, 1, "boot {boot}");
         assert!(harness.node.view().get("made").is_some());
         // The down target `gone` is no longer in the file. Only the first boot emits the end of its outage.
         let closed: &[&str] = if boot == 0 {
@@ -93,8 +90,7 @@ fn the_disk_does_not_grow_with_the_number_of_restarts() {
     let mut disk = BTreeMap::new();
     let mut sizes = Vec::new();
     for boot in 0..60 {
-        let mut harness = Harness::new(Config::default(), disk);
-        harness.load(&[every_second("web")]);
+        let mut harness = Harness::on(disk, &[every_second("web")]);
         harness.handle(Input::Put(Request(boot), every_second("made")));
         harness.run_for(4 * SECOND);
         let is_store = |key: &&Key| matches!(key, Key::Store(_));

@@ -20,9 +20,8 @@ fn config() -> Config {
 }
 
 fn web(tag: u64, bytes: &[u8]) -> Arc<Definition> {
-    Arc::new(Definition {
-        probe: ProbeSpec::new(tag, |w| w.raw(bytes)),
-        ..Definition::clone(&every_second("web"))
+    changed(every_second("web"), |it| {
+        it.probe = ProbeSpec::new(tag, |w| w.raw(bytes))
     })
 }
 

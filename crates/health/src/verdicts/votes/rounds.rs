@@ -379,6 +379,13 @@ mod tests {
         decided.first().map(|(_, decision)| *decision)
     }
 
+    /// Asserts that the round is unconfirmed at its deadline.
+    #[track_caller]
+    fn assert_expires(vote_rounds: &mut VoteRounds, quorate: bool) {
+        let decision = rule(vote_rounds, 1_000, quorate);
+        assert_eq!(decision, Some(Decision::Unconfirmed));
+    }
+
     fn cast_vote(
         vote_rounds: &mut VoteRounds,
         now: u64,
@@ -412,17 +419,11 @@ mod tests {
         let unable = CheckResult::Inconclusive(model::InconclusiveReason::Unable);
         cast_vote(&mut vote_rounds, 5, 1, id, unable);
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
-        assert_eq!(
-            rule(&mut vote_rounds, 1_000, true),
-            Some(Decision::Unconfirmed)
-        );
+        assert_expires(&mut vote_rounds, true);
         // Two voters are expected, but none is available.
         vote_rounds.open(vote_round(&[], 2)).unwrap();
         assert_eq!(rule(&mut vote_rounds, 999, true), None);
-        assert_eq!(
-            rule(&mut vote_rounds, 1_000, true),
-            Some(Decision::Unconfirmed)
-        );
+        assert_expires(&mut vote_rounds, true);
     }
 
     #[test]
@@ -441,10 +442,7 @@ mod tests {
     fn an_overdue_round_is_decided_only_when_a_new_vote_arrives() {
         let mut vote_rounds = VoteRounds::default();
         let id = vote_rounds.open(vote_round(&[1, 2], 2)).unwrap();
-        assert_eq!(
-            rule(&mut vote_rounds, 1_000, true),
-            Some(Decision::Unconfirmed)
-        );
+        assert_expires(&mut vote_rounds, true);
         assert_eq!(
             rule(&mut vote_rounds, 1_001, true),
             None,
@@ -475,10 +473,7 @@ mod tests {
             None,
             "the round is still running"
         );
-        assert_eq!(
-            rule(&mut vote_rounds, 1_000, false),
-            Some(Decision::Unconfirmed)
-        );
+        assert_expires(&mut vote_rounds, false);
         let mut reopened = vote_round(&[2, 3, 1, 4], 4);
         (reopened.since, reopened.opened, reopened.until) = (Time(950), Time(1_500), Time(2_500));
         assert_eq!(vote_rounds.open(reopened), Some(id));

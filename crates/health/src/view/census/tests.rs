@@ -2,11 +2,11 @@
 
 use std::cell::Cell;
 
-use base::{NodeId, Rng, Version, Wall, hash64};
+use base::{Rng, Version, Wall, hash64};
 use model::{Definition, DownIf, Locations, Reason, Source, Status};
 
 use super::*;
-use crate::cluster::{AcceptedWatermark, Basis, ClusterView, Dated, MemberView, Owned};
+use crate::cluster::{AcceptedWatermark, Basis, ClusterView, Dated, Owned};
 use crate::targets::testing::definition;
 use crate::view::Group;
 use crate::view::LastRun;
@@ -94,20 +94,7 @@ impl TestNode {
 
     /// Returns a cluster of three live nodes, whose watermarks are current and cover all their targets.
     fn cluster_view(&self) -> ClusterView {
-        let member = |name: &str| MemberView {
-            release: "".into(),
-            id: NodeId(1),
-            name: name.into(),
-            address: ([127, 0, 0, 1], 7718).into(),
-            state: "alive",
-            incarnation: 1,
-            zone: "".into(),
-            weight: 1,
-            is_draining: false,
-            owned: 0,
-            wire: 1,
-            file: None,
-        };
+        let member = |name| crate::cluster::testing::member(1, name, "alive");
         let watermark = AcceptedWatermark {
             at: Dated::of(self.now),
             epoch: 1,

@@ -1,0 +1,23 @@
+//! Fixtures for the tests of this crate.
+
+use base::NodeId;
+
+use super::MemberView;
+
+/// A member without a zone or targets.
+pub(crate) fn member(id: u64, name: &str, state: &'static str) -> MemberView {
+    MemberView {
+        id: NodeId(id),
+        name: name.into(),
+        address: ([10, 0, 0, 1], 7718).into(),
+        state,
+        incarnation: 1,
+        zone: "".into(),
+        weight: 1,
+        is_draining: false,
+        owned: 0,
+        wire: 1,
+        release: "".into(),
+        file: None,
+    }
+}
