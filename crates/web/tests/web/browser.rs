@@ -30,7 +30,7 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
 }
 
 pub(crate) fn browser() -> Option<Browser> {
-    testkit::program("ROUNDSMAN_TEST_CHROMIUM", "chromium").map(|file| Browser::start(&file))
+    Browser::installed()
 }
 
 const ROWS: &str = "document.querySelectorAll('tbody tr').length";

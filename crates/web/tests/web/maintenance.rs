@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::browser::{browser, serve};
 use crate::fake;
-use crate::schema::{Reply, call, encoded, get};
-use crate::user::{User, between, node};
+use crate::schema::{self, Reply, assert_text, encoded, get};
+use crate::user::{User, between, node, page_for};
 
 const HOUR: i64 = 3_600_000;
 
@@ -72,13 +72,7 @@ pub(crate) fn copied(page: &str) -> config::Config {
 }
 
 async fn put(router: &Router, name: &str, body: &Value) -> Reply {
-    call(
-        router,
-        "PUT",
-        &format!("/v1/maintenance/{}", encoded(name)),
-        &body.to_string(),
-    )
-    .await
+    schema::put(router, &format!("/v1/maintenance/{}", encoded(name)), body).await
 }
 
 fn period(handle: &NodeHandle, from_hours: i64, until_hours: i64) -> Value {
@@ -162,11 +156,7 @@ async fn a_window_without_one_clear_period_in_the_future_is_refused() {
         (json!({ "cron": "0 0 31 2 *", "for": "1h" }), "never starts"),
     ] {
         let reply = put(&router, "w", &body).await;
-        assert!(
-            reply.status == 422 && reply.text.contains(error),
-            "{body}: {}",
-            reply.text
-        );
+        reply.assert_is(422, error);
     }
 }
 
@@ -206,17 +196,9 @@ async fn the_prefilled_form_schedules_the_next_hour_for_the_given_target() {
     assert!(from.0 > before && from.0 % HOUR == 0 && until.0 - from.0 == HOUR);
     assert!(&*one.of[0].value == "shop-eu-0000" && all.of.is_empty());
     let page = otto.get("/maintenance").await.text;
-    assert!(
-        page.contains("starts in")
-            && page.contains("by otto")
-            && page.contains("/maintenance/edit?")
-    );
+    assert_text(&page, &["starts in", "by otto", "/maintenance/edit?"], &[]);
     assert_eq!(copied(&page).alerting.windows, std::slice::from_ref(one));
-    let page = User::sign_in(&router, "rita-token")
-        .await
-        .get("/maintenance")
-        .await
-        .text;
+    let page = page_for(&router, "rita-token", "/maintenance").await;
     assert!(page.contains("starts in") && !page.contains("/maintenance/"));
 }
 
@@ -286,12 +268,7 @@ async fn the_form_writes_schedules_and_selectors_and_points_out_mistakes() {
     }
     let later = [("scope", "targets"), ("targets", "later"), ("anyway", "on")];
     assert_eq!(submit(&otto, "/maintenance/new", &later).await.status, 303);
-    assert!(
-        otto.get("/maintenance")
-            .await
-            .text
-            .contains("no such target")
-    );
+    otto.assert_sees("/maintenance", "no such target").await;
 }
 
 #[tokio::test]
@@ -350,11 +327,7 @@ async fn a_stale_form_restores_no_window() {
         let reply = otto
             .post("/maintenance/edit", &[&kept[..], &chosen[..]].concat())
             .await;
-        assert!(
-            reply.status == 409 && reply.text.contains("Mine"),
-            "{}",
-            reply.text
-        );
+        reply.assert_is(409, "Mine");
         assert_eq!(windows(&handle), before);
     }
 }
@@ -390,30 +363,15 @@ async fn the_public_page_shows_the_text_of_a_window_until_it_is_ended() {
     }
     apply(&handle);
     let page = get(&router, "/status").await.text;
-    assert!(
-        page.contains("New &lt;disks&gt;")
-            && page.contains("in maintenance")
-            && !page.contains("secret"),
-        "{page}"
-    );
-    assert!(admin.get("/maintenance").await.text.contains("End now"));
-    assert_eq!(
-        admin
-            .post("/maintenance/end", &[("name", "secret-a")])
-            .await
-            .status,
-        303
-    );
+    assert_text(&page, &["New &lt;disks&gt;", "in maintenance"], &["secret"]);
+    admin.assert_sees("/maintenance", "End now").await;
+    let fields = [("name", "secret-a")];
+    let end = || admin.post("/maintenance/end", &fields);
+    assert_eq!(end().await.status, 303);
     apply(&handle);
     assert!(!get(&router, "/status").await.text.contains("aintenance"));
-    assert!(admin.get("/maintenance").await.text.contains(">ended<"));
-    assert_eq!(
-        admin
-            .post("/maintenance/end", &[("name", "secret-a")])
-            .await
-            .status,
-        409
-    );
+    admin.assert_sees("/maintenance", ">ended<").await;
+    assert_eq!(end().await.status, 409);
 }
 
 #[tokio::test]
@@ -442,12 +400,8 @@ async fn silences_are_listed_until_they_are_ended() {
             303
         );
     }
-    assert!(
-        otto.get("/maintenance")
-            .await
-            .text
-            .contains("No target is silenced")
-    );
+    otto.assert_sees("/maintenance", "No target is silenced")
+        .await;
 }
 
 #[test]

@@ -7,7 +7,7 @@ use roundsman_web as web;
 use serde_json::json;
 
 use crate::maintenance::submit;
-use crate::schema::{call, get, visit};
+use crate::schema::{assert_text, call, get, put, visit};
 use crate::user::{User, between, node, private};
 use crate::{fake, public};
 
@@ -67,24 +67,13 @@ async fn the_form_creates_edits_and_deletes_a_page_and_never_shows_its_password(
         .json();
     assert_eq!(read["settings"]["password"], "***");
     read["settings"]["days"] = 90.into();
-    let body = read["settings"].to_string();
-    assert_eq!(
-        call(&router, "PUT", "/v1/status-pages/acme", &body)
-            .await
-            .status,
-        200
-    );
-    assert_eq!(
-        call(
-            &router,
-            "PUT",
-            "/v1/status-pages/new",
-            r#"{"password": "***"}"#
-        )
-        .await
-        .status,
-        422
-    );
+    for (name, body, status) in [
+        ("acme", &read["settings"], 200),
+        ("new", &json!({ "password": "***" }), 422),
+    ] {
+        let reply = put(&router, &format!("/v1/status-pages/{name}"), body).await;
+        assert_eq!(reply.status, status, "{name}");
+    }
     let expected = json!({
         "title": "Acme", "targets": ["b"], "match": { "team": "pay" }, "days": 90,
         "password": password, "host": "status.example.org",
@@ -92,7 +81,7 @@ async fn the_form_creates_edits_and_deletes_a_page_and_never_shows_its_password(
     assert_eq!(stored(), Some(expected));
     let form = ada.get("/page?name=acme").await.text;
     assert!(form.contains("status_pages:") && !form.contains("s3cret"));
-    assert!(ada.get("/page").await.text.contains("/page?name=acme"));
+    ada.assert_sees("/page", "/page?name=acme").await;
 
     submit(&ada, "/page?name=acme", &[("password", "")]).await;
     assert!(stored().unwrap().get("password").is_none());
@@ -122,10 +111,7 @@ async fn a_service_is_degraded_by_what_visitors_notice_and_not_by_an_expiry() {
         [Warning::Expiry(health::Expiry::certificate(Wall(0)), 1)].into(),
     );
     let (page, router) = (public::text(&handle).await, web::router(handle));
-    assert!(
-        page.contains("3 services are degraded.") && !page.contains("No known outages"),
-        "{page}"
-    );
+    assert_text(&page, &["3 services are degraded."], &["No known outages"]);
     for (n, state) in ["degraded", "degraded", "degraded", "up"]
         .into_iter()
         .enumerate()

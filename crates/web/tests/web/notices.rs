@@ -15,7 +15,7 @@ use testkit::browser::artifacts;
 
 use crate::browser::{browser, runtime, serve};
 use crate::fake;
-use crate::schema::{Reply, call, get, read, send, visit};
+use crate::schema::{Reply, assert_text, call, get, read, send, visit};
 use crate::user::{self, User};
 
 const SVG: &str = "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 9 9' width='900' height='900'>\
@@ -164,7 +164,7 @@ async fn an_operator_manages_a_notice_with_forms_and_is_not_named_in_public() {
     user::configure(&handle, |_| {});
     let router = web::router(handle);
     let otto = User::sign_in(&router, "otto-token").await;
-    assert!(otto.get("/page").await.text.contains("href=\"/notices\""));
+    otto.assert_sees("/page", "href=\"/notices\"").await;
     let mut fields = vec![
         ("title", "Slow"),
         ("state", "identified"),
@@ -260,11 +260,7 @@ async fn groups_come_from_the_config_and_from_labels_with_outages_first() {
         ],
     );
     // `web` is the `group` of these targets.
-    assert!(
-        !["Ignored", "Empty", "Gone", "Private", "web"]
-            .iter()
-            .any(|it| page.contains(it))
-    );
+    assert_text(&page, &[], &["Ignored", "Empty", "Gone", "Private", "web"]);
     fake::change(&handle, "t4", State::Down, Reason::Refused);
     let page = crate::public::text(&handle).await;
     assert_in_order(&page, &["Other services Edge down", "Blog", "Zulu"]);
@@ -312,10 +308,7 @@ async fn maintenance_of_public_services_is_announced_without_private_details() {
         time(24),
         time(25)
     );
-    assert!(
-        page.contains(&expected) && !page.contains("secret"),
-        "{page}"
-    );
+    assert_text(&page, &[&expected], &["secret"]);
 }
 
 #[test]

@@ -7,8 +7,9 @@ use axum::Router;
 use serde_json::{Value, json};
 use testkit::http::{Server, empty, response};
 
-use crate::schema::{Reply, call, read, visit};
-use crate::user::{User, between, node};
+use crate::maintenance::unescape;
+use crate::schema::{self, Reply, assert_text, call, read, visit};
+use crate::user::{User, between, node, page_for};
 
 const SECRET: &str = "k3v9x2m7q1w8";
 
@@ -21,23 +22,12 @@ async fn start() -> (Arc<NodeHandle>, Router, User) {
 }
 
 async fn put(router: &Router, name: &str, settings: Value) -> Reply {
-    call(
-        router,
-        "PUT",
-        &format!("/v1/sinks/{name}"),
-        &settings.to_string(),
-    )
-    .await
+    schema::put(router, &format!("/v1/sinks/{name}"), &settings).await
 }
 
 fn stored(handle: &NodeHandle, name: &str) -> Value {
     let item = handle.items.load().get("alerts", name).cloned();
     item.map(|it| it.settings.clone()).unwrap_or_default()
-}
-
-fn unescaped(html: &str) -> String {
-    let text = html.replace("&quot;", "\"").replace("&lt;", "<");
-    text.replace("&gt;", ">").replace("&amp;", "&")
 }
 
 /// The fields that a browser would submit from the form at `path`.
@@ -60,7 +50,7 @@ async fn fields_of(user: &User, path: &str) -> Vec<(String, String)> {
             }
             _ => None,
         };
-        fields.extend(value.map(|value| (name(tag), unescaped(value))));
+        fields.extend(value.map(|value| (name(tag), unescape(value))));
     }
     fields
 }
@@ -199,7 +189,7 @@ async fn secrets_are_never_shown_and_survive_an_unchanged_put_or_form() {
     let copies = Vec::from_iter(page.split("<code>alerts:").skip(1));
     assert_eq!(copies.len(), all.len());
     for copy in copies {
-        let file = format!("alerts:{}", unescaped(between(copy, "", "</code>")));
+        let file = format!("alerts:{}", unescape(between(copy, "", "</code>")));
         let parsed = config::parse_without_secrets("copy", &file);
         assert!(parsed.is_ok() && file.contains("${S"), "{file}: {parsed:?}");
     }
@@ -286,11 +276,7 @@ async fn a_stored_secret_is_not_sent_elsewhere_and_a_placeholder_is_never_stored
         let test = format!("/v1/sinks/{name}/test");
         let tested = call(&router, "POST", &test, &settings.to_string()).await;
         for reply in [tested, put(&router, name, settings).await] {
-            assert!(
-                reply.status == 422 && reply.text.contains(expected),
-                "{}",
-                reply.text
-            );
+            reply.assert_is(422, expected);
         }
     }
     assert_eq!(
@@ -327,11 +313,7 @@ async fn settings_without_effect_and_misspelled_kinds_are_errors() {
         ),
     ] {
         let reply = put(&router, "s", settings).await;
-        assert!(
-            reply.status == 422 && reply.text.contains(expected),
-            "{}",
-            reply.text
-        );
+        reply.assert_is(422, expected);
     }
 }
 
@@ -369,21 +351,14 @@ async fn the_list_counts_targets_and_shows_each_role_its_part() {
         ("otto-token", [false, true, true]),
         ("rita-token", [false, false, true]),
     ] {
-        let page = User::sign_in(&router, token)
-            .await
-            .get("/notifications")
-            .await
-            .text;
+        let page = page_for(&router, token, "/notifications").await;
         let parts = ["/some/edit", "/some/test", "Copy as YAML"];
         assert_eq!(parts.map(|it| page.contains(it)), expected, "{token}");
     }
     for path in ["/notifications", "/v1/sinks", "/v1/sinks/some"] {
         let text = visit(&router, path).await.text.to_lowercase();
         assert!(text.contains("some") && text.contains("slack"), "{text}");
-        assert!(
-            !text.contains("pay") && !text.contains(&server.url),
-            "{text}"
-        );
+        assert_text(&text, &[], &["pay", &server.url]);
     }
 }
 
@@ -391,29 +366,16 @@ async fn the_list_counts_targets_and_shows_each_role_its_part() {
 async fn a_targets_page_says_who_is_notified() {
     let ((_, router, admin), server) = (start().await, Server::start(|_| empty(200)));
     let url = &server.url;
+    let of_team = |team| json!({ "slack": url, "match": { "team": team } });
     put(&router, "switch", json!({ "alive": url })).await;
-    put(
-        &router,
-        "warnings",
-        json!({ "slack": url, "states": "warning" }),
-    )
-    .await;
-    put(
-        &router,
-        "infra",
-        json!({ "slack": url, "match": { "team": "infra" } }),
-    )
-    .await;
+    let warnings = json!({ "slack": url, "states": "warning" });
+    put(&router, "warnings", warnings).await;
+    put(&router, "infra", of_team("infra")).await;
     let page = admin.get("/targets/shop-eu-0000").await.text;
     assert!(page.contains("Nobody would be notified"));
 
     put(&router, "boss", json!({ "slack": url, "after": "30m" })).await;
-    put(
-        &router,
-        "pay",
-        json!({ "slack": url, "match": { "team": "pay" } }),
-    )
-    .await;
+    put(&router, "pay", of_team("pay")).await;
     let page = admin.get("/targets/shop-eu-0000").await.text;
     let sentence = between(&page, "An outage notifies ", "</span>");
     let text = sentence
@@ -460,7 +422,7 @@ async fn a_preview_shows_both_messages_and_neither_sends_nor_saves() {
     fields.push(("action", "save"));
     assert_eq!(submit(&admin, form, &fields).await.status, 303);
     let edit = "/notifications/discord/edit";
-    assert!(admin.get(edit).await.text.contains(body));
+    admin.assert_sees(edit, body).await;
     assert_eq!(submit(&admin, edit, &[]).await.status, 303);
     assert_eq!(
         stored(&handle, "discord"),

@@ -11,7 +11,7 @@ use roundsman_web as web;
 use url::form_urlencoded::byte_serialize;
 
 use crate::fake;
-use crate::schema::get;
+use crate::schema::{assert_text, get};
 use crate::user::{self, User, between};
 
 fn node(handle: Arc<NodeHandle>) -> (Arc<NodeHandle>, Router) {
@@ -57,11 +57,10 @@ async fn the_bar_marks_the_current_page_and_shows_each_visitor_only_their_links(
         assert!(bar.contains(marked) && bar.contains("/access"), "{bar}");
         assert_eq!(bar.matches("aria-current").count(), 1, "{bar}");
     }
-    assert!(ada.get("/").await.text.contains(">Add target<"));
+    ada.assert_sees("/", ">Add target<").await;
     let page = User::sign_in(&router, "rita-token").await.get("/").await;
-    for hidden in ["/access", "/new-target", "checkbox", "/selection/"] {
-        assert!(!page.text.contains(hidden), "{hidden}");
-    }
+    let hidden = ["/access", "/new-target", "checkbox", "/selection/"];
+    assert_text(&page.text, &[], &hidden);
     assert!(page.text.contains("href=\"/incidents\""));
     let page = User::anonymous(&router).get("/").await.text;
     assert!(!page.contains("/incidents") && !page.contains("banner"));
@@ -101,13 +100,7 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
 
     fake::label(&handle, "shop-eu-0000", "status_page", "Shop");
     assert_eq!(done(&admin).await, 2);
-    assert!(
-        admin
-            .get("/nodes")
-            .await
-            .text
-            .contains("Nobody is notified")
-    );
+    admin.assert_sees("/nodes", "Nobody is notified").await;
     let sinks = vec![Standing {
         name: "chat".into(),
         sender: None,
@@ -300,14 +293,13 @@ async fn an_action_applies_to_the_ticked_targets_and_is_refused_beyond_its_limit
         ("target:gone", "on"),
     ];
     let page = otto.post("/selection/acknowledge", &more).await.text;
-    for text in [
+    let outcomes = [
         "Acknowledged 0",
         "already acknowledged",
         "not down",
         "no longer there",
-    ] {
-        assert!(page.contains(text), "{text}");
-    }
+    ];
+    assert_text(&page, &outcomes, &[]);
 }
 
 #[tokio::test]

@@ -11,8 +11,8 @@ use serde_json::json;
 
 use crate::fake;
 use crate::maintenance::{copied, submit};
-use crate::schema::{call, get, visit};
-use crate::user::{User, between, configure, node, private};
+use crate::schema::{assert_text, call, get, put, visit};
+use crate::user::{User, between, configure, node, page_for, private};
 
 /// Does what the driver does after a write.
 fn apply(handle: &NodeHandle) -> Arc<StatusPage> {
@@ -39,13 +39,7 @@ async fn one_form_publishes_the_ticked_targets_and_no_others() {
     assert_eq!(submit(&ada, "/page", &fields).await.status, 303);
     let saved = apply(&handle);
     let page = visit(&router, "/status").await.text;
-    assert!(
-        ["<h1>Acme", "Sales", "Web shop"]
-            .iter()
-            .all(|it| page.contains(it))
-            && !page.contains("-eu-"),
-        "{page}"
-    );
+    assert_text(&page, &["<h1>Acme", "Sales", "Web shop"], &["-eu-"]);
     for (target, status, service, posted) in [
         ("shop-eu-0000", 200, "Web shop", 201),
         ("login-eu-0001", 401, "login-eu-0001", 422),
@@ -62,16 +56,9 @@ async fn one_form_publishes_the_ticked_targets_and_no_others() {
             posted
         );
     }
-    let page = User::sign_in(&router, "otto-token")
-        .await
-        .get("/page")
-        .await
-        .text;
-    assert!(
-        page.contains("Web shop")
-            && page.contains("href=\"/notices/")
-            && !page.contains("action=\"/page\"")
-    );
+    let page = page_for(&router, "otto-token", "/page").await;
+    let parts = ["Web shop", "href=\"/notices/"];
+    assert_text(&page, &parts, &["action=\"/page\""]);
     assert_eq!(copied(&page).status_page, Some(saved));
 
     submit(&ada, "/page", &[("target:shop-eu-0000", "")]).await;
@@ -92,9 +79,8 @@ async fn a_large_fleet_has_a_bounded_list_and_a_text_field() {
     let ada = User::sign_in(&web::router(Arc::clone(&handle)), "ada-token").await;
     let page = ada.get("/page").await.text;
     assert_eq!(page.matches("name=\"target:").count(), 200);
-    assert!(
-        page.contains("checked disabled>shop-eu-0000") && page.contains("<textarea id=\"targets\"")
-    );
+    let parts = ["checked disabled>shop-eu-0000", "<textarea id=\"targets\""];
+    assert_text(&page, &parts, &[]);
     for (field, value, error) in [
         ("targets", "shpo", "no target 'shpo'"),
         ("groups", "A: Shop, Blog", "shown as 'Blog'"),
@@ -150,12 +136,7 @@ async fn saving_the_form_preserves_the_settings_from_the_api() {
         "targets": ["gone", { "target": "shop-eu-0000", "name": "A, B" }],
         "groups": [{ "name": "Z", "services": ["A, B"] }, { "name": "Y" }],
     });
-    assert_eq!(
-        call(&router, "PUT", "/v1/status-page", &body.to_string())
-            .await
-            .status,
-        201
-    );
+    assert_eq!(put(&router, "/v1/status-page", &body).await.status, 201);
     let before = apply(&handle);
     let ada = User::sign_in(&router, "ada-token").await;
     assert_eq!(submit(&ada, "/page", &[]).await.status, 303);
@@ -190,12 +171,8 @@ async fn a_logo_from_the_api_is_a_small_image_and_never_a_file() {
             "limit: 1000",
         ),
     ] {
-        let reply = call(&router, "PUT", "/v1/status-page", &body.to_string()).await;
-        assert!(
-            reply.status == 422 && reply.text.contains(error),
-            "{}",
-            reply.text
-        );
+        let reply = put(&router, "/v1/status-page", &body).await;
+        reply.assert_is(422, error);
     }
 }
 

@@ -11,7 +11,7 @@ use roundsman_web as web;
 use testkit::http::{Server, json, response};
 
 use crate::fake;
-use crate::schema::{Reply, call, execute};
+use crate::schema::{Reply, assert_text, call, execute};
 use crate::user::node;
 
 const MODULES: &str = r#"
@@ -65,11 +65,7 @@ async fn a_target_is_probed_as_its_module_specifies() {
     assert!(reply.text.contains("\nprobe_http_status_code 200\n"));
     let query = format!("module=http_2xx&target=http://{server}/&hostname=other.example");
     let reply = probe(&router, &query).await;
-    assert!(
-        reply.text.contains("\nprobe_http_status_code 404\n"),
-        "{}",
-        reply.text
-    );
+    assert_text(&reply.text, &["\nprobe_http_status_code 404\n"], &[]);
     assert!(!passed(&reply));
 }
 

@@ -9,7 +9,7 @@ use health::{CheckResult, Definition, OpenRow, Outcome, State};
 use roundsman_web as web;
 
 use crate::fake;
-use crate::schema::get;
+use crate::schema::{assert_text, get};
 
 /// Targets `t0`, `t1`, … with these values of `status_page` and these states.
 pub(crate) fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) -> Arc<NodeHandle> {
@@ -57,10 +57,7 @@ async fn no_spelling_of_false_is_published() {
     .await;
     assert!(page.contains("No services are listed"), "{page}");
     let page = text(&handle([("True", State::Up), ("Office", State::Up)])).await;
-    assert!(
-        page.contains("t0 up") && page.contains("Office up"),
-        "{page}"
-    );
+    assert_text(&page, &["t0 up", "Office up"], &[]);
 }
 
 #[tokio::test]
@@ -69,10 +66,7 @@ async fn a_stale_target_is_not_shown_or_counted_as_up_anywhere() {
     // The status is from before a restart, and there has been no check since.
     handle.statistics.clear(Slot(1));
     let page = text(&handle).await;
-    assert!(
-        page.contains("Shop no recent result") && !page.contains("No known outages"),
-        "{page}"
-    );
+    assert_text(&page, &["Shop no recent result"], &["No known outages"]);
     let router = web::router(handle);
     for (path, part) in [
         ("/v1/targets/t1/badge.svg", "t1: unknown"),
@@ -108,10 +102,7 @@ async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_h
     crate::uptime::record_history(&handle, 50);
     let page = text(&handle).await;
     assert_eq!(page.matches("Shop").count(), 1, "{page}");
-    assert!(
-        page.contains("One service is down") && page.contains("Shop down in part"),
-        "{page}"
-    );
+    assert_text(&page, &["One service is down", "Shop down in part"], &[]);
     assert!(!page.contains("100 %"), "{page}");
 }
 

@@ -10,7 +10,7 @@ use roundsman_web as web;
 use serde_json::{Value, json};
 
 use crate::fake;
-use crate::schema::{assert_documented, call, encoded, execute, get, read, validator};
+use crate::schema::{assert_documented, assert_text, call, encoded, execute, get, read, validator};
 
 async fn refused(router: &Router, target: &str, status: u16) -> String {
     let reply = call(router, "GET", target, "").await;
@@ -178,10 +178,7 @@ async fn a_missing_version_times_out_with_details() {
             assert_eq!(reply.header("content-type"), "application/problem+json");
             let document = reply.json();
             let detail = document["detail"].as_str().expect("a detail");
-            assert!(
-                detail.contains(part) && detail.contains("within 20 ms"),
-                "{detail}"
-            );
+            assert_text(detail, &[part, "within 20 ms"], &[]);
             let missing =
                 json!({ "version": token, "seen": seen, "members_seen": 1, "members_known": 1 });
             assert_eq!(document["missing"], missing);

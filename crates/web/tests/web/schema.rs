@@ -32,10 +32,28 @@ impl Reply {
         serde_json::from_str(&self.text).unwrap_or_else(|e| panic!("{e}: {}", self.text))
     }
 
+    /// Asserts that the response has this status and contains `part`.
+    #[track_caller]
+    pub(crate) fn assert_is(&self, status: u16, part: &str) {
+        assert_eq!(self.status, status, "{part}: {}", self.text);
+        assert_text(&self.text, &[part], &[]);
+    }
+
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers
             .get(name)
             .map_or("", |v| v.to_str().expect("text"))
+    }
+}
+
+/// Asserts that `text` contains all of `present` and none of `absent`.
+#[track_caller]
+pub(crate) fn assert_text(text: &str, present: &[&str], absent: &[&str]) {
+    for part in present {
+        assert!(text.contains(part), "{part} is missing in {text}");
+    }
+    for part in absent {
+        assert!(!text.contains(part), "{part} is in {text}");
     }
 }
 
@@ -82,6 +100,11 @@ pub(crate) async fn call(router: &Router, method: &str, target: &str, body: &str
     let reply = send(router, method, target, body).await;
     assert_documented(route(target), method, &reply);
     reply
+}
+
+/// Sends a JSON document with [`call`].
+pub(crate) async fn put(router: &Router, target: &str, body: &Value) -> Reply {
+    call(router, "PUT", target, &body.to_string()).await
 }
 
 /// Reads a JSON document, which must have status 200 and match its schema.

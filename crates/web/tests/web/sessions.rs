@@ -6,7 +6,7 @@ use config::ReadCredentials;
 use config_reader::Secret;
 use roundsman_web as web;
 
-use crate::schema::send;
+use crate::schema::{assert_text, send};
 use crate::user::{User, between, configure, node, private};
 
 const SILENCE: &str = "/targets/login-eu-0001/silence";
@@ -86,12 +86,7 @@ async fn the_cookie_and_the_redirect_follow_the_external_url() {
         assert_eq!(direct.header("location"), "/up/");
         assert!(direct.header("set-cookie").ends_with("SameSite=Lax"));
     }
-    assert!(
-        user.get("/sign-in")
-            .await
-            .text
-            .contains("action=\"/up/sign-in\"")
-    );
+    user.assert_sees("/sign-in", "action=\"/up/sign-in\"").await;
 }
 
 #[tokio::test]
@@ -183,9 +178,7 @@ async fn a_private_node_shows_only_the_sign_in_form() {
     let wrong = user.post("/sign-in", &[("token", "guess")]).await;
     assert!(wrong.text.contains("aria-invalid") && wrong.header("set-cookie").is_empty());
     for text in [page.text, wrong.text] {
-        for private in ["alice", " down)", "guess"] {
-            assert!(!text.contains(private), "{private}");
-        }
+        assert_text(&text, &[], &["alice", " down)", "guess"]);
     }
 }
 

@@ -35,6 +35,14 @@ async fn head(stream: &mut TcpStream) -> String {
     String::from_utf8_lossy(&bytes[..n]).into_owned()
 }
 
+async fn assert_stops_within(limit_ms: u64, handle: &NodeHandle, served: JoinHandle<()>) {
+    let start = Instant::now();
+    handle.stopping.send_replace(true);
+    served.await.expect("the server does not panic");
+    let took = start.elapsed();
+    assert!(took < Duration::from_millis(limit_ms), "{took:?}");
+}
+
 #[tokio::test]
 async fn connections_over_the_limit_are_refused_and_counted() {
     let (handle, address, _served) = serve(2).await;
@@ -64,14 +72,7 @@ async fn a_node_that_stops_ends_streams_and_idle_connections_at_once() {
     assert!(head(&mut stream).await.contains("text/event-stream"));
     let mut idle = connect(address, "GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
     head(&mut idle).await;
-    let start = Instant::now();
-    handle.stopping.send_replace(true);
-    served.await.unwrap();
-    assert!(
-        start.elapsed() < Duration::from_millis(500),
-        "{:?}",
-        start.elapsed()
-    );
+    assert_stops_within(500, &handle, served).await;
     let mut rest = Vec::new();
     stream.read_to_end(&mut rest).await.unwrap();
     assert!(
@@ -85,12 +86,5 @@ async fn a_client_that_never_finishes_its_request_is_cut_off_when_the_node_stops
     let (handle, address, served) = serve(9).await;
     let _half = connect(address, "PUT /v1/targets/x HTTP/1.1\r\nhost: x\r\nauthorization: Bearer correct-horse\r\ncontent-length: 99\r\n\r\n{").await;
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let start = Instant::now();
-    handle.stopping.send_replace(true);
-    served.await.unwrap();
-    assert!(
-        start.elapsed() < Duration::from_millis(1_500),
-        "{:?}",
-        start.elapsed()
-    );
+    assert_stops_within(1_500, &handle, served).await;
 }

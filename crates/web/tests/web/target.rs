@@ -146,7 +146,7 @@ async fn a_rule_is_ticked_only_if_the_last_check_evaluated_it() {
 async fn an_outage_can_be_acknowledged_once() {
     let router = node(|_| {}).1;
     let otto = User::sign_in(&router, "otto-token").await;
-    assert!(otto.get(DOWN).await.text.contains("id=\"acknowledge\""));
+    otto.assert_sees(DOWN, "id=\"acknowledge\"").await;
     otto.post(&format!("{DOWN}/acknowledge"), &[]).await;
     let page = otto.get(DOWN).await.text;
     assert!(page.contains("Acknowledged by <b>otto") && !page.contains("id=\"acknowledge\""));

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use agent::handle::{NodeHandle, Settings};
 use axum::Router;
+use axum::http::StatusCode;
 use config::ReadCredentials;
 use config_reader::Secret;
 use health::{ApiItem, ItemId, Reason, State};
@@ -12,7 +13,7 @@ use tower::ServiceExt as _;
 
 use crate::fake::{self, TOKEN};
 use crate::schema::{Reply, assert_documented, call, read, request_as, send, send_as};
-use crate::user::{User, between, configure, node, private};
+use crate::user::{User, between, configure, node, page_for, private};
 
 const SILENCE: &str = "/targets/login-eu-0001/silence";
 const LINKS: &str = "/v1/sign-in-links";
@@ -26,6 +27,10 @@ async fn create(router: &Router, name: &str, role: &str) -> String {
 
 async fn with(router: &Router, token: &str, method: &str, path: &str, body: &str) -> Reply {
     send_as(router, &format!("Bearer {token}"), method, path, body).await
+}
+
+async fn status(router: &Router, token: &str, path: &str) -> StatusCode {
+    with(router, token, "GET", path, "").await.status
 }
 
 /// The code of a new link.
@@ -69,7 +74,7 @@ async fn a_token_from_the_api_works_like_one_from_the_file_until_it_is_revoked()
             .status,
         200
     );
-    assert_eq!(with(&router, &value, "GET", "/probe", "").await.status, 404);
+    assert_eq!(status(&router, &value, "/probe").await, 404);
     // Nobody else can write under its name.
     for (token, recorded) in [(&*value, "\"ben\""), (TOKEN, "\"admin (ben)\"")] {
         with(
@@ -94,7 +99,7 @@ async fn a_token_from_the_api_works_like_one_from_the_file_until_it_is_revoked()
     );
     let hash = between(&item, "\"sha256\":\"", "\"");
     assert!(list.contains("\"ben\"") && !list.contains(hash) && !(list + &item).contains(&value));
-    assert_eq!(with(&router, hash, "GET", "/metrics", "").await.status, 401);
+    assert_eq!(status(&router, hash, "/metrics").await, 401);
     assert_eq!(
         User::anonymous(&router)
             .post("/sign-in", &[("token", hash)])
@@ -116,10 +121,7 @@ async fn a_token_from_the_api_works_like_one_from_the_file_until_it_is_revoked()
     assert!(!String::from_utf8_lossy(&events).contains("shop"));
     // A new token of the same name revives nothing.
     create(&router, "ben", "admin").await;
-    assert_eq!(
-        with(&router, &value, "GET", "/metrics", "").await.status,
-        401
-    );
+    assert_eq!(status(&router, &value, "/metrics").await, 401);
     assert_eq!(user.get("/").await.status, 401);
     assert_eq!(
         user.post("/invitation", &[("code", &invitation)])
@@ -153,10 +155,7 @@ async fn names_are_valid_unique_and_limited_and_the_file_wins() {
     assert_eq!(post("more", "read").await, 507);
 
     configure(&handle, |it| it.tokens[0].name = "ben".into());
-    assert_eq!(
-        with(&router, &value, "GET", "/v1/tokens", "").await.status,
-        401
-    );
+    assert_eq!(status(&router, &value, "/v1/tokens").await, 401);
     let list = read(&router, "/v1/tokens").await.to_string();
     assert_eq!(list.matches("\"shadowed\":true").count(), 1);
 }
@@ -247,7 +246,7 @@ async fn used_links_are_bounded_for_each_token_and_deleted_after_their_expiry() 
 async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
     let (handle, router) = node(|_| {});
     let admin = User::sign_in(&router, "ada-token").await;
-    assert!(admin.get("/access").await.text.contains("read: tokens"));
+    admin.assert_sees("/access", "read: tokens").await;
     configure(&handle, |it| it.readers = Some(ReadCredentials::default()));
     let taken = admin.post("/access", &[("name", "otto")]).await;
     assert!(taken.status == 409 && taken.text.contains("value=\"otto\""));
@@ -263,10 +262,7 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
         .text;
     let code = between(&page, "https://ops.example.org/invitation?code=", "<");
     let value = between(between(&page, "id=\"value\"", "</pre>"), "<code>", "<");
-    assert_eq!(
-        with(&router, value, "GET", "/metrics", "").await.status,
-        200
-    );
+    assert_eq!(status(&router, value, "/metrics").await, 200);
     let list = admin.get("/access").await.text;
     assert!(!list.contains(value) && !list.contains("ada-token") && !list.contains("read: tokens"));
     assert_eq!(list.matches("/access/revoke?").count(), 1);
@@ -278,12 +274,8 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
     }
     assert_eq!(ben.get(&format!("/sign-in?code={code}")).await.status, 400);
     let accepted = ben.post("/invitation", &[("code", code)]).await;
-    assert!(
-        ben.get(&link)
-            .await
-            .text
-            .contains("ask an administrator for a new invitation")
-    );
+    ben.assert_sees(&link, "ask an administrator for a new invitation")
+        .await;
     let ben = after(&ben, &accepted);
     assert_eq!(ben.get("/").await.status, 200);
     assert_eq!(ben.get("/notices").await.status, 403);
@@ -292,13 +284,9 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
     assert!(
         again.contains("http://node:7717/invitation?code=ben.") && !again.contains("Copy token")
     );
-    assert!(
-        admin
-            .get("/access/revoke?name=ben")
-            .await
-            .text
-            .contains("Revoke ben?")
-    );
+    admin
+        .assert_sees("/access/revoke?name=ben", "Revoke ben?")
+        .await;
     assert_eq!(
         admin
             .post("/access/revoke", &[("name", "ben")])
@@ -313,11 +301,7 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
 async fn the_yaml_of_every_token_is_a_valid_config() {
     let router = node(private).1;
     create(&router, "123", "operate").await;
-    let page = User::sign_in(&router, TOKEN)
-        .await
-        .get("/access")
-        .await
-        .text;
+    let page = page_for(&router, TOKEN, "/access").await;
     let directory = tempfile::tempdir().unwrap();
     let blocks = Vec::from_iter(page.split("<details class=\"yaml\"").skip(1));
     assert_eq!(blocks.len(), 6);
@@ -347,12 +331,7 @@ async fn the_generated_token_gives_way_to_any_token_in_the_file() {
     assert_eq!(list["items"][0]["source"], "generated");
     assert!(code(&router, "generated", "").await.starts_with("owner."));
     configure(&handle, |it| it.token = None);
-    assert_eq!(
-        with(&router, "generated", "GET", "/v1/tokens", "")
-            .await
-            .status,
-        401
-    );
+    assert_eq!(status(&router, "generated", "/v1/tokens").await, 401);
 }
 
 #[tokio::test]
@@ -363,13 +342,9 @@ async fn the_generated_token_signs_in_as_owner_once_the_node_is_ready() {
     handle.ready.store(false, Relaxed);
     assert!(code(&router, "generated", "").await.starts_with("admin."));
     let early = User::sign_in(&router, "generated").await;
-    assert!(
-        early
-            .get("/access")
-            .await
-            .text
-            .contains("disables the generated one")
-    );
+    early
+        .assert_sees("/access", "disables the generated one")
+        .await;
     assert!(stored(&handle, "tokens").is_empty());
 
     handle.ready.store(true, Relaxed);
@@ -380,12 +355,7 @@ async fn the_generated_token_signs_in_as_owner_once_the_node_is_ready() {
     assert!(refused.text.contains("and revoke 'owner'"));
     with(&router, "generated", "DELETE", "/v1/tokens/owner", "").await;
     assert_eq!(user.get("/access").await.status, 401);
-    assert!(
-        user.get(&link)
-            .await
-            .text
-            .contains("incomplete or was revoked")
-    );
+    user.assert_sees(&link, "incomplete or was revoked").await;
 }
 
 #[tokio::test]
@@ -394,7 +364,7 @@ async fn a_member_accepts_tokens_from_the_api_only_after_it_has_caught_up() {
     let value = create(&router, "ben", "admin").await;
     let user = User::sign_in(&router, &value).await;
     let link = format!("/sign-in?code={}", code(&router, &value, "").await);
-    let status = async |token: &str, path: &str| with(&router, token, "GET", path, "").await.status;
+    let status = async |token: &str, path: &str| status(&router, token, path).await;
     handle.ready.store(false, Relaxed);
     handle.awaits_peers.store(true, Relaxed);
     assert_eq!(status(&value, "/v1/tokens").await, 503);
@@ -473,12 +443,7 @@ async fn a_form_whose_session_has_ended_is_submitted_again_on_another_node() {
     );
     assert!(handle.board.load().quiet.silences.is_empty());
     assert_eq!(user.post(SILENCE, &input).await.status, 303);
-    assert!(
-        user.get("/api/v2/silences")
-            .await
-            .text
-            .contains("hunter2 & <b>")
-    );
+    user.assert_sees("/api/v2/silences", "hunter2 & <b>").await;
 
     // The same page appears for a form that was opened before the user signed in again.
     let outdated = user.post(SILENCE, &fields).await;

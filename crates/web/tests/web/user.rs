@@ -10,7 +10,7 @@ use config::{ReadCredentials, Role, Token};
 use config_reader::Secret;
 
 use crate::fake::{self, TOKEN};
-use crate::schema::{Reply, execute};
+use crate::schema::{Reply, assert_text, execute};
 
 /// Configures `api.token`, and the tokens `rita`, `otto` and `ada`, whose values are `NAME-token`.
 pub(crate) fn configure(handle: &NodeHandle, change: impl FnOnce(&mut Settings)) {
@@ -78,6 +78,11 @@ impl User {
         self.send("GET", path, &[], &[]).await
     }
 
+    /// Asserts that the page at `path` contains `part`.
+    pub(crate) async fn assert_sees(&self, path: &str, part: &str) {
+        assert_text(&self.get(path).await.text, &[part], &[]);
+    }
+
     pub(crate) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
         self.send("POST", path, &[], fields).await
     }
@@ -105,6 +110,12 @@ impl User {
         let request = request.body(Body::from(body)).expect("a request");
         execute(&self.router, request).await
     }
+}
+
+/// The page at `path`, after signing in with `token`.
+pub(crate) async fn page_for(router: &Router, token: &str, path: &str) -> String {
+    let user = User::sign_in(router, token).await;
+    user.get(path).await.text
 }
 
 /// The text from the first `start` to the next `end`.
