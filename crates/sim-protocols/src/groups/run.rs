@@ -22,8 +22,6 @@ pub struct Report {
     pub violation: Option<Violation>,
     /// The last `keep` lines of the trace.
     pub trace: Trace,
-    /// How many steps the world took.
-    pub steps: u64,
     /// How often work was started.
     pub starts: u64,
 }
@@ -45,11 +43,9 @@ pub fn run(scenario: &Scenario, keep: usize) -> Report {
     let mut report = Report {
         violation: None,
         trace: Trace::new(keep),
-        steps: 0,
         starts: 0,
     };
     while let Some(step) = driver.world.step() {
-        report.steps += 1;
         let starts = step
             .observed
             .iter()

@@ -20,8 +20,6 @@ pub struct Report {
     pub trace: Trace,
     /// Whether the run lasted long enough after the last action for convergence to be checked.
     pub convergence_checked: bool,
-    /// How many steps the world took.
-    pub steps: u64,
 }
 
 /// The delay before a node whose name was rejected restarts.
@@ -36,10 +34,8 @@ pub fn run(scenario: &Scenario, edge_defect: Option<EdgeDefect>, keep: usize) ->
     let mut checker = Checker::new(&scenario.plan);
     let mut driver = Driver::new(scenario, edge_defect);
     let mut trace = Trace::new(keep);
-    let mut steps = 0;
     let mut violation = None;
     while let Some(step) = driver.world.step() {
-        steps += 1;
         write(&mut trace, &step);
         if let Some(found) = checker.after(&driver.world, &step) {
             trace.line(step.at, || found.to_string());
@@ -55,7 +51,6 @@ pub fn run(scenario: &Scenario, edge_defect: Option<EdgeDefect>, keep: usize) ->
         violation: violation.or(at_the_end),
         convergence_checked,
         trace,
-        steps,
     }
 }
 

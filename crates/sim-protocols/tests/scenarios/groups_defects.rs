@@ -30,55 +30,44 @@ fn is_caught_on(defect: Defect, scenario: impl Fn(u64) -> Scenario, invariant: I
     panic!("{defect:?} survived {SEEDS} seeds without violating {invariant:?}");
 }
 
-#[test]
-fn working_until_the_lease_ends_causes_an_overlap() {
-    is_caught(Defect::NoMargin, Kind::ShortPauses, Invariant::NoOverlap);
-}
-
-#[test]
-fn leaving_before_work_has_stopped_causes_an_overlap() {
-    is_caught(
-        Defect::LeavesBeforeStopping,
-        Kind::NoFaults,
-        Invariant::NoOverlap,
-    );
-}
-
-#[test]
-fn deleting_a_lock_with_its_resource_causes_an_overlap() {
-    is_caught(
-        Defect::LockGoesWithResource,
-        Kind::WaitPolicy,
-        Invariant::NoOverlap,
-    );
-}
-
-#[test]
-fn deleting_a_lock_without_raising_the_floor_lowers_a_token() {
-    is_caught(Defect::FloorStays, Kind::NoFaults, Invariant::TokensRise);
-}
-
-#[test]
-fn taking_the_name_of_a_paused_member_causes_an_overlap() {
-    is_caught(
-        Defect::TakesNameInUse,
-        Kind::WaitPolicy,
-        Invariant::NoOverlap,
-    );
-}
-
-#[test]
-fn a_stop_report_without_a_round_breaks_the_barrier() {
-    is_caught(
-        Defect::StoppedWithoutRound,
-        Kind::NoFaults,
-        Invariant::Barrier,
-    );
-}
-
-#[test]
-fn not_restarting_ended_work_leaves_a_resource_unserved() {
-    is_caught(Defect::EndedStaysEnded, Kind::NoFaults, Invariant::Served);
+tests_of! {
+    is_caught;
+    working_until_the_lease_ends_causes_an_overlap:
+        Defect::NoMargin, Kind::ShortPauses, Invariant::NoOverlap;
+    leaving_before_work_has_stopped_causes_an_overlap:
+        Defect::LeavesBeforeStopping, Kind::NoFaults, Invariant::NoOverlap;
+    deleting_a_lock_with_its_resource_causes_an_overlap:
+        Defect::LockGoesWithResource, Kind::WaitPolicy, Invariant::NoOverlap;
+    deleting_a_lock_without_raising_the_floor_lowers_a_token:
+        Defect::FloorStays, Kind::NoFaults, Invariant::TokensRise;
+    taking_the_name_of_a_paused_member_causes_an_overlap:
+        Defect::TakesNameInUse, Kind::WaitPolicy, Invariant::NoOverlap;
+    a_stop_report_without_a_round_breaks_the_barrier:
+        Defect::StoppedWithoutRound, Kind::NoFaults, Invariant::Barrier;
+    not_restarting_ended_work_leaves_a_resource_unserved:
+        Defect::EndedStaysEnded, Kind::NoFaults, Invariant::Served;
+    not_rechecking_the_plan_starts_a_reassigned_resource:
+        Defect::NoPlanRecheck, Kind::WaitPolicy, Invariant::StartsOnlyAssigned;
+    acquiring_the_lock_of_a_live_holder_causes_an_overlap:
+        Defect::TakesFromLiving, Kind::ShortPauses, Invariant::NoOverlap;
+    writing_without_checking_the_own_heartbeat_leaves_resources_unserved:
+        Defect::WritesUnguarded, Kind::ShortPauses, Invariant::Served;
+    joining_again_after_a_lost_response_creates_two_sessions:
+        Defect::JoinsAgain, Kind::ShortPauses, Invariant::OneLife;
+    releasing_a_lock_before_work_has_ended_causes_an_overlap:
+        Defect::ReleasesEarly, Kind::ShortPauses, Invariant::NoOverlap;
+    evicting_without_checking_the_heartbeat_causes_an_overlap:
+        Defect::EvictsUnseen, Kind::ShortPauses, Invariant::NoOverlap;
+    restarting_work_with_the_same_token_is_detected:
+        Defect::TokenTwice, Kind::ShortPauses, Invariant::TokensRise;
+    counting_a_lock_as_served_before_the_start_is_detected:
+        Defect::ServedEarly, Kind::NoFaults, Invariant::HonestStatus;
+    ignoring_the_progress_deadline_leaves_a_resource_unserved:
+        Defect::IgnoresHangs, Kind::NoFaults, Invariant::Served;
+    trusting_a_stalled_watch_leaves_a_resource_unserved:
+        Defect::TrustsWatch, Kind::ShortPauses, Invariant::Served;
+    enforcing_the_own_list_during_a_rollout_removes_declared_resources:
+        Defect::EnforcesOwnList, Kind::NoFaults, Invariant::Declared;
 }
 
 #[test]
@@ -99,15 +88,6 @@ fn sending_no_heartbeats_while_work_stops_causes_an_eviction() {
         Defect::StopBlocksHeartbeats,
         slow,
         Invariant::NoFalseEviction,
-    );
-}
-
-#[test]
-fn not_rechecking_the_plan_starts_a_reassigned_resource() {
-    is_caught(
-        Defect::NoPlanRecheck,
-        Kind::WaitPolicy,
-        Invariant::StartsOnlyAssigned,
     );
 }
 
@@ -142,52 +122,6 @@ fn ending_the_session_after_a_rejected_acquisition_is_detected() {
     );
 }
 
-#[test]
-fn acquiring_the_lock_of_a_live_holder_causes_an_overlap() {
-    is_caught(
-        Defect::TakesFromLiving,
-        Kind::ShortPauses,
-        Invariant::NoOverlap,
-    );
-}
-
-#[test]
-fn writing_without_checking_the_own_heartbeat_leaves_resources_unserved() {
-    is_caught(
-        Defect::WritesUnguarded,
-        Kind::ShortPauses,
-        Invariant::Served,
-    );
-}
-
-#[test]
-fn joining_again_after_a_lost_response_creates_two_sessions() {
-    is_caught(Defect::JoinsAgain, Kind::ShortPauses, Invariant::OneLife);
-}
-
-#[test]
-fn releasing_a_lock_before_work_has_ended_causes_an_overlap() {
-    is_caught(
-        Defect::ReleasesEarly,
-        Kind::ShortPauses,
-        Invariant::NoOverlap,
-    );
-}
-
-#[test]
-fn evicting_without_checking_the_heartbeat_causes_an_overlap() {
-    is_caught(
-        Defect::EvictsUnseen,
-        Kind::ShortPauses,
-        Invariant::NoOverlap,
-    );
-}
-
-#[test]
-fn restarting_work_with_the_same_token_is_detected() {
-    is_caught(Defect::TokenTwice, Kind::ShortPauses, Invariant::TokensRise);
-}
-
 /// A member restarts. Its server stalls after the member's first read, while the next write is in
 /// transit, and resumes long after that session was evicted.
 fn late_join(seed: u64) -> Scenario {
@@ -211,24 +145,4 @@ fn late_join(seed: u64) -> Scenario {
 #[test]
 fn joining_with_the_first_write_lets_an_ended_session_reappear() {
     is_caught_on(Defect::JoinsAtOnce, late_join, Invariant::OneLife);
-}
-
-#[test]
-fn counting_a_lock_as_served_before_the_start_is_detected() {
-    is_caught(Defect::ServedEarly, Kind::NoFaults, Invariant::HonestStatus);
-}
-
-#[test]
-fn ignoring_the_progress_deadline_leaves_a_resource_unserved() {
-    is_caught(Defect::IgnoresHangs, Kind::NoFaults, Invariant::Served);
-}
-
-#[test]
-fn trusting_a_stalled_watch_leaves_a_resource_unserved() {
-    is_caught(Defect::TrustsWatch, Kind::ShortPauses, Invariant::Served);
-}
-
-#[test]
-fn enforcing_the_own_list_during_a_rollout_removes_declared_resources() {
-    is_caught(Defect::EnforcesOwnList, Kind::NoFaults, Invariant::Declared);
 }

@@ -1,5 +1,17 @@
 //! All tests are in one executable, because each further one costs a link.
 
+/// Defines one test per row. The test has the row's name, and passes the row's values to `$check`.
+macro_rules! tests_of {
+    ($check:ident; $($name:ident: $($value:expr),+;)+) => {
+        $(
+            #[test]
+            fn $name() {
+                $check($($value),+);
+            }
+        )+
+    };
+}
+
 mod groups;
 mod groups_defects;
 mod history;

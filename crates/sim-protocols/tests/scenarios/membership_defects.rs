@@ -119,60 +119,34 @@ fn leave_during_partition(seed: u64) -> Scenario {
     scenario
 }
 
-#[test]
-fn without_refutation_a_member_stays_dead_after_a_partition() {
-    let edge_defect = EdgeDefect::Core(Defect::NoRefutation);
-    is_caught_by(edge_defect, Invariant::Converges, long_partition);
-}
-
-#[test]
-fn without_refutation_a_lost_datagram_causes_a_false_death() {
-    let edge_defect = EdgeDefect::Core(Defect::NoRefutation);
-    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_a_stalling_node);
-}
-
-#[test]
-fn restarting_with_the_same_incarnation_is_detected() {
-    let edge_defect = EdgeDefect::LostIncarnation;
-    is_caught_by(
-        edge_defect,
-        Invariant::OnlyOwnerRaisesIncarnation,
-        quick_restart,
-    );
-}
-
-#[test]
-fn a_fixed_suspicion_timeout_causes_a_false_death() {
-    let edge_defect = EdgeDefect::Core(Defect::FixedSuspicion);
-    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_heavy_loss);
-}
-
-#[test]
-fn without_nacks_a_node_with_bad_reception_accuses_too_often() {
-    let edge_defect = EdgeDefect::Core(Defect::NoNacks);
-    is_caught_by(
-        edge_defect,
-        Invariant::FewFalseAccusations,
-        with_bad_reception,
-    );
-}
-
-#[test]
-fn not_notifying_a_suspect_causes_a_false_death() {
-    let edge_defect = EdgeDefect::Core(Defect::NoBuddy);
-    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_bad_reception);
-}
-
-#[test]
-fn a_node_that_ignores_its_own_stalls_causes_a_false_death() {
-    let edge_defect = EdgeDefect::Core(Defect::IgnoresOwnStalls);
-    is_caught_by(edge_defect, Invariant::NoFalseDeath, with_a_starved_node);
-}
-
-#[test]
-fn forgetting_dead_members_early_prevents_a_partition_from_healing() {
-    let edge_defect = EdgeDefect::ForgetsDeadSoon;
-    is_caught_by(edge_defect, Invariant::Converges, long_partition);
+tests_of! {
+    is_caught_by;
+    without_refutation_a_member_stays_dead_after_a_partition:
+        EdgeDefect::Core(Defect::NoRefutation), Invariant::Converges, long_partition;
+    without_refutation_a_lost_datagram_causes_a_false_death:
+        EdgeDefect::Core(Defect::NoRefutation), Invariant::NoFalseDeath, with_a_stalling_node;
+    restarting_with_the_same_incarnation_is_detected:
+        EdgeDefect::LostIncarnation, Invariant::OnlyOwnerRaisesIncarnation, quick_restart;
+    a_fixed_suspicion_timeout_causes_a_false_death:
+        EdgeDefect::Core(Defect::FixedSuspicion), Invariant::NoFalseDeath, with_heavy_loss;
+    without_nacks_a_node_with_bad_reception_accuses_too_often:
+        EdgeDefect::Core(Defect::NoNacks), Invariant::FewFalseAccusations, with_bad_reception;
+    not_notifying_a_suspect_causes_a_false_death:
+        EdgeDefect::Core(Defect::NoBuddy), Invariant::NoFalseDeath, with_bad_reception;
+    a_node_that_ignores_its_own_stalls_causes_a_false_death:
+        EdgeDefect::Core(Defect::IgnoresOwnStalls), Invariant::NoFalseDeath, with_a_starved_node;
+    forgetting_dead_members_early_prevents_a_partition_from_healing:
+        EdgeDefect::ForgetsDeadSoon, Invariant::Converges, long_partition;
+    an_unreported_table_change_is_detected:
+        EdgeDefect::HidesSuspicions, Invariant::EveryChangeIsReported, quick_restart;
+    clearing_a_suspicion_without_a_refutation_is_an_illegal_transition:
+        EdgeDefect::ClearsSuspicions, Invariant::LegalTransitions, with_a_stalling_node;
+    a_spinning_node_is_detected:
+        EdgeDefect::Spins, Invariant::NoSpinning, quick_restart;
+    two_live_members_with_one_name_are_detected:
+        EdgeDefect::Core(Defect::SharedNames), Invariant::OneNameOneMember, restart_without_disk;
+    ignoring_the_leave_message_of_a_dead_member_is_detected:
+        EdgeDefect::Core(Defect::IgnoresLateLeave), Invariant::LeftStaysLeft, leave_during_partition;
 }
 
 #[test]
@@ -186,24 +160,6 @@ fn leaving_without_a_leave_message_causes_a_false_death() {
             scenario.actions.push((Time::ZERO + seconds(30), leave));
             scenario
         },
-    );
-}
-
-#[test]
-fn an_unreported_table_change_is_detected() {
-    is_caught_by(
-        EdgeDefect::HidesSuspicions,
-        Invariant::EveryChangeIsReported,
-        quick_restart,
-    );
-}
-
-#[test]
-fn clearing_a_suspicion_without_a_refutation_is_an_illegal_transition() {
-    is_caught_by(
-        EdgeDefect::ClearsSuspicions,
-        Invariant::LegalTransitions,
-        with_a_stalling_node,
     );
 }
 
@@ -226,29 +182,4 @@ fn oversized_datagrams_are_detected() {
     is_caught_by(EdgeDefect::OversizedDatagrams, Invariant::Bounded, |seed| {
         Scenario::fault_free(seed, 60, seconds(20))
     });
-}
-
-#[test]
-fn a_spinning_node_is_detected() {
-    is_caught_by(EdgeDefect::Spins, Invariant::NoSpinning, quick_restart);
-}
-
-#[test]
-fn two_live_members_with_one_name_are_detected() {
-    let edge_defect = EdgeDefect::Core(Defect::SharedNames);
-    is_caught_by(
-        edge_defect,
-        Invariant::OneNameOneMember,
-        restart_without_disk,
-    );
-}
-
-#[test]
-fn ignoring_the_leave_message_of_a_dead_member_is_detected() {
-    let edge_defect = EdgeDefect::Core(Defect::IgnoresLateLeave);
-    is_caught_by(
-        edge_defect,
-        Invariant::LeftStaysLeft,
-        leave_during_partition,
-    );
 }

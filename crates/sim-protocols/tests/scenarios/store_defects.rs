@@ -68,60 +68,24 @@ fn with_an_old_disk(seed: u64) -> Scenario {
     }
 }
 
-#[test]
-fn advancing_the_version_vector_past_a_truncated_exchange_claims_missing_writes() {
-    is_caught_by(Invariant::ClaimsAreHeld, Kind::Partitions, |config| {
-        config.defect = Some(Defect::TruncateAndAdvance);
-    });
-}
-
-#[test]
-fn a_write_that_replaces_no_siblings_resurrects_old_values() {
-    is_caught_by(Invariant::NoResurrection, Kind::Network, |config| {
-        config.defect = Some(Defect::NoCollapse);
-    });
-}
-
-#[test]
-fn not_resetting_a_node_that_missed_collected_deletes_resurrects_values() {
-    is_caught_by(Invariant::NoResurrection, Kind::Deletes, |config| {
-        config.defect = Some(Defect::FloorIgnored);
-    });
-}
-
-#[test]
-fn clearing_a_causal_context_early_resurrects_old_values() {
-    is_caught_by(Invariant::NoResurrection, Kind::Network, |config| {
-        config.defect = Some(Defect::ContextClearedEarly);
-    });
-}
-
-#[test]
-fn keeping_the_origin_after_a_disk_rollback_is_detected() {
-    is_caught_by(Invariant::FreshOriginAfterRollback, Kind::Disks, |config| {
-        config.defect = Some(Defect::CounterRolledBack);
-    });
-}
-
-#[test]
-fn a_rolled_back_counter_gives_two_writes_the_same_version() {
-    is_caught_by(Invariant::NoDotUsedTwice, Kind::Disks, |config| {
-        config.defect = Some(Defect::CounterRolledBack);
-    });
-}
-
-#[test]
-fn a_delete_without_a_tombstone_leaves_a_claimed_write_missing() {
-    is_caught_by(Invariant::ClaimsAreHeld, Kind::Deletes, |config| {
-        config.defect = Some(Defect::DeletesWithoutDots);
-    });
-}
-
-#[test]
-fn claiming_a_write_before_it_is_on_disk_is_detected() {
-    is_caught_by(Invariant::ClaimsAreOnDisk, Kind::Crashes, |config| {
-        config.defect = Some(Defect::ClaimsBeforeDisk);
-    });
+tests_of! {
+    is_caught_by;
+    advancing_the_version_vector_past_a_truncated_exchange_claims_missing_writes:
+        Invariant::ClaimsAreHeld, Kind::Partitions, |it| it.defect = Some(Defect::TruncateAndAdvance);
+    a_write_that_replaces_no_siblings_resurrects_old_values:
+        Invariant::NoResurrection, Kind::Network, |it| it.defect = Some(Defect::NoCollapse);
+    not_resetting_a_node_that_missed_collected_deletes_resurrects_values:
+        Invariant::NoResurrection, Kind::Deletes, |it| it.defect = Some(Defect::FloorIgnored);
+    clearing_a_causal_context_early_resurrects_old_values:
+        Invariant::NoResurrection, Kind::Network, |it| it.defect = Some(Defect::ContextClearedEarly);
+    keeping_the_origin_after_a_disk_rollback_is_detected:
+        Invariant::FreshOriginAfterRollback, Kind::Disks, |it| it.defect = Some(Defect::CounterRolledBack);
+    a_rolled_back_counter_gives_two_writes_the_same_version:
+        Invariant::NoDotUsedTwice, Kind::Disks, |it| it.defect = Some(Defect::CounterRolledBack);
+    a_delete_without_a_tombstone_leaves_a_claimed_write_missing:
+        Invariant::ClaimsAreHeld, Kind::Deletes, |it| it.defect = Some(Defect::DeletesWithoutDots);
+    claiming_a_write_before_it_is_on_disk_is_detected:
+        Invariant::ClaimsAreOnDisk, Kind::Crashes, |it| it.defect = Some(Defect::ClaimsBeforeDisk);
 }
 
 #[test]
