@@ -205,30 +205,23 @@ mod tests {
         }
     }
 
+    /// Whether `run` is the expected result of a variant that must violate `property`.
+    fn is_expected(property: &str, run: &Run) -> bool {
+        failing(property).evaluate(run).is_expected
+    }
+
     #[test]
     fn a_variant_that_passes_is_wrong() {
-        assert!(
-            !failing("Converges")
-                .evaluate(&run(true, None, false))
-                .is_expected
-        );
+        assert!(!is_expected("Converges", &run(true, None, false)));
     }
 
     #[test]
     fn a_variant_must_fail_by_the_named_property() {
-        assert!(
-            failing("Converges")
-                .evaluate(&run(false, None, true))
-                .is_expected
-        );
-        assert!(
-            !failing("Clean")
-                .evaluate(&run(false, None, true))
-                .is_expected
-        );
+        assert!(is_expected("Converges", &run(false, None, true)));
+        assert!(!is_expected("Clean", &run(false, None, true)));
         let clean = run(false, Some("Clean"), false);
-        assert!(failing("Clean").evaluate(&clean).is_expected);
-        assert!(!failing("Converges").evaluate(&clean).is_expected);
+        assert!(is_expected("Clean", &clean));
+        assert!(!is_expected("Converges", &clean));
     }
 
     #[test]
@@ -236,11 +229,7 @@ mod tests {
         let holding = Configuration::read("Swim_x", "\\* must hold\n").unwrap();
         assert!(holding.evaluate(&run(true, None, false)).is_expected);
         assert!(!holding.evaluate(&run(false, None, false)).is_expected);
-        assert!(
-            !failing("Converges")
-                .evaluate(&run(false, None, false))
-                .is_expected
-        );
+        assert!(!is_expected("Converges", &run(false, None, false)));
     }
 
     #[test]

@@ -359,6 +359,12 @@ mod tests {
         outcome
     }
 
+    fn with_slot(slot: u32) -> Statistics {
+        let statistics = Statistics::default();
+        statistics.clear(Slot(slot));
+        statistics
+    }
+
     #[test]
     fn a_slot_that_was_never_checked_reads_empty() {
         let statistics = Statistics::default();
@@ -370,8 +376,7 @@ mod tests {
 
     #[test]
     fn a_forgotten_slot_has_no_statistics_and_records_none() {
-        let statistics = Statistics::default();
-        statistics.clear(Slot(600));
+        let statistics = with_slot(600);
         let passed = outcome(CheckResult::Passed, 7);
         let record =
             || statistics.record(Slot(600), Time(1), Wall(1), CheckResult::Passed, &passed);
@@ -387,8 +392,7 @@ mod tests {
 
     #[test]
     fn the_last_outcomes_come_back_oldest_first() {
-        let statistics = Statistics::default();
-        statistics.clear(Slot(300));
+        let statistics = with_slot(300);
         for i in 1..=100_u64 {
             let result = if i % 2 == 0 {
                 CheckResult::Passed
@@ -414,23 +418,12 @@ mod tests {
 
     #[test]
     fn an_inconclusive_outcome_is_shown_but_does_not_count_as_a_check() {
-        let statistics = Statistics::default();
-        statistics.clear(Slot(0));
-        statistics.record(
-            Slot(0),
-            Time(5),
-            Wall(0),
-            CheckResult::Passed,
-            &outcome(CheckResult::Passed, 1),
-        );
+        let statistics = with_slot(0);
+        let record =
+            |at, result| statistics.record(Slot(0), at, Wall(0), result, &outcome(result, 1));
+        record(Time(5), CheckResult::Passed);
         let inconclusive = CheckResult::Inconclusive(InconclusiveReason::Ports);
-        statistics.record(
-            Slot(0),
-            Time(9),
-            Wall(0),
-            inconclusive,
-            &outcome(inconclusive, 1),
-        );
+        record(Time(9), inconclusive);
         let reading = statistics.read(Slot(0));
         assert_eq!(reading.checked_at, Some(Time(5)));
         assert_eq!(reading.last.map(|p| p.result), Some(inconclusive));
@@ -438,8 +431,7 @@ mod tests {
 
     #[test]
     fn addresses_of_both_families_come_back() {
-        let statistics = Statistics::default();
-        statistics.clear(Slot(0));
+        let statistics = with_slot(0);
         for text in ["127.0.0.1", "2001:db8::7", "::1"] {
             let address: IpAddr = text.parse().unwrap();
             let mut outcome = outcome(CheckResult::Passed, 1);
@@ -451,8 +443,7 @@ mod tests {
 
     #[test]
     fn every_finding_comes_back_with_its_time() {
-        let statistics = Statistics::default();
-        statistics.clear(Slot(0));
+        let statistics = with_slot(0);
         let reasons = (1..64)
             .map(Reason::from_stored)
             .chain([Reason::Status(999)]);
@@ -468,8 +459,7 @@ mod tests {
 
     #[test]
     fn a_reused_slot_remembers_nothing() {
-        let statistics = Statistics::default();
-        statistics.clear(Slot(0));
+        let statistics = with_slot(0);
         let mut failed = outcome(CheckResult::Failed(Reason::Refused), 1);
         failed.detail = Some("127.0.0.1:9".into());
         statistics.record(Slot(0), Time(1), Wall(0), failed.result, &failed);

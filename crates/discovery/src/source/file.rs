@@ -249,7 +249,8 @@ mod tests {
         let at = |name: &str| folder.path().join(name);
         let pattern = at("t-*.yml").display().to_string();
         let (mut files, patterns) = (Files::default(), [pattern.into()]);
-        let update = files.scan(&patterns, false);
+        let mut scan = || files.scan(&patterns, false);
+        let update = scan();
         assert!(
             update.listing.is_none() && update.error.is_some(),
             "{update:?}"
@@ -258,7 +259,7 @@ mod tests {
         fs::write(at("t-a.yml"), "- targets: [a, b]").unwrap();
         fs::write(at("t-b.yml"), "- targets: [c").unwrap();
         fs::write(at(".t-c.yml"), "- targets: [d]").unwrap();
-        let update = files.scan(&patterns, false);
+        let update = scan();
         let listing = update.listing.unwrap();
         assert_eq!(
             (names(&listing), listing.is_partial),
@@ -267,21 +268,15 @@ mod tests {
         assert!(update.error.unwrap().contains("t-b.yml"));
 
         fs::write(at("t-b.yml"), "- targets: [c, e]").unwrap();
-        assert!(
-            files.scan(&patterns, false).listing.is_none(),
-            "the file may still be written to"
-        );
-        let update = files.scan(&patterns, false);
+        assert!(scan().listing.is_none(), "the file may still be written to");
+        let update = scan();
         let listing = update.listing.unwrap();
         assert_eq!(names(&listing), ["a", "b", "c", "e"]);
         assert!(!listing.is_partial && update.error.is_none());
-        assert!(
-            files.scan(&patterns, false).listing.is_none(),
-            "nothing has changed"
-        );
+        assert!(scan().listing.is_none(), "nothing has changed");
 
         fs::write(at("t-b.yml"), "").unwrap();
-        let updates = [files.scan(&patterns, false), files.scan(&patterns, false)];
+        let updates = [scan(), scan()];
         assert!(
             updates.iter().all(|update| update.listing.is_none()),
             "{updates:?}"
@@ -289,19 +284,9 @@ mod tests {
         assert!(updates[1].error.is_some());
 
         fs::remove_file(at("t-b.yml")).unwrap();
-        assert_eq!(
-            names(&files.scan(&patterns, false).listing.unwrap()),
-            ["a", "b"]
-        );
+        assert_eq!(names(&scan().listing.unwrap()), ["a", "b"]);
         fs::remove_file(at("t-a.yml")).unwrap();
-        assert!(
-            files
-                .scan(&patterns, false)
-                .listing
-                .unwrap()
-                .found
-                .is_empty()
-        );
+        assert!(scan().listing.unwrap().found.is_empty());
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! After a window, a silence or a dependency's outage, only a new failure releases an alert.
 
 use base::Duration;
-use sim::{Record, Run};
+use sim::Run;
 
-use crate::script::simulate;
+use crate::script::{alerts, simulate};
 
 /// One node, and a cluster in which most targets have an owner that is not the sender.
 const CLUSTERS: [&str; 2] = ["node n1", "node n count=3"];
@@ -25,17 +25,20 @@ fn run(parts: &[&str]) -> Run {
     simulate(&format!("seed 1\nsink hook\n{}", parts.join("\n")))
 }
 
+/// Runs for 200 seconds, with a window that ends after 100.
+fn with_window(nodes: &str, services: &str, step: &str) -> Run {
+    run(&["end 200s", nodes, services, &covers(100)[0], step])
+}
+
 /// The seconds at which the sink was notified of an outage of the targets whose names start with `prefix`.
-fn pages(record: &Record, prefix: &str) -> Vec<u64> {
-    let all = record.notifications.iter();
-    let all = all.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
-    let problems = all.filter(|(_, it)| it.name.starts_with(prefix) && it.end.is_none());
-    problems.map(|(at, _)| at.0 / 1_000_000).collect()
+fn pages(run: &Run, prefix: &str) -> Vec<u64> {
+    let problems = alerts(run, prefix).into_iter().filter(|it| it.1);
+    problems.map(|it| it.0).collect()
 }
 
 #[track_caller]
 fn assert_paged(run: &Run, prefix: &str, count: usize, seconds: std::ops::Range<u64>) {
-    let pages = pages(&run.record, prefix);
+    let pages = pages(run, prefix);
     assert!(
         pages.len() == count && pages.iter().all(|at| seconds.contains(at)),
         "{prefix} at {pages:?} in\n{}",
@@ -73,7 +76,7 @@ fn only_services_that_still_fail_are_notified_when_a_cover_ends() {
 fn a_service_that_is_back_has_no_downtime_after_its_window() {
     for nodes in CLUSTERS {
         let services = services(&format!("{HOURLY} rise=4"));
-        let run = run(&["end 200s", nodes, &services, &covers(100)[0]]);
+        let run = with_window(nodes, &services, "");
         // The simulator counts the time inside a window, from 15 s to 100 s.
         let [back, broken] = ["back1", "broken1"].map(|it| downtime(&run, it).as_secs());
         assert!(back <= 85 && broken >= 95, "{nodes}: {back}, {broken}");
@@ -84,13 +87,7 @@ fn a_service_that_is_back_has_no_downtime_after_its_window() {
 fn a_failure_after_a_passed_check_releases_the_alert() {
     for nodes in CLUSTERS {
         let services = services(&format!("{HOURLY} rise=5"));
-        let run = run(&[
-            "end 200s",
-            nodes,
-            &services,
-            &covers(100)[0],
-            "108s.. refuse back*",
-        ]);
+        let run = with_window(nodes, &services, "108s.. refuse back*");
         assert_paged(&run, "back", 4, 108..122);
     }
 }
@@ -108,13 +105,7 @@ fn a_restart_or_takeover_around_the_end_changes_only_the_delay() {
     ];
     for (nodes, fault) in faults {
         let services = services(&format!("{HOURLY} rise=2"));
-        let run = run(&[
-            "end 200s",
-            CLUSTERS[nodes],
-            &services,
-            &covers(100)[0],
-            fault,
-        ]);
+        let run = with_window(CLUSTERS[nodes], &services, fault);
         assert_paged(&run, "back", 0, 0..0);
         assert_paged(&run, "broken", 4, 100..140);
     }
@@ -150,7 +141,7 @@ fn a_target_with_checks_from_each_zone_waits_for_its_zones() {
     let nodes = "node a zone=a\nnode b zone=b\nnode c zone=c";
     for down_if in ["any", "all"] {
         let services = services(&format!("{HOURLY} rise=2 each={down_if}"));
-        let run = run(&["end 200s", nodes, &services, &covers(100)[0]]);
+        let run = with_window(nodes, &services, "");
         assert_paged(&run, "back", 0, 0..0);
         assert_paged(&run, "broken", 4, 100..115);
     }

@@ -2,17 +2,7 @@
 
 use sim::{Run, State};
 
-use crate::script::{holds, parse, received, simulate};
-
-/// Returns (second of arrival, is_problem) for each alert whose name starts with `prefix`. `is_problem` is
-/// false for a recovery.
-fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
-    let notifications = run.record.notifications.iter();
-    let all = notifications.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
-    all.filter(|(_, alert)| alert.name.starts_with(prefix))
-        .map(|(at, alert)| (at.0 / 1_000_000, alert.end.is_none()))
-        .collect()
-}
+use crate::script::{alerts, holds, parse, received, simulate};
 
 /// The seconds at which sinks received recoveries for the names that start with `prefix`.
 fn recoveries(run: &Run, prefix: &str) -> Vec<u64> {

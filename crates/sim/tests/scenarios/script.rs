@@ -25,6 +25,16 @@ pub(crate) fn received<'a>(record: &'a Record, prefix: &'a str) -> impl Iterator
     alerts.filter(move |it| it.name.starts_with(prefix))
 }
 
+/// Returns (second of arrival, is_problem) for each alert whose name starts with `prefix`. `is_problem` is
+/// false for a recovery.
+pub(crate) fn alerts(run: &Run, prefix: &str) -> Vec<(u64, bool)> {
+    let notifications = run.record.notifications.iter();
+    let all = notifications.flat_map(|it| it.alerts.iter().map(move |alert| (it.at, alert)));
+    all.filter(|(_, alert)| alert.name.starts_with(prefix))
+        .map(|(at, alert)| (at.0 / 1_000_000, alert.end.is_none()))
+        .collect()
+}
+
 /// Runs a scenario, and asserts that every invariant holds.
 #[track_caller]
 pub(crate) fn holds(text: &str) -> Run {
