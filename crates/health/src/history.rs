@@ -4,8 +4,8 @@
 //! [`History::deadline`]. A [`Cell`] holds one target's observations in one period. The target's owner
 //! records the cells (`record.rs`) in a file (`cell_store.rs`), and its standbys keep copies
 //! (`replication.rs`). These nodes are the target's *replicas*, and a query merges their copies (`query.rs`).
-//! `gaps.rs` marks the time without results. The caller provides the file and the network. See
-//! `docs/internals/history.md`.
+//! `gaps.rs` marks the time without results. The owner also writes the exact times of changes to the [`ledger`]
+//! (`phases.rs`), for reports. The caller provides the files and the network. See `docs/internals/history.md`.
 
 mod accumulator;
 mod block;
@@ -17,10 +17,12 @@ mod gaps;
 pub mod journal;
 mod last_run;
 mod layout;
+pub mod ledger;
 mod message;
 mod migrate;
 mod outages;
 mod pager;
+mod phases;
 mod query;
 mod record;
 mod replicas;
@@ -55,6 +57,7 @@ use cell_store::CellStore;
 use clock::Clock;
 pub(crate) use event_log::{EventLog, SavedEvents};
 use gaps::Gaps;
+use ledger::Ledger;
 use query::PendingQuery;
 use replication::Replication;
 
@@ -78,6 +81,8 @@ pub enum Input {
     /// The driver sends this every second to record that the node is running. The flag is true if each of the
     /// node's targets that is up has a recent result.
     Running(bool),
+    /// The node's targets, for the ledger. The driver sends this every second once they are loaded.
+    Targets(Arc<crate::View>),
     /// Check the next part of the file for damage.
     Verify,
     /// The time returned by [`History::deadline`] has come.
@@ -118,6 +123,8 @@ pub struct HistoryTotals {
     pub is_ready: bool,
     /// How the previous process ended, if the file has a record of it.
     pub last_run: Option<LastRun>,
+    /// The ledger has dropped the months before this time.
+    pub expired_before: Option<Wall>,
 }
 
 /// Bugs that tests inject to prove that an invariant detects them.
@@ -165,6 +172,7 @@ pub struct History {
     cell_store: CellStore,
     replication: Replication,
     gaps: Gaps,
+    ledger: Option<Ledger>,
     last_run: Option<LastRun>,
     clock: Clock,
     now: Time,
@@ -209,6 +217,7 @@ impl History {
         let last_run = LastRun::read(&mut cell_store, wall);
         let mut history = Self {
             gaps: Gaps::new(last_run::stopped_at(last_run, &cell_store, wall), wall),
+            ledger: None,
             last_run,
             losses: cell_store.pager.damaged,
             cell_store,
@@ -253,6 +262,9 @@ impl History {
         }
         let silence = now.since(self.now);
         (self.now, self.local_wall, self.wall) = (now, wall, self.clock.correct(wall));
+        if let Some(ledger) = &mut self.ledger {
+            ledger.set_time(now, self.wall);
+        }
         if let Some(expected) = expected.filter(|at| at.0.abs_diff(self.wall.0) > clock::TOLERANCE)
         {
             self.jump(expected);
@@ -273,14 +285,19 @@ impl History {
             // instead of writing a new `LastRun`, so that those gaps can be found again after a crash.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
-                let until = self.wall;
-                LastRun { until, was_current }.write(&mut self.cell_store);
+                let (until, marker) = (self.wall, self.ledger.as_mut().map(Ledger::marker));
+                let last_run = LastRun { until, was_current };
+                last_run.write(&mut self.cell_store, marker.unwrap_or_default());
             }
+            Input::Targets(view) => self.ledger.iter_mut().for_each(|it| it.list_targets(&view)),
             Input::Verify => self.cell_store.pager.verify(),
             Input::Tick => {}
             Input::Checkpoint => {
                 self.checkpoint(self.wall);
                 self.store_gaps(true);
+                self.end_log(self.wall);
+                let ledger = self.ledger.iter_mut();
+                ledger.for_each(|it| it.save_marks(Duration::ZERO));
                 // Also update the hourly, daily and weekly totals, which serve as a second copy of the last
                 // hour's data. Write at most 64 blocks, to keep a shutdown short.
                 self.cell_store.roll_up_all(64);
@@ -293,7 +310,8 @@ impl History {
 
     /// The next output; drain until `None`.
     pub fn poll(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        let first = self.outputs.pop_front();
+        first.or_else(|| self.ledger.as_mut()?.poll())
     }
 
     /// When to pass [`Input::Tick`], if no other input comes first.
@@ -305,6 +323,7 @@ impl History {
             (self.cell_store.pager.unwritten() > 0).then_some(self.flush_at),
             self.replication.deadline(),
             self.query_deadline(),
+            self.ledger.as_ref().and_then(Ledger::deadline),
         ];
         deadlines
             .into_iter()
@@ -316,19 +335,21 @@ impl History {
     /// The current state.
     #[must_use]
     pub fn totals(&self) -> HistoryTotals {
-        let pager = &self.cell_store.pager;
+        let (pager, ledger) = (&self.cell_store.pager, self.ledger.as_ref());
         HistoryTotals {
             targets: self.cell_store.locations.len()
                 - usize::from(self.cell_store.find(last_run::NAME).is_some()),
             failures: pager.failures + pager.refused,
             damaged: pager.damaged,
             has_gap: pager.header.gap.is_some(),
-            unwritten: pager.unwritten(),
-            backlog: self.replication.backlog(),
+            unwritten: pager.unwritten() + usize::from(ledger.is_some_and(|it| !it.is_written())),
+            backlog: self.replication.backlog()
+                + usize::from(ledger.is_some_and(Ledger::is_unshared)),
             incoming: self.replication.incoming.len(),
             clock_offset_ms: self.clock.offset,
-            is_ready: self.replication.is_ready,
+            is_ready: self.replication.is_ready && ledger.is_none_or(Ledger::is_ready),
             last_run: self.last_run,
+            expired_before: ledger.and_then(Ledger::expired_before),
         }
     }
 
@@ -374,6 +395,7 @@ impl History {
             }
         }
         self.expire_queries();
+        self.ledger.iter_mut().for_each(Ledger::work);
     }
 
     const fn has_new_losses(&self) -> bool {

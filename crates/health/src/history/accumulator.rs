@@ -8,6 +8,7 @@ use base::{Duration, Wall};
 use model::State;
 
 use super::cell::{Cell, RANKS, Sum};
+use super::ledger::Phase;
 use super::ring::Ring;
 use super::step::Step;
 
@@ -68,6 +69,10 @@ pub(super) struct Accumulator {
     at: Wall,
     /// When the last result expires.
     until: Wall,
+    /// When the last result expires, if it arrived in maintenance.
+    excused_until: Wall,
+    /// The phase that the ledger has.
+    phase: Option<Phase>,
     state: State,
     /// Apdex points (two per satisfied check, one per tolerated check), and the number of checks.
     content: (u32, u32),
@@ -93,6 +98,8 @@ impl Accumulator {
             saved_at: None,
             at: now,
             until: now,
+            excused_until: Wall(0),
+            phase: None,
             state: State::Unknown,
             content: (0, 0),
             times: Vec::new(),
@@ -124,6 +131,7 @@ impl Accumulator {
         let by = now.0 - self.at.0;
         let optional = self.inherited.iter_mut().chain(&mut self.saved_at);
         let optional = optional.chain(&mut self.checked);
+        let optional = optional.chain([&mut self.excused_until]);
         for time in optional.chain([&mut self.at, &mut self.until, &mut self.since]) {
             time.0 = time.0.saturating_add(by);
         }
@@ -148,11 +156,13 @@ impl Accumulator {
         {
             self.expect(seen.at, seen.is_excused);
         }
+        let expiry = Wall(seen.at.0.saturating_add(millis(self.terms.good_for)));
+        self.excused_until = if seen.is_excused { expiry } else { Wall(0) };
         if !seen.counts {
             self.until = seen.at;
             return;
         }
-        self.until = Wall(seen.at.0.saturating_add(millis(self.terms.good_for)));
+        self.until = expiry;
         if !matches!(seen.state, State::Up | State::Down) || self.terms.content.is_zero() {
             return;
         }
@@ -231,6 +241,26 @@ impl Accumulator {
         }
     }
 
+    pub(super) const fn phase(&self) -> Option<Phase> {
+        self.phase
+    }
+
+    /// Returns the target's phase and its start, if it is new. A result that expires by `at` ends a phase.
+    pub(super) fn take_phase(&mut self, at: Wall) -> Option<(Wall, Option<Phase>)> {
+        let expiry = self.until.max(self.excused_until);
+        let is_valid = at.max(self.at) < expiry;
+        let phase = match (self.state, self.excused_until > self.until) {
+            (State::Up, false) => Some(Phase::Up),
+            (State::Up, true) => Some(Phase::MaintenanceUp),
+            (State::Down, false) => Some(Phase::Down),
+            (State::Down, true) => Some(Phase::MaintenanceDown),
+            (State::Unknown | State::Paused, _) => None,
+        };
+        let phase = phase.filter(|_| is_valid);
+        let since = if is_valid { self.at } else { expiry };
+        (std::mem::replace(&mut self.phase, phase) != phase).then_some((since, phase))
+    }
+
     pub(super) const fn is_owner(&self) -> bool {
         self.is_owner
     }
@@ -253,12 +283,12 @@ impl Accumulator {
     pub(super) fn leave(&mut self, at: Wall) {
         self.advance(at);
         (self.is_owner, self.until, self.inherited) = (false, self.at, None);
-        self.checked = None;
+        (self.checked, self.excused_until) = (None, Wall(0));
     }
 
     /// Stops counting uptime and downtime until the next check, because check results were dropped.
     pub(super) const fn interrupt(&mut self) {
-        self.until = self.at;
+        (self.until, self.excused_until) = (self.at, Wall(0));
         self.counted.is_partial |= self.is_owner;
     }
 

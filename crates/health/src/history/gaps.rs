@@ -261,7 +261,9 @@ impl History {
                 until: from,
                 was_current: false,
             };
-            self.last_run.insert(last_run).write(&mut self.cell_store);
+            self.last_run
+                .insert(last_run)
+                .write(&mut self.cell_store, [0; 5]);
         }
     }
 

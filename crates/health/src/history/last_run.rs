@@ -8,7 +8,7 @@ use base::Wall;
 
 use super::block::Key;
 use super::cell_store::CellStore;
-use super::{Cell, Ring};
+use super::{Cell, Ring, Step};
 use crate::view::LastRun;
 
 /// The reserved name hash under which the time is stored.
@@ -24,17 +24,28 @@ impl LastRun {
         })
     }
 
-    pub(super) fn write(self, cell_store: &mut CellStore) {
+    pub(super) fn write(self, cell_store: &mut CellStore, marker: [u8; 5]) {
         let period = Ring::Minutes.period_at(self.until);
         let cell = Cell {
             up_ms: (self.until.0 - Ring::Minutes.start(period).0).max(1) as u32,
             score: self.was_current.into(),
+            steps: marker.map(Step),
             ..Cell::default()
         };
         if let Some(location) = cell_store.location(NAME) {
             cell_store.put(location, Ring::Minutes, period, cell);
         }
     }
+}
+
+/// The ledger's marker that was stored with the time, in place of response times.
+pub(super) fn marker(cell_store: &mut CellStore, now: Wall) -> [u8; 5] {
+    let slice = (Ring::Minutes, 0, Ring::Minutes.period_at(now));
+    let cells = cell_store
+        .find(NAME)
+        .map(|it| cell_store.cells(it, slice, None));
+    let last = cells.unwrap_or_default().pop();
+    last.map_or([0; 5], |(_, cell)| cell.steps.map(|it| it.0))
 }
 
 /// Returns the time at which the previous process stopped. A file from an older release has no `last_run`, so

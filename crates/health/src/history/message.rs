@@ -77,6 +77,8 @@ pub(super) struct Extension {
     pub(super) wanted: Vec<(u64, Ring)>,
     /// In the response to a read: the targets for which the sender's copy is incomplete.
     pub(super) incomplete: Vec<u64>,
+    /// Whether the sender keeps a ledger, which older releases do not.
+    pub(super) has_ledger: bool,
 }
 
 impl Extension {
@@ -96,6 +98,9 @@ impl Extension {
                 w.signed(from.0);
                 w.signed(until.0);
             });
+        }
+        if self.has_ledger {
+            w.field_bytes(7, &[]);
         }
         self.copied
             .iter()
@@ -146,6 +151,7 @@ impl Extension {
                     }
                 }
                 6 => this.gap = Some((Wall(r.signed()?), Wall(r.signed()?))),
+                7 => this.has_ledger = true,
                 _ => {}
             }
         }

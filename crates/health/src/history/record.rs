@@ -145,11 +145,13 @@ impl History {
     pub(super) fn jump(&mut self, from: Wall) {
         self.close_ended_periods(from);
         self.close(from);
+        self.end_log(from);
         self.period = Ring::Minutes.period_at(self.wall);
         self.accumulators
             .iter_mut()
             .flatten()
             .for_each(|accumulator| accumulator.move_to(self.wall));
+        self.restart_log(self.wall);
     }
 
     pub(super) fn at(&mut self, slot: Slot) -> Option<&mut Accumulator> {
@@ -163,11 +165,14 @@ impl History {
     fn update(&mut self, slot: Slot, at: Wall, change: impl FnOnce(&mut Accumulator)) {
         self.close_ended_periods(at);
         self.find_gap(slot, at);
+        self.follow_phase(slot, at);
         let Some(accumulator) = self.at(slot) else {
             return;
         };
         change(accumulator);
-        if accumulator.is_urgent() && !Defect::NoCheckpoint.is_in(self.defect) {
+        let is_urgent = accumulator.is_urgent();
+        self.follow_phase(slot, at);
+        if is_urgent && !Defect::NoCheckpoint.is_in(self.defect) {
             self.save(slot);
         }
     }
@@ -210,6 +215,7 @@ impl History {
         }) && let Some(accumulator) = self.at(slot)
         {
             accumulator.trust();
+            self.follow_phase(slot, Wall(0));
         }
     }
 
@@ -217,12 +223,15 @@ impl History {
     pub(super) fn close_ended_periods(&mut self, wall: Wall) {
         let period = Ring::Minutes.period_at(wall);
         if is_set_back(Ring::Minutes.start(self.period), wall) {
+            self.end_log(Ring::Minutes.start(self.period));
             self.close(wall);
             self.period = period;
+            self.restart_log(wall);
         }
         while self.period < period {
             let is_over = !self.close(Ring::Minutes.start(self.period + 1));
             self.period = if is_over { period } else { self.period + 1 };
+            self.follow_month();
         }
     }
 
@@ -253,6 +262,7 @@ impl History {
                 accumulator.advance(at);
                 let name = accumulator.terms.name;
                 self.find_gap(slot, at);
+                self.follow_phase(slot, at);
                 if is_saved(self, name) {
                     self.save(slot);
                 }

@@ -152,6 +152,9 @@ impl History {
         if this.layout == layout {
             return;
         }
+        if let Some(ledger) = &mut self.ledger {
+            ledger.set_layout(&layout);
+        }
         let old = std::mem::replace(&mut this.layout, layout);
         if (&old.peers, old.lacks_members) != (&this.layout.peers, this.layout.lacks_members) {
             self.gaps.unsettle(self.now);
@@ -386,6 +389,7 @@ impl History {
                 .map(|link| link.share),
             gap: header.gap,
             can_repair: header.is_replica && header.gap.is_none(),
+            has_ledger: self.ledger.is_some(),
             ..Extension::default()
         }
     }
@@ -398,9 +402,16 @@ impl History {
     }
 
     pub(super) fn receive(&mut self, peer: &Arc<str>, bytes: &[u8]) {
+        if (self.ledger.as_mut()).is_some_and(|it| it.receive(peer, bytes)) {
+            return;
+        }
         let Ok(Some((message, extension))) = Message::decode(bytes) else {
             return;
         };
+        // Every release sends a query without an extension, so a query does not reveal the release.
+        if let Some(ledger) = self.ledger.as_mut().filter(|_| !Message::is_read(bytes)) {
+            ledger.note_release(peer, extension.as_ref().is_some_and(|it| it.has_ledger));
+        }
         if let Some(extension) = &extension {
             self.set_session(peer, Some(extension.session));
         }

@@ -10,23 +10,30 @@ pub struct Span {
 }
 
 impl Span {
-    pub(super) fn length(self) -> i64 {
+    /// The length, which is never negative.
+    #[must_use]
+    pub fn length(self) -> i64 {
         (self.until - self.from).max(0)
     }
 
-    pub(super) fn is_empty(self) -> bool {
+    /// Whether it has no length.
+    #[must_use]
+    pub fn is_empty(self) -> bool {
         self.length() == 0
     }
 
     /// The part that is also in `other`.
-    pub(super) fn within(self, other: Self) -> Self {
+    #[must_use]
+    pub fn within(self, other: Self) -> Self {
         Self {
             from: self.from.max(other.from),
             until: self.until.min(other.until),
         }
     }
 
-    pub(super) const fn widened(self, by: i64) -> Self {
+    /// The span with `by` more milliseconds at each end.
+    #[must_use]
+    pub const fn widened(self, by: i64) -> Self {
         Self {
             from: self.from - by,
             until: self.until + by,
@@ -59,13 +66,22 @@ impl FromIterator<Span> for Spans {
 }
 
 impl Spans {
-    pub(super) fn parts(&self) -> impl ExactSizeIterator<Item = Span> {
+    /// The disjoint parts, in order.
+    pub fn parts(&self) -> impl ExactSizeIterator<Item = Span> {
         self.0.iter().map(|(span, _)| *span)
     }
 
     /// How much of `span` is covered. O(log n).
-    pub(super) fn overlap(&self, span: Span) -> i64 {
+    #[must_use]
+    pub fn overlap(&self, span: Span) -> i64 {
         (self.before(span.until) - self.before(span.from)).max(0)
+    }
+
+    /// The parts that overlap `span`, cut to it.
+    pub fn within(&self, span: Span) -> impl Iterator<Item = Span> {
+        let first = self.0.partition_point(|(it, _)| it.until <= span.from);
+        let parts = self.0[first..].iter().map(move |(it, _)| it.within(span));
+        parts.take_while(|part| !part.is_empty())
     }
 
     fn before(&self, at: i64) -> i64 {

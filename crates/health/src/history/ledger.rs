@@ -1,0 +1,422 @@
+//! The ledger: when each target existed, with which labels, and when it was up, down or in maintenance.
+//!
+//! Reports read nothing else. Each process appends the changes that it observes to its own *log* (`log.rs`),
+//! and the first node also lists the targets (`catalog.rs`). Every node keeps all logs (`gossip.rs`) in one file
+//! per month (`archive.rs`). No record is ever changed, so a finished period has one answer on every node
+//! (`timelines.rs`, `tally.rs`). See `docs/internals/ledger.md`.
+
+mod archive;
+mod catalog;
+mod chunk;
+mod gossip;
+mod log;
+mod month;
+mod record;
+mod span;
+mod tally;
+mod timelines;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall, hash64};
+
+pub use archive::{Archive, Folder};
+pub use month::Month;
+pub use record::{Activity, Mark, Phase, Profile, Record, Summary};
+pub use span::{Span, Spans};
+pub use tally::{Account, Caveat, Caveats, Figures, Outage, Tally};
+pub use timelines::{Timeline, Timelines};
+
+use super::{Layout, NOTES_LAG, Output, STALLED};
+use crate::View;
+use catalog::Catalog;
+use gossip::Gossip;
+use log::Log;
+
+/// The finished months that are kept by default.
+pub const RETENTION: u32 = 25;
+/// The least time between two chunks of changes.
+const WRITE_SPACING: Duration = Duration::from_millis(250);
+/// How often a log gets a chunk although nothing has changed, and one month's file is verified.
+const HOURLY: Duration = Duration::from_hours(1);
+/// How often folds, marks, failed writes and the releases of peers are reviewed.
+const REVIEW_EVERY: Duration = Duration::from_secs(1);
+/// The longest time that a starting node waits for its peers' chunks.
+const READY_WITHIN: Duration = Duration::from_mins(5);
+
+/// What a reader needs besides the chunks.
+#[derive(Clone, Debug, Default)]
+pub struct Status {
+    /// The months with records, oldest first.
+    pub months: Vec<Month>,
+    /// How far the running logs reach.
+    pub marks: Vec<Mark>,
+    /// Earlier time may have expired.
+    pub kept_from: Wall,
+    /// Later time may still be added to.
+    pub settled_until: Wall,
+    /// The live peers whose chunks this node may lack.
+    pub silent: Vec<Arc<str>>,
+    /// The times in which an older release ran, and whose history has not been converted. Each is given with
+    /// the value for its [`Record::Converted`], which is `None` while the release still runs.
+    pub older: Vec<(Span, Option<Wall>)>,
+    /// Whether this node is the one that converts them.
+    pub is_first: bool,
+}
+
+impl Status {
+    /// The months to read for a range. The one before it shows which targets existed when the range began.
+    #[must_use]
+    pub fn months_of(&self, range: Span) -> &[Month] {
+        let (first, last) = (Month::of(Wall(range.from)), Month::of(Wall(range.until)));
+        let first = self.months.partition_point(|it| *it < first);
+        let end = self.months.partition_point(|it| *it <= last);
+        &self.months[first.saturating_sub(1).min(end)..end]
+    }
+}
+
+/// The ledger of one node. [`super::History`] drives it.
+#[derive(Debug)]
+pub struct Ledger {
+    me: Arc<str>,
+    retention: u32,
+    archive: Archive,
+    log: Log,
+    catalog: Catalog,
+    gossip: Gossip,
+    now: Time,
+    wall: Wall,
+    /// When this log began, by both clocks.
+    began: (Time, Wall),
+    written_at: Time,
+    review_at: Time,
+    hourly_at: Time,
+    verified: Month,
+    joined_at: Option<Time>,
+    is_ready: bool,
+}
+
+impl Ledger {
+    /// Opens the ledger of the node `me`, which keeps `retention` finished months.
+    #[must_use]
+    pub fn new(me: Arc<str>, folder: Box<dyn Folder>, retention: u32) -> Self {
+        Self {
+            me,
+            retention,
+            archive: Archive::open(folder),
+            log: Log::default(),
+            catalog: Catalog::default(),
+            gossip: Gossip::default(),
+            now: Time::ZERO,
+            wall: Wall(0),
+            began: (Time::ZERO, Wall(0)),
+            written_at: Time::ZERO,
+            review_at: Time::ZERO,
+            hourly_at: Time::ZERO + HOURLY,
+            verified: Month::UNDATED,
+            joined_at: None,
+            is_ready: false,
+        }
+    }
+
+    /// The stored chunks.
+    pub const fn archive(&mut self) -> &mut Archive {
+        &mut self.archive
+    }
+
+    /// Writes the pending changes, and describes the ledger for a reader.
+    pub fn status(&mut self) -> Status {
+        self.write_changes(false);
+        let marks = self.gossip.marks.values().map(|(mark, _)| *mark);
+        let marks = marks.filter(|mark| !self.archive.covers(mark));
+        let marks = Vec::from_iter(marks.chain([self.log.mark(self.wall)]));
+        let months = self.archive.months().filter(|it| *it != Month::UNDATED);
+        // A month in a time zone east of UTC begins earlier.
+        let kept_from = Wall(self.oldest_month().start().0 - 14 * 3_600_000);
+        Status {
+            months: months.collect(),
+            kept_from,
+            settled_until: marks.iter().map(|it| it.until).min().unwrap_or_default(),
+            marks,
+            silent: self.gossip.silent(self.now),
+            older: self.older(),
+            is_first: self.is_first(),
+        }
+    }
+
+    /// Stores records that were derived from an older release's history.
+    pub fn add_converted(&mut self, records: BTreeMap<Month, Vec<Record>>) {
+        for (month, records) in records {
+            self.append(month, records);
+        }
+    }
+
+    /// The start of the oldest month that is kept, if the ledger is full.
+    pub(super) fn expired_before(&self) -> Option<Wall> {
+        self.first_month().map(Month::start)
+    }
+
+    /// Completes the log of the previous process, which last ran at `stopped` and left this [`Self::marker`].
+    pub(super) fn recover(&mut self, stopped: Wall, marker: [u8; 5]) {
+        let month = Month::of(stopped);
+        let logs = self
+            .archive
+            .index(month)
+            .into_iter()
+            .flat_map(|it| &it.logs);
+        let marks = logs.map(|(log, segment)| Mark {
+            log: *log,
+            month,
+            chunks: segment.end(),
+            until: stopped,
+        });
+        match marks.into_iter().find(|mark| marker_of(*mark) == marker) {
+            Some(mark) if self.archive.covers(&mark) => {}
+            Some(mark) => self.append(month, [Record::Mark(mark)]),
+            // An older release has written the history, or the ledger has been lost.
+            None if self.unrecorded_since(stopped) < stopped => {
+                self.append(Month::UNDATED, [Record::Older(stopped, Some(stopped))]);
+            }
+            None => {}
+        }
+    }
+
+    /// Writes the pending changes, and returns a value that identifies the log and its length.
+    pub(super) fn marker(&mut self) -> [u8; 5] {
+        self.write_changes(false);
+        marker_of(self.log.mark(self.wall))
+    }
+
+    /// Continues as a new log. [`Self::begin`] must follow.
+    pub(super) fn restart(&mut self, id: u64) {
+        self.log.restart(id);
+        self.began = (self.now, self.wall);
+    }
+
+    /// Begins the log's part of a month at the time `at`, with the phases that have been restated.
+    pub(super) fn begin(&mut self, at: Wall) {
+        self.log.month = Month::of(at);
+        self.write(at);
+    }
+
+    /// Writes all changes until `at`, including those in open folds.
+    pub(super) fn save(&mut self, at: Wall) {
+        self.log.end_folds(at, true);
+        self.write(at);
+    }
+
+    /// Stores the marks that have stopped advancing, because their writers can no longer do so.
+    pub(super) fn save_marks(&mut self, older_than: Duration) {
+        let now = self.now;
+        let is_old = |_: &u64, (_, at): &mut (Mark, Time)| now.since(*at) >= older_than;
+        for (_, (mark, _)) in Vec::from_iter(self.gossip.marks.extract_if(.., is_old)) {
+            if !self.archive.covers(&mark) {
+                self.append(mark.month, [Record::Mark(mark)]);
+            }
+        }
+    }
+
+    pub(super) const fn month(&self) -> Month {
+        self.log.month
+    }
+
+    pub(super) fn change(&mut self, name: u64, at: Wall, phase: Option<Phase>) {
+        self.log.change(name, at, phase);
+    }
+
+    pub(super) fn restate(&mut self, name: u64, at: Wall, phase: Phase) {
+        self.log.restate(name, at, phase);
+    }
+
+    pub(super) const fn set_time(&mut self, now: Time, wall: Wall) {
+        (self.now, self.wall) = (now, wall);
+    }
+
+    pub(super) fn set_layout(&mut self, layout: &Layout) {
+        self.gossip.set_peers(&layout.peers);
+        if layout.is_joined && self.joined_at.is_none() {
+            (self.joined_at, self.gossip.progress_at) = (Some(self.now), self.now);
+        }
+    }
+
+    pub(super) fn note_release(&mut self, peer: &str, has_ledger: bool) {
+        self.gossip.note_release(peer, has_ledger);
+    }
+
+    pub(super) fn list_targets(&mut self, view: &View) {
+        if !self.is_first() {
+            self.catalog = Catalog::default();
+            return;
+        }
+        let latest = self.archive.index(self.log.month).and_then(|it| it.catalog);
+        if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
+            self.append(self.log.month, records);
+        }
+    }
+
+    /// Does the work that is due.
+    pub(super) fn work(&mut self) {
+        let now = self.now;
+        if let Some(joined_at) = self.joined_at.filter(|_| !self.is_ready) {
+            let limit = (self.gossip.progress_at + STALLED).min(joined_at + READY_WITHIN);
+            self.is_ready = now >= limit || self.gossip.silent(now).is_empty();
+        }
+        if now >= self.review_at {
+            self.review_at = now + REVIEW_EVERY;
+            self.log.end_folds(Wall(self.wall.0 - NOTES_LAG), false);
+            self.save_marks(self.gossip.timeout());
+            self.review_releases();
+            self.archive.flush();
+            if let Some(first) = self.first_month() {
+                self.archive.expire(first);
+            }
+        }
+        if now >= self.hourly_at {
+            self.hourly_at = now + HOURLY;
+            let next = self.archive.months().find(|it| *it > self.verified);
+            self.verified = next.unwrap_or_default();
+            self.archive.verify(self.verified);
+            self.write_changes(true);
+        }
+        if now >= self.written_at + WRITE_SPACING {
+            self.write_changes(false);
+        }
+        self.gossip();
+    }
+
+    pub(super) fn poll(&mut self) -> Option<Output> {
+        self.gossip.outputs.pop_front()
+    }
+
+    /// Reviews need no deadline, because the node reports every second that it is running.
+    pub(super) fn deadline(&self) -> Option<Time> {
+        let write_at = self.written_at + WRITE_SPACING;
+        let write_at = self.log.has_pending().then_some(write_at);
+        write_at.into_iter().chain(self.gossip_deadline()).min()
+    }
+
+    /// Whether the peers' chunks have arrived, or waiting for them has timed out.
+    pub(super) const fn is_ready(&self) -> bool {
+        self.is_ready
+    }
+
+    /// Whether this node has records that no peer has.
+    pub(super) fn is_unshared(&self) -> bool {
+        self.log.has_pending() || self.gossip.is_unshared(self.log.mark(self.wall))
+    }
+
+    pub(super) fn is_written(&self) -> bool {
+        self.archive.is_written()
+    }
+
+    fn is_first(&self) -> bool {
+        self.is_ready && self.gossip.is_first(&self.me)
+    }
+
+    fn write_changes(&mut self, even_if_none: bool) {
+        if even_if_none || self.log.has_pending() {
+            self.write(self.wall);
+        }
+    }
+
+    fn write(&mut self, until: Wall) {
+        self.written_at = self.now;
+        let chunks = self.log.take(until);
+        self.merge(&chunks);
+    }
+
+    fn append(&mut self, month: Month, records: impl IntoIterator<Item = Record>) {
+        let chunks = self.log.encode((month, self.wall, false), records);
+        self.merge(&chunks);
+    }
+
+    /// Stores chunks, and returns whether any was new.
+    fn merge(&mut self, chunks: &[u8]) -> bool {
+        let was_written = self.archive.is_written();
+        let has_added = self.archive.merge(chunks) > 0;
+        self.gossip.has_news |= has_added;
+        // A failed write is repeated only once a second.
+        if was_written {
+            self.archive.flush();
+        }
+        has_added
+    }
+
+    /// The recorded months up to the present one, newest first.
+    fn past_months(&self) -> impl Iterator<Item = Month> {
+        let months = self.archive.months().rev();
+        months.filter(|it| *it != Month::UNDATED && *it <= self.log.month)
+    }
+
+    /// The oldest month that a report can cover. A month expires only if it is old, and enough newer ones are
+    /// recorded, so a clock jump of any size costs at most one month.
+    fn oldest_month(&self) -> Month {
+        let by_age = Month(self.log.month.0.saturating_sub(self.retention));
+        let by_count = self.past_months().take(self.retention as usize + 1).last();
+        by_count.map_or(by_age, |it| it.min(by_age))
+    }
+
+    /// The oldest month to store, once enough are recorded. It is a spare one for [`Status::months_of`].
+    fn first_month(&self) -> Option<Month> {
+        self.past_months().nth(self.retention as usize)?;
+        Some(Month(self.oldest_month().0.saturating_sub(1)))
+    }
+
+    /// Since when no log had run at the time `at`; `at` itself if one ran.
+    fn unrecorded_since(&self, at: Wall) -> Wall {
+        let ends = self.archive.spans().filter(|(from, _)| *from <= at);
+        let last = ends.map(|(_, until)| until).max().unwrap_or_default();
+        if last.0 + NOTES_LAG >= at.0 { at } else { last }
+    }
+
+    /// Records when peers run an older release. Only their history shows the targets that they own.
+    fn review_releases(&mut self) {
+        let older = self.archive.index(Month::UNDATED).map(|it| &it.older);
+        let open = older
+            .into_iter()
+            .flatten()
+            .filter(|(_, until)| until.is_none());
+        let open = Vec::from_iter(open.map(|(at, _)| *at));
+        let has_just_begun = self.now.since(self.began.0) < STALLED * 6;
+        match self.gossip.has_older_peer() {
+            Some(true) if open.is_empty() => {
+                let at = match has_just_begun {
+                    true => Wall(self.began.1.0 - 1),
+                    false => Wall(self.wall.0 - NOTES_LAG),
+                };
+                self.append(Month::UNDATED, [Record::Older(at, None)]);
+            }
+            Some(false) if self.is_ready && !open.is_empty() => {
+                let until = Some(self.wall);
+                let ends = open.into_iter().map(|at| Record::Older(at, until));
+                self.append(Month::UNDATED, ends);
+            }
+            _ => return,
+        }
+        // Nodes that see different peers must not keep contradicting each other at once.
+        self.review_at = self.now + 5 * REVIEW_EVERY;
+    }
+
+    fn older(&self) -> Vec<(Span, Option<Wall>)> {
+        let Some(index) = self.archive.index(Month::UNDATED) else {
+            return Vec::new();
+        };
+        let older = index.older.iter();
+        let pending = older.filter(|(at, _)| !index.converted.contains(at));
+        Vec::from_iter(pending.map(|(at, until)| {
+            let span = Span {
+                from: self.unrecorded_since(*at).0,
+                until: until.unwrap_or(self.wall).0,
+            };
+            (span, until.map(|_| *at))
+        }))
+    }
+}
+
+fn marker_of(mark: Mark) -> [u8; 5] {
+    let numbers = [mark.log, mark.month.0.into(), mark.chunks.into()];
+    let hash = hash64(numbers.map(u64::to_le_bytes).as_flattened()).to_le_bytes();
+    // An older release leaves zeros.
+    [hash[0] | 1, hash[1], hash[2], hash[3], hash[4]]
+}

@@ -1,0 +1,129 @@
+//! Records which targets exist, and their profiles. Only the first node in name order does so.
+//!
+//! It writes the differences from its previous list. If the month's latest list is another one, or there is
+//! none, it writes a whole list.
+
+use std::sync::Arc;
+
+use base::wire::Writer;
+use base::{Duration, Time, Wall, hash64};
+
+use super::{Activity, Profile, Record};
+use crate::history::name_of;
+use crate::view::Placement;
+use crate::{Row, View};
+
+/// What each target adds to the time between two comparisons, which keeps them below 5 % CPU.
+const COMPARE_EACH: Duration = Duration::from_micros(20);
+/// How often the targets are compared although no change is apparent. This is also the least time between two
+/// lists that overrule another node's, in case two nodes take themselves for the first.
+const COMPARE_EVERY: Duration = Duration::from_mins(1);
+
+fn activity(row: &Row) -> Activity {
+    if row.is_paused() {
+        Activity::Paused
+    } else if row.transition() == 0 || row.awaits_first_heartbeat() {
+        Activity::New
+    } else {
+        Activity::Active
+    }
+}
+
+fn pace_ms(row: &Row) -> u32 {
+    let (interval, timeout) = row.pace();
+    u32::try_from((interval + timeout).as_millis()).unwrap_or(u32::MAX)
+}
+
+fn title(row: &Row) -> Option<&str> {
+    Some(row.name()).filter(|it| *it != row.name())
+}
+
+impl Profile {
+    /// A target's present profile.
+    #[must_use]
+    pub fn of(row: &Row) -> Self {
+        let labels = row.labels().map(|(key, value)| (key.into(), value.into()));
+        Self {
+            name: row.name().into(),
+            title: title(row).map(Arc::from),
+            group: row.group().map(Arc::from),
+            labels: labels.collect(),
+            pace_ms: pace_ms(row),
+            activity: activity(row),
+        }
+    }
+}
+
+/// The hashes of a target's name and of its whole profile.
+fn hashes(row: &Row) -> (u64, u64) {
+    let mut w = Writer::new();
+    w.number(activity(row) as u64);
+    w.number(pace_ms(row).into());
+    let texts = [Some(row.name()), title(row), row.group()].map(Option::unwrap_or_default);
+    let labels = row.labels().flat_map(<[&str; 2]>::from);
+    let texts = texts.into_iter().chain(labels);
+    texts.for_each(|text| w.bytes(text.as_bytes()));
+    (name_of(row.name()), hash64(&w.finish()))
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Catalog {
+    /// The checksum and the sorted [`hashes`] of the list that this node compared last.
+    list: Option<(u64, Vec<(u64, u64)>)>,
+    /// That list's placement and its numbers of paused and unknown targets, one of which most changes alter.
+    token: (Placement, usize, usize),
+    compared_at: Time,
+    overruled_at: Option<Time>,
+}
+
+impl Catalog {
+    /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum.
+    pub(super) fn update<'a>(
+        &mut self,
+        (now, wall): (Time, Wall),
+        view: &'a View,
+        latest: Option<(Wall, u64)>,
+    ) -> Option<impl Iterator<Item = Record> + use<'a>> {
+        let (counts, waited) = (view.counts(), now.since(self.compared_at));
+        let own = self.list.as_ref().map(|(sum, _)| *sum);
+        let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum);
+        let is_same = self.token.0.is_same(view.placement())
+            && (self.token.1, self.token.2) == (counts.paused, counts.unknown);
+        let overrules = own.is_some() && latest.is_some() && !is_mine;
+        let is_early = own.is_some() && waited < COMPARE_EACH * view.len() as u32
+            || is_mine && is_same && waited < COMPARE_EVERY
+            || overrules
+                && self
+                    .overruled_at
+                    .is_some_and(|at| now.since(at) < COMPARE_EVERY);
+        if is_early {
+            return None;
+        }
+        self.token = (view.placement().clone(), counts.paused, counts.unknown);
+        self.compared_at = now;
+        let mut list = Vec::from_iter(view.rows(None).map(hashes));
+        list.sort_unstable();
+        let sum = list.iter().fold(0, |sum, it| it.1.wrapping_add(sum));
+        let before = self.list.take().filter(|_| is_mine);
+        let before = before.map(|(_, list)| list).unwrap_or_default();
+        let is_gone = |name: &u64| list.binary_search_by_key(name, |it| it.0).is_err();
+        let deleted = Vec::from_iter(before.iter().map(|it| it.0).filter(is_gone));
+        self.list = Some((sum, list));
+        if latest.is_some_and(|(_, latest)| latest == sum) {
+            return None;
+        }
+        if overrules {
+            self.overruled_at = Some(now);
+        }
+        // The previous writer's clock may be ahead.
+        let at = latest.map_or(wall, |(at, _)| wall.max(Wall(at.0 + 1)));
+        let rows = view.rows(None);
+        let changed = rows.filter(move |row| before.binary_search(&hashes(row)).is_err());
+        let first = [Record::Checksum(at, sum)].into_iter();
+        let records = first
+            .chain((!is_mine).then_some(Record::Reset(at)))
+            .chain(deleted.into_iter().map(move |it| Record::Delete(it, at)))
+            .chain(changed.map(move |row| Record::Define(at, Arc::new(Profile::of(row)))));
+        Some(records)
+    }
+}
