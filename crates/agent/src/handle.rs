@@ -141,6 +141,10 @@ impl NodeContext for NodeHandle {
         self.is_ready()
     }
 
+    fn retention_months(&self) -> u32 {
+        self.settings.load().retention_months
+    }
+
     fn is_current(&self) -> bool {
         // The next process would read older states than this one shows.
         self.meters.store_failing.get() == 0

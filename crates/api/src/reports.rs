@@ -39,12 +39,17 @@ pub struct ReportRow {
     /// The target, the group or the label's value. Null for the total, and for the targets without a
     /// group or without the label.
     pub name: Option<String>,
-    /// The number of targets whose times are added up.
+    /// The title that the target had, if the row is one target and that was not its name.
+    pub title: Option<String>,
+    /// The number of targets whose times are added up. A target that changed its group or label counts in
+    /// both rows, each for its time there.
     pub targets: u64,
     /// Maintenance counts as neither up nor down.
     pub without_maintenance: ReportFigures,
     /// Maintenance counts as observed time, and its outages as downtime.
     pub with_maintenance: ReportFigures,
+    /// The observed share of the time in which results were expected. Null if none were.
+    pub observed_percent: Option<f64>,
     /// The figures do not cover the whole range, or are estimates.
     pub incomplete: bool,
     /// not_over, beyond_retention, before_first_check, unchecked, silent_replica, missing_incidents,
@@ -71,6 +76,8 @@ pub struct ReportFigures {
 #[serde(default)]
 pub struct ReportIncident {
     pub target: String,
+    /// The title that the target had, if that was not its name.
+    pub title: Option<String>,
     pub began_at: Time,
     /// null while the outage lasts.
     pub ended_at: Option<Time>,
@@ -78,7 +85,7 @@ pub struct ReportIncident {
     pub duration_ms: u64,
     /// It counts only towards the figures with maintenance.
     pub in_maintenance: bool,
-    /// The stable code of the first cause.
+    /// The stable code of the first cause. Empty if the cause is no longer stored.
     pub reason: String,
     /// The first line of the first cause, up to 200 characters.
     pub error: String,
@@ -95,7 +102,8 @@ impl Report {
     #[must_use]
     pub fn name_of(&self, row: &ReportRow) -> String {
         let unnamed = || format!("(no {})", self.subject());
-        row.name.clone().unwrap_or_else(unnamed)
+        let name = row.title.as_ref().or(row.name.as_ref());
+        name.cloned().unwrap_or_else(unnamed)
     }
 
     /// "2026-11-01 to 2026-11-30 (Europe/Berlin), objective 99.9 %".
@@ -140,7 +148,31 @@ impl Report {
     }
 }
 
+impl ReportIncident {
+    /// The target as it was displayed at the time.
+    #[must_use]
+    pub fn target(&self) -> &str {
+        self.title.as_ref().unwrap_or(&self.target)
+    }
+}
+
 impl ReportRow {
+    /// "complete", or the reasons why the row is not. A gap is described by the share that was observed.
+    #[must_use]
+    pub fn completeness(&self) -> String {
+        if !self.incomplete {
+            return "complete".to_owned();
+        }
+        let reasons = self
+            .incomplete_reasons
+            .iter()
+            .map(|code| match self.observed_percent {
+                Some(share) if code == "unchecked" => format!("{code} ({share} % observed)"),
+                _ => code.clone(),
+            });
+        format!("incomplete: {}", Vec::from_iter(reasons).join(", "))
+    }
+
     /// Whether these figures of the row meet the objective. The text includes the row's mark.
     #[must_use]
     pub const fn verdict(&self, figures: &ReportFigures) -> &'static str {

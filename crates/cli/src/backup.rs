@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use agent::storage::backup::{FORMAT, InvalidBackup};
 use agent::storage::disk::{self, RestoreError};
+use agent::storage::history;
 use clap::Args;
 
 use crate::client::Client;
@@ -62,9 +63,11 @@ pub(crate) fn offline(directory: &Path, file: &Path) -> Result<(), Failure> {
         )));
     };
     write(file, |to| {
-        snapshot
-            .write(FORMAT, agent::storage::history::at_rest(directory)?, to)
-            .map(drop)
+        let (history, ledger) = (
+            history::at_rest(directory)?,
+            history::ledger::at_rest(directory),
+        );
+        snapshot.write(FORMAT, history, ledger, to).map(drop)
     })
 }
 

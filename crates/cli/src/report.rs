@@ -136,13 +136,7 @@ fn print_figures(report: &api::Report, of: fn(&ReportRow) -> &ReportFigures) {
             figures.incidents.to_string(),
             allowed.unwrap_or_default(),
             row.verdict(figures).to_owned(),
-            match row.incomplete {
-                true => plain(&format!(
-                    "incomplete: {}",
-                    row.incomplete_reasons.join(", ")
-                )),
-                false => "complete".to_owned(),
-            },
+            plain(&row.completeness()),
         ]
     };
     let mut cells = Vec::from_iter(report.rows.iter().map(|it| line(&report.name_of(it), it)));
@@ -170,7 +164,7 @@ fn incident(it: &ReportIncident) -> [String; 5] {
         false => "",
     };
     let cells = [
-        it.target.clone(),
+        it.target().to_owned(),
         api::Report::local(&it.began_at),
         ended.unwrap_or_else(|| "ongoing".to_owned()),
         api::Report::duration(it.duration_ms),

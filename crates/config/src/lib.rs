@@ -107,6 +107,8 @@ pub struct Node {
     pub exec: bool,
     /// The servers, as `HOST:PORT`, whose responses prove that the uplink works. Default: none.
     pub uplink: Vec<Arc<str>>,
+    /// For how many finished months reports and incidents are kept. Default 25; 1 to 120.
+    pub retention_months: u32,
 }
 
 /// The settings of the HTTP API and web UI.
@@ -201,6 +203,7 @@ impl Default for Config {
                 weight: 1,
                 exec: false,
                 uplink: Vec::new(),
+                retention_months: 25,
             },
             api: Api {
                 listen: Api::LISTEN,

@@ -18,6 +18,7 @@ node:
   zone: text | The node's site or failure domain
   weight: 1..1000 | The node's relative share of the targets. Defaults to 1.
   exec: boolean | Allows this node to run commands. Defaults to false.
+  retention_months: 1..120 | For how many finished months reports and incidents are kept. Defaults to 25.
   uplink: some text | Servers beyond the uplink, as HOST or HOST:PORT. They decide whether timeouts count, on each path where one has responded.
 
 api:

@@ -58,6 +58,9 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     let zone = fields.read(decoder, "zone", node_name);
     let weight = fields.read(decoder, "weight", |r, k, n| r.integer(k, n, 1..=1_000));
     let exec = fields.read(decoder, "exec", Decoder::boolean);
+    let retention = fields.read(decoder, "retention_months", |r, k, n| {
+        r.integer(k, n, 1..=120)
+    });
     if let Some(tree) = fields.take("uplink") {
         node.uplink = uplink(decoder, tree);
     }
@@ -65,6 +68,7 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     node.name = name.unwrap_or_else(|| Arc::clone(&node.name));
     node.zone = zone.unwrap_or_else(|| Arc::clone(&node.zone));
     node.weight = weight.map_or(node.weight, narrow);
+    node.retention_months = retention.map_or(node.retention_months, narrow);
     node.exec = exec.unwrap_or(node.exec);
 }
 

@@ -125,6 +125,8 @@ pub struct HistoryTotals {
     pub last_run: Option<LastRun>,
     /// The ledger has dropped the months before this time.
     pub expired_before: Option<Wall>,
+    /// The history of an older release has yet to be added to the ledger.
+    pub has_older: bool,
 }
 
 /// Bugs that tests inject to prove that an invariant detects them.
@@ -350,6 +352,7 @@ impl History {
             is_ready: self.replication.is_ready && ledger.is_none_or(Ledger::is_ready),
             last_run: self.last_run,
             expired_before: ledger.and_then(Ledger::expired_before),
+            has_older: ledger.is_some_and(Ledger::has_older),
         }
     }
 

@@ -53,6 +53,8 @@ pub struct Settings {
     pub runs_programs: bool,
     /// The servers that prove the uplink.
     pub uplink: Vec<Arc<str>>,
+    /// The number of finished months that the ledger keeps.
+    pub retention_months: u32,
 }
 
 impl Settings {
@@ -79,6 +81,7 @@ impl Settings {
             url: api.url.clone(),
             runs_programs: config.node.exec,
             uplink: config.node.uplink.clone(),
+            retention_months: config.node.retention_months,
         }
     }
 }

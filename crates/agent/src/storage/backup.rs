@@ -1,4 +1,4 @@
-//! The backup format: the store and the history in one checksummed stream.
+//! The backup format: the store, the history and the ledger in one checksummed stream.
 //!
 //! A header line names the format. Each record follows as a length-prefixed key and value. The
 //! trailer holds the record count and the SHA-256 of everything before it, which detects truncation
@@ -28,6 +28,9 @@ pub type Piece = (u64, Vec<u8>);
 
 /// Since format 2, a record whose key is this and an offset holds a [`Piece`]. No store key starts so.
 const HISTORY: &[u8] = b"\xffhistory";
+
+/// A record with this key holds chunks of the ledger. Older releases store it, and never read it.
+pub(crate) const LEDGER: &[u8] = b"\xffledger";
 
 pub(crate) fn history_record((at, bytes): Piece) -> Pair {
     ([HISTORY, &at.to_be_bytes()].concat(), bytes)

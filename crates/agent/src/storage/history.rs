@@ -6,6 +6,7 @@
 mod export;
 mod file;
 mod inbox;
+pub mod ledger;
 mod uptime;
 mod worker;
 
@@ -44,6 +45,8 @@ pub trait NodeContext: Send + Sync {
     fn is_checking(&self) -> bool;
     /// Whether every target that is up has a recent result. O(n) in targets.
     fn is_current(&self) -> bool;
+    /// The number of finished months that the ledger keeps.
+    fn retention_months(&self) -> u32;
 }
 
 /// Sends a history message to the peer with this name.
@@ -91,10 +94,14 @@ impl HistoryHandle {
             at: clock.now(),
             ..Progress::default()
         }));
+        let me = context
+            .upgrade()
+            .map(|it| Arc::clone(it.name()))
+            .unwrap_or_default();
         let thread = std::thread::Builder::new().name("history".into());
         // The thread opens the file, so that a stalled disk does not delay the start.
         thread.spawn(move || {
-            Worker::new(&directory, clock.wall(), (seed, post)).run(&inbox, &context, &progress)
+            Worker::new(&directory, clock.wall(), me, (seed, post)).run(&inbox, &context, &progress)
         })?;
         Ok(())
     }

@@ -14,6 +14,8 @@ mod month;
 mod record;
 mod span;
 mod tally;
+#[cfg(test)]
+mod tests;
 mod timelines;
 
 use std::collections::BTreeMap;
@@ -34,8 +36,6 @@ use catalog::Catalog;
 use gossip::Gossip;
 use log::Log;
 
-/// The finished months that are kept by default.
-pub const RETENTION: u32 = 25;
 /// The least time between two chunks of changes.
 const WRITE_SPACING: Duration = Duration::from_millis(250);
 /// How often a log gets a chunk although nothing has changed, and one month's file is verified.
@@ -98,12 +98,12 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// Opens the ledger of the node `me`, which keeps `retention` finished months.
+    /// Opens the ledger of the node `me`. Nothing expires before [`Self::set_retention`].
     #[must_use]
-    pub fn new(me: Arc<str>, folder: Box<dyn Folder>, retention: u32) -> Self {
+    pub fn new(me: Arc<str>, folder: Box<dyn Folder>) -> Self {
         Self {
             me,
-            retention,
+            retention: u32::MAX,
             archive: Archive::open(folder),
             log: Log::default(),
             catalog: Catalog::default(),
@@ -118,6 +118,11 @@ impl Ledger {
             joined_at: None,
             is_ready: false,
         }
+    }
+
+    /// Sets the number of finished months that are kept.
+    pub const fn set_retention(&mut self, months: u32) {
+        self.retention = months;
     }
 
     /// The stored chunks.
@@ -304,6 +309,12 @@ impl Ledger {
     /// Whether this node has records that no peer has.
     pub(super) fn is_unshared(&self) -> bool {
         self.log.has_pending() || self.gossip.is_unshared(self.log.mark(self.wall))
+    }
+
+    /// Whether the history of an older release has yet to be converted.
+    pub(super) fn has_older(&self) -> bool {
+        let index = self.archive.index(Month::UNDATED);
+        index.is_some_and(|it| it.older.len() > it.converted.len())
     }
 
     pub(super) fn is_written(&self) -> bool {

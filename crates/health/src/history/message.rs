@@ -320,6 +320,7 @@ mod tests {
 
     fn extension() -> Extension {
         Extension {
+            has_ledger: true,
             number: 1,
             session: 2,
             wall: Wall(3),

@@ -1,4 +1,4 @@
-//! `GET /v1/backup`: streams a consistent backup of the store and the history.
+//! `GET /v1/backup`: streams a consistent backup of the store, the history and the ledger.
 //!
 //! It requires the admin role, because the store contains target definitions with their passwords.
 
@@ -39,7 +39,7 @@ pub(super) async fn backup(
         let view = app.handle.view.load_full();
         let history = app.handle.history.export(&app.handle.identity.name, &view);
         // After an error the trailer is missing, so the client detects the truncation.
-        match snapshot.write(format, history, out) {
+        match snapshot.write(format, history, app.handle.history.all_chunks(), out) {
             Ok(records) => {
                 tracing::info!(target: "roundsman_agent::web::api::backup", event = "backup_completed", records, "backup completed")
             }

@@ -105,6 +105,16 @@ impl Filter {
             && (self.search.as_ref()).is_none_or(|it| it.matches(handle, row, now, addresses))
     }
 
+    /// Whether a target with this group and these labels meets the conditions `group` and `label`.
+    pub(crate) fn selects<'a>(
+        &self,
+        group: Option<&str>,
+        labels: &(impl Iterator<Item = (&'a str, &'a str)> + Clone),
+    ) -> bool {
+        let has = |(key, value): &(String, String)| labels.clone().any(|it| it == (key, value));
+        self.group.as_deref().is_none_or(|it| group == Some(it)) && self.labels.iter().all(has)
+    }
+
     fn has_state(&self, handle: &NodeHandle, row: &Row, now: Time) -> bool {
         let is_wanted = |state| self.states.contains(&state);
         // Only a filter that separates up from unknown needs the age of a result.

@@ -1,36 +1,39 @@
 //! `/v1/report`: uptime, downtime and incidents for a month or a range of dates.
 //!
-//! Start reading at `generate`, which the web UI uses too. `plan.rs` chooses the periods of the history to
-//! read, `tally.rs` computes the figures of one target, and `draft.rs` adds them up.
+//! Start reading at `generate`, which the web UI uses too. The figures come from the ledger, and `draft.rs` adds
+//! them up. `older.rs` supplies the time from before the ledger.
 
 mod draft;
-mod maintenance;
-mod plan;
+pub mod older;
 mod request;
-mod spans;
 mod spreadsheet;
-mod tally;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::sync::Arc;
 
+use agent::handle::NodeHandle;
 use api::Report;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use base::Duration;
+use base::{Duration, Wall};
+use config_reader::text::thousands;
+use health::history::ledger::{Caveat, Caveats, Profile, Record, Span, Status, Timelines};
+use health::journal::{Incident, IncidentKind, Selection};
+use health::{Row, View};
 
 use super::liveness::unavailable;
 use super::{App, AppState, Problem, Query};
 use draft::Draft;
+use older::Conversion;
 
-pub use plan::Plan;
 pub(crate) use request::Request;
-pub use spans::{Span, Spans};
-pub use tally::{Caveat, Evidence, Figures, Tally, tally};
 
-/// The targets whose history is in memory at once.
-const CHUNK: usize = 500;
+const ROWS_MAX: usize = 10_000;
+/// Bounds the memory of a report at about 500 MB.
+const RECORDS_MAX: usize = 8_000_000;
 /// How long a report waits for the ones before it.
 const WAIT: Duration = Duration::from_secs(30);
 
@@ -55,42 +58,134 @@ pub(super) async fn get(State(app): App, query: Query) -> Result<Response, Probl
 
 /// Computes and renders a report.
 ///
-/// Reports run one at a time and compute outside the request threads. They therefore occupy at most one core,
-/// one place in the history's queue of reads, and one of the permits for searches.
+/// Reports run one at a time and outside the request threads. They therefore occupy at most one core, and one of
+/// the permits for searches.
 pub(crate) async fn generate<T: Send + 'static>(
     app: &AppState,
     query: &Query,
     render: fn(&Report) -> T,
 ) -> Result<T, Problem> {
-    let handle = &app.handle;
-    let request = Request::read(query, handle.clock.wall())?;
-    // A selection that is too large is refused without waiting.
-    request.select(handle, &handle.view.load())?;
+    let handle = Arc::clone(&app.handle);
+    let request = Request::read(query, &handle.view.load(), handle.clock.wall())?;
     let turn = tokio::time::timeout(WAIT, Arc::clone(&app.reports).acquire_owned()).await;
     let busy = "the node is busy with other reports; try again later";
-    let turn = turn.map_err(|_| unavailable(busy.to_owned()))?.ok();
-
+    let turn = turn.map_err(|_| unavailable(busy.to_owned()))?;
     let search = Arc::clone(&app.searches).acquire_owned().await;
-    let view = handle.view.load_full();
-    let rows: Arc<[_]> = request.select(handle, &view)?.into();
-    let inputs = (Arc::clone(handle), Arc::clone(&view), Arc::clone(&rows));
-    let mut draft = blocking(move || {
-        let (_search, (handle, view, rows)) = (search, inputs);
-        Draft::new(request, (handle, view), &rows, turn)
-    })
-    .await?;
-    for rows in rows.chunks(CHUNK) {
-        let batch = Vec::from_iter(rows);
-        let response = handle.recall((&view, &batch), draft.plan.slices()).await;
-        let rows = rows.to_vec();
-        draft = blocking(move || draft.add(&rows, response)).await?;
-    }
-    blocking(move || Ok(render(&draft.finish()))).await
+    let done = tokio::task::spawn_blocking(move || {
+        // Held here, because a computation continues after its client has disconnected.
+        let _permits = (turn, search);
+        compute(&handle, &request).map(|report| render(&report))
+    });
+    let failed =
+        |why: &dyn Display| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string());
+    done.await.map_err(|why| failed(&why))?
 }
 
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Problem> + Send + 'static,
-) -> Result<T, Problem> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|why| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string()))?
+fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Problem> {
+    let (view, now, range) = (handle.view.load_full(), handle.clock.wall(), request.range);
+    let rows = request.present(&view);
+    // A node whose disk has stalled still shows which targets there are, and marks them.
+    let status = handle.history.with_ledger(|it| it.status());
+    let status = status.unwrap_or_else(|_| Status {
+        settled_until: now,
+        silent: vec![Arc::clone(&handle.identity.name)],
+        ..Status::default()
+    });
+    let mut timelines = read(handle, request, &status, &rows)?;
+    let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
+    for (span, _) in &status.older {
+        if let Some(mut conversion) = Conversion::new((handle, &view), *span, range)? {
+            silent.extend(conversion.convert(&rows, |record| timelines.add(record))?);
+        }
+    }
+    if range.until > now.0 {
+        // The ledger lists a new target a moment later.
+        for row in &rows {
+            if !timelines.knows(row.name()) {
+                timelines.add(Record::Assume(Wall(now.0 - 1), Arc::new(Profile::of(row))));
+            }
+        }
+    }
+    let incidents = outages(handle, &view, range);
+    let (mut draft, mut unseen) = (
+        Draft::new(request, &incidents, now),
+        request.targets.clone(),
+    );
+    for timeline in timelines.finish() {
+        if draft.add(&timeline) || view.get(timeline.name()).is_none() {
+            unseen.remove(&**timeline.name());
+        }
+        if draft.len() > ROWS_MAX {
+            return Err(Problem::bad_request(format!(
+                "a report has at most {} rows; use 'by' to add up groups, or a 'group' or 'label' filter",
+                thousands(ROWS_MAX)
+            )));
+        }
+    }
+    for name in unseen {
+        let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+        let profile = Some(Profile::of(row)).filter(|it| request.selects(it));
+        profile.iter().for_each(|it| draft.add_unborn(it));
+    }
+    let mut common = Caveats::default();
+    common.mark(
+        Caveat::NotOver,
+        range.until > status.settled_until.min(now).0,
+    );
+    common.mark(Caveat::BeyondRetention, range.from < status.kept_from.0);
+    common.mark(Caveat::SilentReplica, !silent.is_empty());
+    Ok(draft.finish(common, &silent))
+}
+
+/// Reads the months of a report. `rows` are the present targets that it selects.
+fn read(
+    handle: &NodeHandle,
+    request: &Request,
+    status: &Status,
+    rows: &[&Row],
+) -> Result<Timelines, Problem> {
+    let chunks = |month| {
+        let pieces: Result<Vec<_>, _> = handle.history.chunks(vec![month]).collect();
+        pieces.map(|it| it.concat()).map_err(unreadable)
+    };
+    let (mut timelines, months) = (Timelines::default(), status.months_of(request.range));
+    if request.is_filtered() {
+        for month in months {
+            timelines.select(&chunks(*month)?, |it| request.selects(it));
+        }
+        rows.iter().for_each(|row| timelines.include(row.name()));
+    }
+    for month in months {
+        timelines.add_month(&chunks(*month)?, &status.marks);
+        if timelines.records() > RECORDS_MAX {
+            return Err(Problem::bad_request(format!(
+                "this report needs more than {} records; choose a shorter range or fewer targets",
+                thousands(RECORDS_MAX)
+            )));
+        }
+    }
+    Ok(timelines)
+}
+
+/// The journal's outages that overlap a span, by target and oldest first.
+fn outages(handle: &NodeHandle, view: &View, span: Span) -> BTreeMap<Arc<str>, Vec<Incident>> {
+    let selection = Selection {
+        kind: Some(IncidentKind::Outage),
+        since: Some(Wall(span.from)),
+        until: Some(Wall(span.until)),
+        limit: usize::MAX,
+        ..Selection::default()
+    };
+    let mut by_target: BTreeMap<Arc<str>, Vec<Incident>> = BTreeMap::new();
+    let found = handle.journal().incidents(view, &selection).into_iter();
+    // An outage of single zones is no downtime of the target.
+    for incident in found.rev().filter(|it| it.zone.is_none()) {
+        let of_target = by_target.entry(Arc::clone(&incident.target));
+        of_target.or_default().push(incident);
+    }
+    by_target
+}
+
+fn unreadable(why: impl Display) -> Problem {
+    unavailable(why.to_string())
 }

@@ -13,7 +13,7 @@ use notify::MaintenanceWindow;
 use super::Problem;
 use super::items::{WINDOWS, store};
 
-/// How long a one-time window is kept after its end. Reports need it for as long as the history.
+/// How long a one-time window is kept after its end. The history of an older release needs it until that is converted.
 const KEPT_MS: i64 = 53 * 7 * 86_400_000;
 
 /// The window of an item, unless this release cannot use it.

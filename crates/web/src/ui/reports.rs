@@ -137,7 +137,7 @@ fn sections(report: &Report) -> Markup {
             }
             p.quiet {
                 "As of " (Report::local(&report.generated_at)) ". Pauses count as neither up nor down. "
-                "Deleted targets are not included."
+                "Targets count with the group and labels that they had at the time."
             }
         }
         section.card.report #incidents {
@@ -165,7 +165,7 @@ fn table(report: &Report) -> Markup {
                 (cells(row, &row.without_maintenance, has_objective))
                 (cells(row, &row.with_maintenance, has_objective))
                 td.first .warning[row.incomplete] {
-                    @if row.incomplete { "incomplete: " (words(&row.incomplete_reasons.join(", "))) } @else { "complete" }
+                    (words(&row.completeness()))
                 }
             }
         }
@@ -223,7 +223,7 @@ fn incidents(report: &Report) -> Markup {
             tbody {
                 @for it in &report.incidents {
                     tr {
-                        th scope="row" { (it.target) }
+                        th scope="row" { (it.target()) }
                         td.when { (Report::local(&it.began_at)) }
                         td.when { @if let Some(at) = &it.ended_at { (Report::local(at)) } @else { "ongoing" } }
                         td.number { (Report::duration(it.duration_ms)) }

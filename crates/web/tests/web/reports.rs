@@ -1,15 +1,19 @@
-//! Reports: the arithmetic against a timeline that is counted tick by tick, spreadsheets, and limits.
+//! Reports: the conversion of an older release's history against a timeline that is counted tick by tick,
+//! spreadsheets, and limits.
 
 use std::ops::Range;
+use std::sync::Arc;
 
-use base::{Slot, Wall};
-use health::history::{Cell, TargetHistory, mark_partial};
-use health::{OpenRow, Reason, Source, State, Status};
+use base::Wall;
+use health::history::ledger::{
+    Caveat, Caveats, Figures, Month, Profile, Record, Span, Spans, Summary, Tally, Timelines,
+};
+use health::history::{Cell, TargetHistory, mark_partial, name_of};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use roundsman_web as web;
-use roundsman_web::api::report::{Caveat, Evidence, Figures, Plan, Span, Spans, Tally, tally};
+use roundsman_web::api::report::older::{Evidence, Plan, summaries};
 use serde_json::json;
 
 use crate::fake;
@@ -100,7 +104,11 @@ impl Timeline {
     /// The report of a node that knows these windows.
     fn report_with(&self, windows: &[Range<i64>]) -> Tally {
         let now = Wall(self.now * TICK);
-        let (plan, mut history) = (Plan::new(millis(&self.range), now), TargetHistory::new());
+        let all = Span {
+            from: 0,
+            until: now.0,
+        };
+        let (plan, mut history) = (Plan::new(all, now), TargetHistory::new());
         assert!(plan.slices().len() <= 8, "peers refuse more slices");
         for (ring, first, last) in plan.slices() {
             let kept = first.max(ring.period_at(now) + 1 - ring.count());
@@ -120,7 +128,16 @@ impl Timeline {
             checked_at: Some(Wall(self.born * TICK)),
             lag_ms: 0,
         };
-        tally(&plan, &evidence, now).0
+        let (summaries, mut timelines) = (summaries(&plan, &evidence, now), Timelines::default());
+        let profile = Arc::new(Profile::of(fake::row(1, "a").row()));
+        timelines.add(Record::Assume(Wall(summaries[0].0.from), profile));
+        for (span, summary) in summaries {
+            timelines.add(Record::Summary(name_of("a"), span, Box::new(summary)));
+        }
+        let timeline = timelines.finish().next().expect("the target");
+        timeline
+            .account(millis(&self.range), now, |_| Some(()))
+            .total
     }
 
     /// The ticks of the range at which the target existed.
@@ -162,7 +179,7 @@ fn an_incident_adds_no_downtime_while_nothing_checks_its_target() {
             };
             let report = timeline.report();
             assert!(report.with.down <= 3 * TICK, "{timeline:?}: {report:?}");
-            assert!(report.caveats.contains(&Caveat::Unchecked));
+            assert!(report.caveats.contains(Caveat::Unchecked));
         }
     }
 }
@@ -191,22 +208,21 @@ proptest! {
     #[test]
     fn a_report_of_any_range_equals_the_timeline(timeline in timelines()) {
         let timeline = Timeline { gap: 0..0, ..timeline };
-        let caveats = [
-            (timeline.range.end > timeline.now).then_some(Caveat::NotOver),
-            (timeline.range.start < timeline.born).then_some(Caveat::BeforeFirstCheck),
-        ];
+        let mut caveats = Caveats::default();
+        caveats.mark(Caveat::BeforeFirstCheck, timeline.range.start < timeline.born);
         let truth = Tally {
             targets: 1,
             without: timeline.truth(false),
             with: timeline.truth(true),
-            caveats: caveats.into_iter().flatten().collect(),
+            unobserved: 0,
+            caveats,
         };
         prop_assert_eq!(timeline.report(), truth);
     }
 
     #[test]
     fn a_report_is_marked_for_a_gap_in_its_range_and_not_for_a_distant_one(timeline in timelines()) {
-        let is_marked = timeline.report().caveats.contains(&Caveat::Unchecked);
+        let is_marked = timeline.report().caveats.contains(Caveat::Unchecked);
         let (gap, range) = (&timeline.gap, &timeline.range);
         let mut ticks = timeline.ticks();
         if ticks.any(|at| gap.contains(&at) && !contains(&timeline.windows, at)) {
@@ -220,8 +236,8 @@ proptest! {
     fn a_report_without_old_incidents_is_right_or_marked(timeline in timelines(), evicted in 1..9_usize) {
         let timeline = Timeline { gap: 0..0, windows: Vec::new(), evicted, ..timeline };
         let (report, truth) = (timeline.report(), timeline.truth(false));
-        prop_assert!(report.without == truth || report.caveats.contains(&Caveat::MissingIncidents));
-        let is_estimated = report.caveats.contains(&Caveat::Estimated);
+        prop_assert!(report.without == truth || report.caveats.contains(Caveat::MissingIncidents));
+        let is_estimated = report.caveats.contains(Caveat::Estimated);
         prop_assert!(report.without.down == truth.down || is_estimated);
     }
 
@@ -232,7 +248,7 @@ proptest! {
         let (report, truth) = (timeline.report_with(&[]), timeline.truth(true));
         prop_assert_eq!(report.with.down, truth.down);
         prop_assert_eq!(report.without.down, timeline.truth(false).down);
-        let is_marked = report.caveats.contains(&Caveat::MissingWindow);
+        let is_marked = report.caveats.contains(Caveat::MissingWindow);
         let was_excused = truth.down > report.without.down;
         prop_assert_eq!(is_marked, was_excused);
     }
@@ -278,7 +294,8 @@ async fn a_report_of_a_fully_checked_day_is_complete_in_a_half_hour_zone() {
         "allowed_down_ms": 2 * 86_400, "objective_met": true,
     });
     let row = json!({
-        "name": "pay", "targets": 2, "without_maintenance": figures, "with_maintenance": figures,
+        "name": "pay", "title": null, "targets": 2, "observed_percent": 100.0,
+        "without_maintenance": figures, "with_maintenance": figures,
         "incomplete": false, "incomplete_reasons": [],
     });
     assert_eq!(report["rows"][1], row, "{report}");
@@ -321,13 +338,10 @@ async fn text_in_a_report_never_becomes_a_formula() {
 
 #[tokio::test]
 async fn a_report_that_is_too_large_or_invalid_is_refused() {
-    let router = web::router(fake::handle(
-        (0..10_001)
-            .map(|n| fake::row(n, &format!("t{n}")))
-            .collect(),
-    ));
+    let rows = (0..10_001).map(|n| fake::row(n, &format!("t{n}")));
+    let router = web::router(fake::handle(rows.collect()));
     for (query, status, error) in [
-        ("", 400, "at most 10,000 targets"),
+        ("from=2020-01-01", 400, "at most 10,000 rows"),
         ("target=nobody", 404, "no target 'nobody'"),
         ("month=2026-13", 400, "'month' must be"),
         ("month=9000-01", 400, "in the future"),
@@ -350,7 +364,11 @@ async fn a_report_that_is_too_large_or_invalid_is_refused() {
         assert!(reply.text.contains(error), "{query}: {}", reply.text);
     }
     // This node has no history, which must not look like a perfect month.
-    let report = read(&router, "/v1/report?label=team%3Dpay&by=group&objective=1").await;
+    let report = read(
+        &router,
+        "/v1/report?from=2020-01-01&label=team%3Dpay&by=group&objective=1",
+    )
+    .await;
     let (total, figures) = (&report["total"], &report["total"]["without_maintenance"]);
     assert!(total["targets"] == 5_001 && total["incomplete"] == true);
     assert!(figures["uptime_percent"].is_null() && figures["objective_met"].is_null());
@@ -358,13 +376,34 @@ async fn a_report_that_is_too_large_or_invalid_is_refused() {
 
 #[tokio::test]
 async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
-    let row = |n: u32| {
-        let row = fake::row(1, &format!("t{n}"));
-        let began = Wall(row.status.since.0 - i64::from(n) * 60_000);
-        let status = Status::new(began).changed(State::Down, began, Reason::Refused, None, 1);
-        OpenRow::new(Slot(n), row.definition, (Source::File, false), status, None)
+    let handle = fake::handle((0..1_005).map(|n| fake::row(n, &format!("t{n}"))).collect());
+    record_history(&handle, -1);
+    let until = handle.clock.wall().0;
+    let outage = |n: i64| {
+        let length = (n + 1) * 1_000;
+        let summary = Summary {
+            millis: [0, 0, 0, length],
+            outages: 1,
+            unplanned: 1,
+            begins_down: true,
+            ends_down: true,
+            ..Summary::default()
+        };
+        let span = Span {
+            from: until - length,
+            until,
+        };
+        Record::Summary(name_of(&format!("t{n}")), span, Box::new(summary))
     };
-    let router = web::router(fake::handle((0..1_005).map(row).collect()));
+    let records = [(
+        Month::of(Wall(until)),
+        Vec::from_iter((0..1_005).map(outage)),
+    )];
+    handle
+        .history
+        .with_ledger(|it| it.add_converted(records.into()))
+        .unwrap();
+    let router = web::router(handle);
     let report = read(&router, "/v1/report?from=2020-01-01&by=group").await;
     assert_eq!(report["total"]["with_maintenance"]["incidents"], 1_005);
     assert_eq!(report["incidents_omitted"], 5);

@@ -6,7 +6,7 @@ use std::path::Path;
 use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable};
 
 use super::file::{OpenError, RECORDS, Store, open, path_in};
-use crate::storage::backup::{self, Pair, Piece, history_record};
+use crate::storage::backup::{self, LEDGER, Pair, Piece, history_record};
 
 /// All records as of one commit. The file cannot reuse their pages until this is dropped.
 pub struct Snapshot(ReadOnlyTable<&'static [u8], &'static [u8]>);
@@ -22,7 +22,7 @@ impl Snapshot {
         Ok(Self(database.begin_read()?.open_table(RECORDS)?))
     }
 
-    /// Writes the records and the history as a backup, and returns its number of records.
+    /// Writes the records, the history and the ledger as a backup, and returns its number of records.
     ///
     /// # Errors
     /// If reading the file or writing to `out` fails.
@@ -30,6 +30,7 @@ impl Snapshot {
         &self,
         format: u32,
         history: impl Iterator<Item = io::Result<Piece>>,
+        ledger: impl Iterator<Item = io::Result<Vec<u8>>>,
         out: impl io::Write,
     ) -> io::Result<u64> {
         let rows = self.0.iter().map_err(io::Error::other)?;
@@ -38,7 +39,8 @@ impl Snapshot {
             Ok((key.value().to_vec(), value.value().to_vec()))
         });
         let history = history.map(|piece| piece.map(history_record));
-        backup::write(format, pairs.chain(history), out)
+        let ledger = ledger.map(|chunks| Ok((LEDGER.to_vec(), chunks?)));
+        backup::write(format, pairs.chain(history).chain(ledger), out)
     }
 }
 

@@ -147,7 +147,7 @@ pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<P
 
 /// A file that is opened for writing by the first write that succeeds in doing so.
 #[derive(Debug, Default)]
-struct HistoryFile {
+pub(super) struct HistoryFile {
     path: PathBuf,
     file: Option<File>,
     is_writable: bool,
@@ -155,7 +155,7 @@ struct HistoryFile {
 }
 
 impl HistoryFile {
-    fn open(path: &Path) -> Self {
+    pub(super) fn open(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
             ..Self::default()

@@ -8,6 +8,7 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Time, Wall};
+use health::history::ledger::Ledger;
 use health::history::{Export, Message, Note, Question};
 use net::clock::Clock;
 use tokio::sync::oneshot;
@@ -33,8 +34,18 @@ pub(super) enum Command {
     Request(Question, Readers),
     Checkpoint,
     Export(Export, SyncSender<(Export, Option<Piece>)>),
+    Ledger(Job),
     Leave,
     Stop(SyncSender<()>),
+}
+
+/// A reader's access to the ledger.
+pub(super) struct Job(pub(super) Box<dyn FnOnce(&mut Ledger) + Send>);
+
+impl std::fmt::Debug for Job {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Job")
+    }
 }
 
 #[derive(Debug)]

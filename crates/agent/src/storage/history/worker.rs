@@ -9,9 +9,11 @@ use std::thread::JoinHandle;
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use health::Placement;
+use health::history::ledger::Ledger;
 use health::history::{History, HistoryTotals, Input, Output, Question, Replicas};
 
 use super::inbox::{Command, Inbox, Readers};
+use super::ledger::Files;
 use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file};
 
 /// How often the file is synced. Only a power failure can lose what was written since.
@@ -49,9 +51,20 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(directory: &Path, wall: Wall, (seed, post): (u64, Post)) -> Self {
+    pub(super) fn new(
+        directory: &Path,
+        wall: Wall,
+        me: Arc<str>,
+        (seed, post): (u64, Post),
+    ) -> Self {
         let path = directory.join(FILE);
-        let (history, is_migrating) = file::load(&path, wall, seed);
+        let (mut history, is_migrating) = file::load(&path, wall, seed);
+        let files = Box::new(Files::in_directory(directory));
+        let mut ledger = Ledger::new(me, files);
+        for month in ledger.archive().damaged() {
+            tracing::error!(event = "ledger_damaged", %month, "records of this month are missing; reports mark the affected targets until a peer or a backup replaces them");
+        }
+        history.keep_ledger(ledger);
         Self {
             history,
             path,
@@ -129,6 +142,10 @@ impl Worker {
                 let piece = self.history.export(&mut export);
                 let _ = reply.send((export, piece));
             }
+            Command::Ledger(job) => {
+                self.feed(Input::Tick);
+                self.history.ledger().map(job.0);
+            }
             Command::Leave => {
                 (self.is_leaving, self.layout_at) = (true, Time::ZERO);
                 self.feed(Input::Checkpoint);
@@ -190,6 +207,10 @@ impl Worker {
         if self.now >= self.is_current.1 {
             self.is_current = (context.is_current(), self.now + SEARCH_EACH * targets);
         }
+        if let Some(ledger) = self.history.ledger() {
+            ledger.set_retention(context.retention_months());
+        }
+        self.feed(Input::Targets(context.view()));
         if targets > 0 {
             self.feed(Input::Running(self.is_current.0));
         }
@@ -255,7 +276,11 @@ impl Worker {
 }
 
 fn sync(path: &Path) {
-    if let Err(error) = File::open(path).and_then(|file| file.sync_data()) {
+    let ledger = Files::in_directory(path.parent().unwrap_or(path)).sync();
+    if let Err(error) = File::open(path)
+        .and_then(|file| file.sync_data())
+        .and(ledger)
+    {
         tracing::warn!(event = "history_sync_failed", %error, path = %path.display(), "cannot sync the history file");
     }
 }

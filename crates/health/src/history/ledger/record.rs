@@ -307,7 +307,8 @@ fn summary(r: &mut Reader<'_>, base: Wall) -> Result<Record, DecodeError> {
     };
     let mut millis = [0; 4];
     for millis in &mut millis {
-        *millis = r.signed()?.clamp(0, span.length());
+        // Converted downtime was rounded up, so it may exceed its span by some seconds.
+        *millis = r.signed()?.clamp(0, span.length() + 60_000);
     }
     let flags = r.number()?;
     let summary = Summary {

@@ -120,11 +120,9 @@ impl Timelines {
         }
     }
 
-    /// Also keeps the target with this name.
+    /// Keeps the target with this name.
     pub fn include(&mut self, name: &str) {
-        if let Some(selected) = &mut self.selected {
-            selected.insert(name_of(name));
-        }
+        self.selected.get_or_insert_default().insert(name_of(name));
     }
 
     /// Whether a profile of this target has been read.
@@ -230,7 +228,7 @@ impl Timelines {
             Record::Summary(name, span, it) => {
                 return self.add_piece(name, span, Content::Summary(it));
             }
-            Record::Reset(at) => return drop(self.resets.insert(at)),
+            Record::Reset(at) => return self.resets.extend([at]),
             Record::Define(at, it) => (name_of(&it.name), at, Change::Define(it)),
             Record::Assume(at, it) => (name_of(&it.name), at, Change::Assume(it)),
             Record::Delete(name, at) => (name, at, Change::Delete),

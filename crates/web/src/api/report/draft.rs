@@ -4,207 +4,261 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use agent::handle::NodeHandle;
-use agent::storage::history::HistoryResponse;
 use api::{Report, ReportFigures, ReportIncident, ReportRow};
 use base::Wall;
-use health::history::{Replicas, TargetHistory};
-use health::journal::{Incident, IncidentKind, Selection};
-use health::{Row, View};
-use tokio::sync::OwnedSemaphorePermit;
+use health::history::ledger::{Caveat, Caveats, Figures, Outage, Profile, Span, Tally, Timeline};
+use health::journal::Incident;
 
-use super::maintenance::Maintenance;
+use super::Request;
 use super::request::MILLION;
-use super::tally::SLACK;
-use super::{Caveat, Evidence, Figures, Plan, Problem, Request, Span, Tally, tally};
 use crate::api::failure::{failure, shown_detail};
 use crate::api::strings;
 
 const LISTED_MAX: usize = 1_000;
 /// The longest cause, in characters.
 const CAUSE_MAX: usize = 200;
+const NO_CAUSE: &str = "the cause is no longer stored";
 
 #[derive(Debug)]
-pub(super) struct Draft {
-    pub(super) plan: Plan,
-    request: Request,
-    handle: Arc<NodeHandle>,
-    view: Arc<View>,
-    maintenance: Maintenance,
-    /// The incidents of the targets that are still to be added.
-    incidents: BTreeMap<Arc<str>, Vec<Incident>>,
-    listed: Vec<Listed>,
-    rows: BTreeMap<Option<String>, Tally>,
-    silent: BTreeSet<Arc<str>>,
-    /// Held here, because a computation continues after its client has disconnected.
-    _turn: Option<OwnedSemaphorePermit>,
+pub(super) struct Draft<'a> {
+    request: &'a Request,
+    now: Wall,
+    /// The journal's outages by target, which add the causes to those of the ledger.
+    incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
+    listed: Vec<Listed<'a>>,
+    /// The figures of each row, with the title of a row that is one target.
+    rows: BTreeMap<Option<Arc<str>>, (Tally, Option<Arc<str>>)>,
+    total: Tally,
 }
 
 #[derive(Debug)]
-struct Listed {
-    incident: Incident,
+struct Listed<'a> {
+    outage: Outage,
+    incident: Option<&'a Incident>,
     /// Its time in the range.
     millis: i64,
-    is_excused: bool,
 }
 
-impl Draft {
-    /// Searches the journal once for all of `rows`.
+impl<'a> Draft<'a> {
     pub(super) fn new(
-        request: Request,
-        (handle, view): (Arc<NodeHandle>, Arc<View>),
-        rows: &[Row],
-        turn: Option<OwnedSemaphorePermit>,
-    ) -> Result<Self, Problem> {
-        let now = handle.clock.wall();
-        let plan = Plan::new(request.range, now);
-        let extent = plan.extent().widened(SLACK);
-        let kept = Span {
-            from: plan.kept_from,
-            until: now.0,
-        };
-        let windows = handle.applied.windows.load_full();
-        let maintenance = Maintenance::new(&windows, extent.within(kept))?;
-        let selection = Selection {
-            kind: Some(IncidentKind::Outage),
-            target: rows.first().filter(|_| rows.len() == 1).map(Row::title),
-            since: Some(Wall(extent.from)),
-            until: Some(Wall(extent.until)),
-            limit: usize::MAX,
-            ..Selection::default()
-        };
-        let mut incidents = BTreeMap::from_iter(rows.iter().map(|row| (row.title(), Vec::new())));
-        let found = handle.journal().incidents(&view, &selection).into_iter();
-        // An outage of single zones is no downtime of the target.
-        for incident in found.filter(|incident| incident.zone.is_none()) {
-            if let Some(of_target) = incidents.get_mut(&incident.target) {
-                of_target.push(incident);
-            }
-        }
-        Ok(Self {
-            plan,
+        request: &'a Request,
+        incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
+        now: Wall,
+    ) -> Self {
+        Self {
             request,
-            handle,
-            view,
-            maintenance,
+            now,
             incidents,
             listed: Vec::new(),
             rows: BTreeMap::new(),
-            silent: BTreeSet::new(),
-            _turn: turn,
-        })
-    }
-
-    pub(super) fn add(mut self, rows: &[Row], response: HistoryResponse) -> Result<Self, Problem> {
-        let (view, me) = (
-            Arc::clone(&self.view),
-            Arc::clone(&self.handle.identity.name),
-        );
-        let (replicas, now) = (Replicas::new(&view), self.handle.clock.wall());
-        for (row, history) in rows.iter().zip(&response.histories) {
-            let mut sum = self.measure(row, history, now)?;
-            let mut queried = replicas.of(row).chain([&me]);
-            if queried.any(|node| response.silent.contains(node)) {
-                sum.caveats.insert(Caveat::SilentReplica);
-            }
-            let name = self.request.row_name(row);
-            self.rows.entry(name).or_default().add(&sum);
+            total: Tally::default(),
         }
-        self.silent.extend(response.silent);
-        Ok(self)
     }
 
-    /// Computes a target's figures, and lists its incidents.
-    fn measure(&mut self, row: &Row, history: &TargetHistory, now: Wall) -> Result<Tally, Problem> {
-        let incidents = self.incidents.remove(row.name()).unwrap_or_default();
-        // An incident whose end was not recorded may have no length.
-        let spans = Vec::from_iter(incidents.iter().map(|it| Span {
-            from: it.began.0,
-            until: it.ended.map_or(now, |(at, _)| at).0.max(it.began.0 + 1),
-        }));
-        let (interval, _) = row.pace();
-        let evidence = Evidence {
-            history,
-            incidents: &spans,
-            maintenance: self.maintenance.of(row)?,
-            checked_at: row.status().recent.first().map(|it| it.at),
-            lag_ms: 2 * interval.as_millis() as i64,
+    pub(super) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Adds a target, and returns whether it belongs to any row.
+    pub(super) fn add(&mut self, timeline: &Timeline) -> bool {
+        let request = self.request;
+        let row_of = |it: &Profile| request.selects(it).then(|| request.row_name(it));
+        let account = timeline.account(request.range, self.now, row_of);
+        if account.rows.is_empty() {
+            return false;
+        }
+        for (name, tally, profile) in account.rows {
+            self.add_to_row(name, &tally, &profile);
+        }
+        self.total.add(&account.total);
+        let incidents = self.incidents.get(timeline.name());
+        let incidents = incidents.map_or(&[][..], Vec::as_slice);
+        let overlapping = |span: Span| {
+            let is_over = |it: &Incident| it.ended.is_some_and(|(at, _)| at.0 <= span.from);
+            let rest = incidents[incidents.partition_point(is_over)..].iter();
+            rest.take_while(move |it| it.began.0 < span.until)
         };
-        let (sum, excused) = tally(&self.plan, &evidence, now);
-        for ((incident, span), is_excused) in incidents.into_iter().zip(spans).zip(excused) {
-            let millis = span.within(self.plan.range).length();
-            self.listed.extend((millis > 0).then_some(Listed {
-                incident,
-                millis,
-                is_excused,
-            }));
+        for mut outage in account.outages {
+            let incident = overlapping(self.span_of(&outage)).next();
+            // The journal knows the ends that lie beyond the months that were read.
+            if let Some(incident) = incident {
+                if outage.began.0 <= request.range.from {
+                    outage.began = outage.began.min(incident.began);
+                }
+                let end = incident.ended.map(|(at, _)| at);
+                outage.ended = outage
+                    .ended
+                    .or(end.filter(|at| at.0 >= request.range.until));
+            }
+            self.list(outage, incident);
         }
-        Ok(sum)
+        for (span, profile) in account.folds {
+            for incident in overlapping(span).filter(|it| it.began.0 >= span.from) {
+                let outage = Outage {
+                    began: incident.began,
+                    ended: incident.ended.map(|(at, _)| at),
+                    is_excused: false,
+                    profile: Arc::clone(&profile),
+                };
+                self.list(outage, Some(incident));
+            }
+        }
+        true
     }
 
-    pub(super) fn finish(&mut self) -> Report {
-        let count = self.listed.len();
-        self.listed.sort_by_key(|it| Reverse(it.millis));
-        self.listed.truncate(LISTED_MAX);
-        self.listed.sort_by_key(|it| it.incident.cursor());
+    /// Adds a target that was requested by name, but did not exist yet.
+    pub(super) fn add_unborn(&mut self, profile: &Profile) {
+        let mut tally = Tally {
+            targets: 1,
+            ..Tally::default()
+        };
+        tally.caveats.mark(Caveat::BeforeFirstCheck, true);
+        self.add_to_row(self.request.row_name(profile), &tally, profile);
+        self.total.add(&tally);
+    }
 
-        let (request, mut total) = (&self.request, Tally::default());
-        self.rows.values().for_each(|sum| total.add(sum));
-        let sums = self.rows.values().chain([&total]);
-        let reasons = sums.flat_map(caveats).map(Caveat::text);
-        let rows = self.rows.iter();
-        let rows = rows.map(|(name, sum)| row(name.clone(), sum, request.objective));
+    fn add_to_row(&mut self, name: Option<Arc<str>>, tally: &Tally, profile: &Profile) {
+        let (sum, title) = self.rows.entry(name).or_default();
+        sum.add(tally);
+        *title = profile
+            .title
+            .clone()
+            .filter(|_| self.request.by == "target");
+    }
+
+    fn span_of(&self, outage: &Outage) -> Span {
+        Span {
+            from: outage.began.0,
+            until: outage.ended.unwrap_or(self.now).0,
+        }
+    }
+
+    fn list(&mut self, outage: Outage, incident: Option<&'a Incident>) {
+        let millis = self.span_of(&outage).within(self.request.range).length();
+        self.listed.push(Listed {
+            outage,
+            incident,
+            millis,
+        });
+        if self.listed.len() > 4 * LISTED_MAX {
+            self.keep_longest();
+        }
+    }
+
+    fn keep_longest(&mut self) {
+        self.listed
+            .sort_by_key(|it| (Reverse(it.millis), it.order()));
+        self.listed.truncate(LISTED_MAX);
+    }
+
+    /// `common` applies to every row.
+    pub(super) fn finish(mut self, common: Caveats, silent: &BTreeSet<Arc<str>>) -> Report {
+        self.keep_longest();
+        self.listed.sort_by_key(Listed::order);
+        let (request, mut reasons) = (self.request, BTreeMap::new());
+        let mut row = |name: Option<Arc<str>>, (mut sum, title): (Tally, Option<Arc<str>>)| {
+            common.iter().for_each(|it| sum.caveats.mark(it, true));
+            // A paused target is a row without data, but does not make its group incomplete.
+            let is_blank = sum.with.observed == 0 && sum.caveats == Caveats::default();
+            sum.caveats.mark(Caveat::NoData, is_blank);
+            let texts = Vec::from_iter(sum.caveats.iter().map(text));
+            reasons.extend(texts.iter().copied());
+            ReportRow {
+                name: name.as_deref().map(str::to_owned),
+                title: title.as_deref().map(str::to_owned),
+                targets: sum.targets,
+                without_maintenance: figures(sum.without, request.objective),
+                with_maintenance: figures(sum.with, request.objective),
+                observed_percent: share(sum.with.observed, sum.with.observed + sum.unobserved),
+                incomplete: !texts.is_empty(),
+                incomplete_reasons: texts.iter().map(|it| it.0.to_owned()).collect(),
+            }
+        };
+        let rows = self.rows.into_iter().map(|(name, sum)| row(name, sum));
+        let (rows, total) = (rows.collect(), row(None, (self.total, None)));
+        let count = self.total.with.incidents;
         Report {
             from: request.dates.0.to_string(),
             to: request.dates.1.to_string(),
             time_zone: request.zone.iana_name().unwrap_or("UTC").to_owned(),
             by: request.by.clone(),
             objective_percent: request.objective.map(percent),
-            generated_at: request.time(self.handle.clock.wall()),
-            rows: rows.collect(),
-            total: row(None, &total, request.objective),
-            reasons: reasons.map(|it| (it.0.into(), it.1.into())).collect(),
+            generated_at: request.time(self.now),
+            rows,
+            total,
+            reasons: BTreeMap::from_iter(reasons.into_iter().map(|it| (it.0.into(), it.1.into()))),
             incidents: self.listed.iter().map(|it| it.describe(request)).collect(),
-            incidents_omitted: (count - self.listed.len()) as u64,
-            silent: strings(&self.silent),
+            incidents_omitted: count.saturating_sub(self.listed.len() as u64),
+            silent: strings(silent),
         }
     }
 }
 
-impl Listed {
+impl Listed<'_> {
+    fn order(&self) -> (Wall, Arc<str>) {
+        (self.outage.began, Arc::clone(&self.outage.profile.name))
+    }
+
     fn describe(&self, request: &Request) -> ReportIncident {
-        let (incident, cause) = (&self.incident, self.incident.cause());
-        let detail = shown_detail(cause.reason, cause.detail.as_ref(), request.audience);
-        let error = failure(cause.reason, detail);
-        let error = error.as_deref().or(detail).unwrap_or_default();
+        let (outage, cause) = (&self.outage, self.incident.map(Incident::cause));
+        let error = cause.map_or_else(
+            || NO_CAUSE.to_owned(),
+            |cause| {
+                let detail = shown_detail(cause.reason, cause.detail.as_ref(), request.audience);
+                let error = failure(cause.reason, detail);
+                let error = error.as_deref().or(detail).unwrap_or_default();
+                error.chars().take(CAUSE_MAX).collect()
+            },
+        );
         ReportIncident {
-            target: incident.target.to_string(),
-            began_at: request.time(incident.began),
-            ended_at: incident.ended.map(|(at, _)| request.time(at)),
+            target: outage.profile.name.to_string(),
+            title: outage.profile.title.as_deref().map(str::to_owned),
+            began_at: request.time(outage.began),
+            ended_at: outage.ended.map(|at| request.time(at)),
             duration_ms: self.millis.unsigned_abs(),
-            in_maintenance: self.is_excused,
-            reason: cause.reason.code(),
-            error: error.chars().take(CAUSE_MAX).collect(),
+            in_maintenance: outage.is_excused,
+            reason: cause.map(|it| it.reason.code()).unwrap_or_default(),
+            error,
         }
     }
 }
 
-/// A paused target is a row without data, but does not make its group incomplete.
-fn caveats(sum: &Tally) -> impl Iterator<Item = Caveat> {
-    let is_blank = sum.with.observed == 0 && sum.caveats.is_empty();
-    let caveats = sum.caveats.iter().copied();
-    caveats.chain(is_blank.then_some(Caveat::NoData))
-}
-
-fn row(name: Option<String>, sum: &Tally, objective: Option<u32>) -> ReportRow {
-    let reasons = Vec::from_iter(caveats(sum).map(|it| it.text().0.to_owned()));
-    ReportRow {
-        name,
-        targets: sum.targets,
-        without_maintenance: figures(sum.without, objective),
-        with_maintenance: figures(sum.with, objective),
-        incomplete: !reasons.is_empty(),
-        incomplete_reasons: reasons,
+/// The stable code and the description.
+const fn text(caveat: Caveat) -> (&'static str, &'static str) {
+    match caveat {
+        Caveat::NotOver => ("not_over", "The range is not over yet."),
+        Caveat::BeyondRetention => (
+            "beyond_retention",
+            "Part of the range is older than the months that are kept.",
+        ),
+        Caveat::BeforeFirstCheck => (
+            "before_first_check",
+            "The range begins before a target's first recorded check.",
+        ),
+        Caveat::Unchecked => (
+            "unchecked",
+            "A target was not checked for some time, or its results for that time are missing.",
+        ),
+        Caveat::SilentReplica => (
+            "silent_replica",
+            "This node has not received the records of another node. Try again.",
+        ),
+        Caveat::MissingIncidents => (
+            "missing_incidents",
+            "Some incidents from before an upgrade were no longer stored, so their number and the downtime with maintenance may be too low.",
+        ),
+        Caveat::MissingWindow => (
+            "missing_window",
+            "An outage before an upgrade fell in a maintenance window that had been changed or deleted, so the uptime with maintenance may be too low, and the number of incidents without it too high.",
+        ),
+        Caveat::Estimated => (
+            "estimated",
+            "Some downtime was prorated, because its exact time is not known.",
+        ),
+        Caveat::NoData => (
+            "no_data",
+            "No time was observed, as with a target that is paused.",
+        ),
     }
 }
 
@@ -212,17 +266,22 @@ fn row(name: Option<String>, sum: &Tally, objective: Option<u32>) -> ReportRow {
 fn figures(sum: Figures, objective: Option<u32>) -> ReportFigures {
     let (observed, down) = (sum.observed.unsigned_abs(), sum.down.unsigned_abs());
     let (whole, million) = (u128::from(observed), u128::from(MILLION));
-    let uptime = (u128::from(observed.saturating_sub(down)) * million).checked_div(whole);
     let objective = objective.filter(|_| observed > 0);
     let allowed = objective.map(|it| (whole * u128::from(MILLION - it) / million) as u64);
     ReportFigures {
-        uptime_percent: uptime.map(|it| percent(it as u32)),
+        uptime_percent: share(sum.observed - sum.down, sum.observed),
         observed_ms: observed,
         down_ms: down,
         incidents: sum.incidents,
         allowed_down_ms: allowed,
         objective_met: allowed.map(|allowed| down <= allowed),
     }
+}
+
+/// A percentage, truncated to four decimals.
+fn share(part: i64, whole: i64) -> Option<f64> {
+    let millionths = (i128::from(part) * i128::from(MILLION)).checked_div(whole.into());
+    millionths.map(|it| percent(it as u32))
 }
 
 fn percent(millionths: u32) -> f64 {

@@ -1,19 +1,18 @@
 //! Parses the parameters of a report, and selects its targets.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use agent::handle::NodeHandle;
 use base::Wall;
-use config_reader::text::thousands;
+use health::history::ledger::{Profile, Span};
 use health::{Audience, Row, View};
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
-use super::{Problem, Query, Span};
+use super::{Problem, Query};
 use crate::api::Filter;
 
-const TARGETS_MAX: usize = 10_000;
 /// 100 % in the unit of objectives and uptimes, which therefore have four decimals.
 pub(super) const MILLION: u32 = 1_000_000;
 
@@ -27,7 +26,8 @@ pub(crate) struct Request {
     pub(super) by: String,
     /// In millionths.
     pub(super) objective: Option<u32>,
-    targets: BTreeSet<String>,
+    /// The names of the requested targets; empty for all.
+    pub(super) targets: BTreeSet<String>,
     filter: Filter,
     pub(super) audience: Audience,
 }
@@ -44,7 +44,7 @@ impl Request {
     ];
     pub(crate) const REPEATED: [&'static str; 2] = ["target", "label"];
 
-    pub(super) fn read(query: &Query, now: Wall) -> Result<Self, Problem> {
+    pub(super) fn read(query: &Query, view: &View, now: Wall) -> Result<Self, Problem> {
         let expected = "a time zone such as Europe/Berlin";
         let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
         let zone = zone.unwrap_or(TimeZone::UTC);
@@ -69,42 +69,52 @@ impl Request {
             range,
             by: by.unwrap_or_else(|| "target".to_owned()),
             objective: query.parse("objective", expected, objective)?,
-            targets: query.all("target").map(str::to_owned).collect(),
+            targets: BTreeSet::from_iter(
+                query
+                    .all("target")
+                    .map(|it| view.get(it).map_or(it, Row::name).to_owned()),
+            ),
             filter: Filter::read(query)?,
             audience: query.audience(),
         })
     }
 
-    pub(super) fn select(&self, handle: &NodeHandle, view: &View) -> Result<Vec<Row>, Problem> {
-        let now = handle.clock.now();
-        let is_selected = |row: &&Row| self.filter.matches(handle, row, now);
-        let mut rows = Vec::new();
-        for name in &self.targets {
-            let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
-            rows.extend(Some(row).filter(is_selected));
-        }
-        if self.targets.is_empty() {
-            let all = self.filter.candidates(view, None).filter(is_selected);
-            rows.extend(all.take(TARGETS_MAX + 1));
-        }
-        if rows.len() > TARGETS_MAX {
-            return Err(Problem::bad_request(format!(
-                "a report covers at most {} targets, however its rows are grouped; use the 'group' or \
-                 'label' filter to create one report for each part",
-                thousands(TARGETS_MAX)
-            )));
-        }
-        Ok(rows.into_iter().cloned().collect())
+    pub(super) fn is_filtered(&self) -> bool {
+        !self.targets.is_empty() || !self.filter.is_by_state_only()
     }
 
-    /// The name of the row to which a target belongs.
-    pub(super) fn row_name(&self, row: &Row) -> Option<String> {
-        let name = match self.by.strip_prefix("label:") {
-            Some(label) => row.labels().find(|it| it.0 == label).map(|it| it.1),
-            None if self.by == "group" => row.group(),
-            None => Some(row.name()),
+    /// Whether the time in which a target had this profile belongs to the report.
+    pub(super) fn selects(&self, profile: &Profile) -> bool {
+        let labels = profile.labels.iter().map(|(key, value)| (&**key, &**value));
+        (self.targets.is_empty() || self.targets.contains(&*profile.name))
+            && self.filter.selects(profile.group.as_deref(), &labels)
+    }
+
+    /// The targets that exist now, and match the request now.
+    pub(super) fn present<'a>(&self, view: &'a View) -> Vec<&'a Row> {
+        let mut rows = match self.targets.is_empty() {
+            true => Vec::from_iter(self.filter.candidates(view, None)),
+            false => Vec::from_iter(self.targets.iter().filter_map(|name| view.get(name))),
         };
-        name.map(str::to_owned)
+        rows.retain(|row| {
+            let labels = Vec::from_iter(row.labels());
+            self.filter.selects(row.group(), &labels.into_iter())
+        });
+        rows
+    }
+
+    /// The name of the row to which a target with this profile belongs.
+    pub(super) fn row_name(&self, profile: &Profile) -> Option<Arc<str>> {
+        let name = match self.by.strip_prefix("label:") {
+            Some(label) => profile
+                .labels
+                .iter()
+                .find(|it| *it.0 == *label)
+                .map(|it| &it.1),
+            None if self.by == "group" => profile.group.as_ref(),
+            None => Some(&profile.name),
+        };
+        name.cloned()
     }
 
     /// Formats a time with the offset of the report's zone.

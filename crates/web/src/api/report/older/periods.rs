@@ -1,15 +1,13 @@
-//! Computes the figures of one target. Pure; start reading at [`tally`].
+//! Computes the totals of each period of one target. Pure; start reading at [`measure`].
 //!
 //! The history says how much of each period was up and down, without maintenance. The incidents say when the
 //! outages were, which divides a period at a boundary of the range and recovers the downtime in maintenance.
 
-use std::collections::BTreeSet;
-
 use base::Wall;
+use health::history::ledger::{Caveat, Caveats, Span, Spans};
 use health::history::{Cell, TargetHistory};
 
-use super::plan::span_of;
-use super::{Plan, Span, Spans};
+use super::plan::{Plan, span_of};
 
 /// The milliseconds by which rounding and takeovers make the history differ from the incidents.
 pub(super) const SLACK: i64 = 5_000;
@@ -29,119 +27,16 @@ pub struct Evidence<'a> {
     pub lag_ms: i64,
 }
 
-/// A reason why figures are incomplete.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Caveat {
-    /// The range ends in the future.
-    NotOver,
-    /// The range begins before the oldest period that is kept.
-    BeyondRetention,
-    /// The range begins before the target's history.
-    BeforeFirstCheck,
-    /// The range has a gap.
-    Unchecked,
-    /// A replica of the history did not respond.
-    SilentReplica,
-    /// The history has outages that the journal lacks.
-    MissingIncidents,
-    /// The history has left out an outage that no window covers.
-    MissingWindow,
-    /// The downtime of a period was prorated.
-    Estimated,
-    /// Nothing was observed, and no other caveat says why.
-    NoData,
-}
-
-impl Caveat {
-    /// The stable code and the description.
-    pub(super) const fn text(self) -> (&'static str, &'static str) {
-        match self {
-            Self::NotOver => ("not_over", "The range is not over yet."),
-            Self::BeyondRetention => (
-                "beyond_retention",
-                "Part of the range is older than the year for which history is kept.",
-            ),
-            Self::BeforeFirstCheck => (
-                "before_first_check",
-                "The range begins before a target's first recorded check.",
-            ),
-            Self::Unchecked => (
-                "unchecked",
-                "A target was not checked for some time, or its results for that time are missing.",
-            ),
-            Self::SilentReplica => (
-                "silent_replica",
-                "A node that stores the history did not respond. Try again.",
-            ),
-            Self::MissingIncidents => (
-                "missing_incidents",
-                "Some incidents are no longer stored, so their number and the downtime with maintenance may be too low.",
-            ),
-            Self::MissingWindow => (
-                "missing_window",
-                "An outage fell in a maintenance window that has since been changed or deleted, so the uptime with maintenance may be too low, and the number of incidents without it too high.",
-            ),
-            Self::Estimated => (
-                "estimated",
-                "Downtime near the start or end of the range was prorated, because its exact time is not known.",
-            ),
-            Self::NoData => (
-                "no_data",
-                "No time was observed, as with a target that is paused.",
-            ),
-        }
-    }
-}
-
-/// Times in milliseconds, and a number of incidents.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
-    /// The time up and down.
-    pub observed: i64,
-    /// The time down.
-    pub down: i64,
-    /// The incidents that overlap the range.
-    pub incidents: u64,
-}
-
-impl Figures {
-    const fn add(&mut self, other: Self) {
-        self.observed += other.observed;
-        self.down += other.down;
-        self.incidents += other.incidents;
-    }
-}
-
-/// The figures of one target, or the sum of several.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
-    /// The number of targets.
-    pub targets: u64,
-    /// The figures without maintenance.
-    pub without: Figures,
-    /// The figures with maintenance.
-    pub with: Figures,
-    /// Why they are incomplete.
-    pub caveats: BTreeSet<Caveat>,
-}
-
-impl Tally {
-    /// A target that was added during or after the range does not make the sum with older ones incomplete.
-    pub(super) fn add(&mut self, other: &Self) {
-        let is_old = |it: &Self| it.targets > 0 && !it.caveats.contains(&Caveat::BeforeFirstCheck);
-        let has_old_target = is_old(self) || is_old(other);
-        self.targets += other.targets;
-        self.without.add(other.without);
-        self.with.add(other.with);
-        self.caveats.extend(&other.caveats);
-        if has_old_target {
-            self.caveats.remove(&Caveat::BeforeFirstCheck);
-        }
-    }
-
-    fn mark(&mut self, caveat: Caveat, applies: bool) {
-        self.caveats.extend(applies.then_some(caveat));
-    }
+/// The totals of the part of a period that is in the range.
+#[derive(Debug)]
+pub(super) struct Measured {
+    pub(super) span: Span,
+    /// The time in each phase of the ledger.
+    pub(super) millis: [i64; 4],
+    pub(super) caveats: Caveats,
+    pub(super) has_exclusion: bool,
+    /// Whether nothing was checked in the previous period, and in the next.
+    pub(super) borders_unchecked: [bool; 2],
 }
 
 /// A period that overlaps the range.
@@ -158,39 +53,22 @@ struct Period {
     unchecked: [Option<Span>; 2],
 }
 
-/// Returns a target's figures, and for each of its incidents whether it counts only with maintenance.
-#[must_use]
-pub fn tally(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> (Tally, Vec<bool>) {
-    let range = plan.range;
+/// Returns a target's periods in the plan's range, oldest first. `outages` is the union of its incidents.
+pub(super) fn measure(
+    plan: &Plan,
+    evidence: &Evidence<'_>,
+    outages: &Spans,
+    now: Wall,
+) -> Vec<Measured> {
     let life = Span {
         from: first_check(plan, evidence, now).unwrap_or(i64::MAX / 2),
         until: now.0,
     };
-    let mut sum = Tally {
-        targets: 1,
-        ..Tally::default()
-    };
-    sum.mark(Caveat::NotOver, range.until > now.0);
-    sum.mark(Caveat::BeyondRetention, range.from < plan.kept_from);
-    let is_young = life.from > range.from.max(plan.kept_from) + SLACK;
-    sum.mark(Caveat::BeforeFirstCheck, is_young);
-
-    let periods = periods(plan, evidence.history, life);
-    let outages = Spans::from_iter(evidence.incidents.iter().copied());
-    let mut is_paused = false;
-    for period in periods.iter().rev() {
+    let (periods, mut is_paused) = (periods(plan, evidence.history, life), false);
+    Vec::from_iter(periods.iter().rev().map(|period| {
         is_paused = period.is_paused(is_paused, evidence);
-        sum.add(&period.measure(&outages, evidence, is_paused));
-    }
-    let mut excused = Vec::new();
-    for incident in evidence.incidents {
-        let is_in_range = !incident.within(range).is_empty();
-        let is_excused = is_excused(*incident, &periods, evidence.maintenance);
-        sum.with.incidents += u64::from(is_in_range);
-        sum.without.incidents += u64::from(is_in_range && !is_excused);
-        excused.push(is_excused);
-    }
-    (sum, excused)
+        period.measure(outages, evidence, is_paused)
+    }))
 }
 
 /// The earliest time at which the target is known to have been checked.
@@ -232,18 +110,6 @@ fn periods(plan: &Plan, history: &TargetHistory, life: Span) -> Vec<Period> {
     periods
 }
 
-/// Whether the history has left out all of an incident's time in the range.
-fn is_excused(incident: Span, periods: &[Period], maintenance: &Spans) -> bool {
-    let parts = periods.iter();
-    let parts = parts.map(|period| (&period.cell, incident.within(period.inside)));
-    let mut parts = parts.filter(|(_, part)| !part.is_empty());
-    let is_planned = |part: Span| maintenance.overlap(part) == part.length();
-    parts
-        .clone()
-        .any(|(cell, part)| cell.has_exclusion || is_planned(part))
-        && parts.all(|(cell, part)| cell.down_ms == 0 || cell.has_exclusion && is_planned(part))
-}
-
 impl Period {
     /// Whether the target had no checks. A period that is all maintenance continues the one before it.
     fn is_paused(&self, was_paused: bool, evidence: &Evidence<'_>) -> bool {
@@ -254,7 +120,7 @@ impl Period {
     }
 
     /// The times of the part in the range.
-    fn measure(&self, outages: &Spans, evidence: &Evidence<'_>, is_paused: bool) -> Tally {
+    fn measure(&self, outages: &Spans, evidence: &Evidence<'_>, is_paused: bool) -> Measured {
         let (cell, span, inside) = (self.cell, self.span, self.inside);
         let (seen, down) = (cell.seen_ms().cast_signed(), i64::from(cell.down_ms));
         let unseen = (span.length() - seen).max(0);
@@ -280,17 +146,23 @@ impl Period {
         };
         let seen_inside = up_inside + down_inside;
 
-        let mut sum = Tally::default();
-        (sum.without.observed, sum.without.down) = (seen_inside, down_inside);
-        sum.with.observed = (seen_inside + skipped_inside).min(inside.length().max(seen_inside));
-        sum.with.down = down_inside + excluded_inside;
+        let observed = (seen_inside + skipped_inside).min(inside.length().max(seen_inside));
+        let planned_down = excluded_inside.min(observed - seen_inside);
+        let planned_up = observed - seen_inside - planned_down;
+        let mut caveats = Caveats::default();
         let has_gap = cell.is_partial || self.is_suspect && unseen - planned > SLACK;
-        sum.mark(Caveat::Unchecked, has_gap || unproven > SLACK && !is_paused);
-        sum.mark(Caveat::MissingIncidents, self.lacks_incidents(outages));
+        caveats.mark(Caveat::Unchecked, has_gap || unproven > SLACK && !is_paused);
+        caveats.mark(Caveat::MissingIncidents, self.lacks_incidents(outages));
         let lacks_window = self.lacks_window(down_inside, outages, evidence);
-        sum.mark(Caveat::MissingWindow, lacks_window);
-        sum.mark(Caveat::Estimated, !is_exact);
-        sum
+        caveats.mark(Caveat::MissingWindow, lacks_window);
+        caveats.mark(Caveat::Estimated, !is_exact);
+        Measured {
+            span: inside,
+            millis: [up_inside.max(0), planned_up, planned_down, down_inside],
+            caveats,
+            has_exclusion: cell.has_exclusion,
+            borders_unchecked: self.unchecked.map(|it| it.is_some_and(|it| !it.is_empty())),
+        }
     }
 
     /// Whether the range cuts this period, and nothing was checked in the range's adjacent period. The

@@ -1,6 +1,6 @@
 //! Finds the past occurrences of the maintenance windows that cover a target.
 //!
-//! Past occurrences are not stored, so they are computed from the windows that exist now.
+//! Older releases did not store past occurrences, so they are computed from the windows that exist now.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -9,9 +9,10 @@ use base::Wall;
 use config_reader::text::thousands;
 use health::Row;
 use health::alerting::{Kind, Matcher, Patterns};
+use health::history::ledger::{Span, Spans};
 use notify::MaintenanceWindow;
 
-use super::{Problem, Span, Spans};
+use super::Problem;
 
 /// Bounds the time and the memory of a report.
 const OCCURRENCES_MAX: usize = 1_000_000;

@@ -1,9 +1,8 @@
-//! Chooses the periods of the history that a report reads.
+//! Chooses the periods of the history that are converted.
 
 use base::Wall;
+use health::history::ledger::Span;
 use health::history::{Ring, Slice, TargetHistory};
-
-use super::Span;
 
 /// Consecutive periods from just before a range until now.
 ///
@@ -14,17 +13,14 @@ use super::Span;
 pub struct Plan {
     pub(super) range: Span,
     pub(super) periods: Vec<(Ring, u32)>,
-    /// The start of the oldest period that is kept.
-    pub(super) kept_from: i64,
 }
 
 impl Plan {
     /// Plans a range that begins no later than `now`.
     #[must_use]
     pub fn new(range: Span, now: Wall) -> Self {
-        let kept_from = oldest(Ring::Weeks, now);
         let first = span_of(finest(range.from, now));
-        let (mut at, mut periods) = ((first.from - 1).max(kept_from), Vec::new());
+        let (mut at, mut periods) = ((first.from - 1).max(kept_from(now)), Vec::new());
         while at <= now.0 {
             let period = match at < range.until {
                 true => finest(at, now),
@@ -33,11 +29,7 @@ impl Plan {
             periods.push(period);
             at = span_of(period).until;
         }
-        Self {
-            range,
-            periods,
-            kept_from,
-        }
+        Self { range, periods }
     }
 
     /// The slices to query, of which there are at most seven.
@@ -74,6 +66,11 @@ pub(super) fn span_of((ring, period): (Ring, u32)) -> Span {
         from: ring.start(period).0,
         until: ring.start(period + 1).0,
     }
+}
+
+/// The start of the oldest period that is kept.
+pub(super) fn kept_from(now: Wall) -> i64 {
+    oldest(Ring::Weeks, now)
 }
 
 fn oldest(ring: Ring, now: Wall) -> i64 {

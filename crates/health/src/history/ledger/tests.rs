@@ -1,0 +1,215 @@
+//! The ledger's guarantees, judged by the reports of whole nodes.
+
+mod fleet;
+mod years;
+
+use base::{Duration, Wall};
+use model::State;
+
+use super::{Caveat, Month, Span};
+use crate::history::Input;
+use fleet::{Fleet, INTERVAL, month};
+
+const HOUR: i64 = 3_600_000;
+
+impl Fleet {
+    /// Has the first target in a state for some time.
+    fn stay(&mut self, state: State, span: Duration) {
+        self.targets[0].as_mut().unwrap().state = state;
+        self.check();
+        self.pass(span);
+    }
+
+    fn run_until(&mut self, end: i64) {
+        while self.wall.0 < end {
+            self.stay(State::Up, INTERVAL);
+        }
+    }
+
+    fn so_far(&self) -> Span {
+        Span {
+            from: month("2025-12").from,
+            until: self.wall.0,
+        }
+    }
+}
+
+#[test]
+fn a_healthy_target_costs_under_2_kb_in_25_months_with_monthly_restarts() {
+    let size = |targets| {
+        let mut fleet = Fleet::start(1, 1, targets);
+        for _ in 0..26 {
+            // The clock jumps between the restarts, which saves checking the targets for a month.
+            fleet.jump(Month::of(fleet.wall).end().0);
+            fleet.stay(State::Up, INTERVAL);
+            fleet.kill(0);
+            fleet.boot(0);
+            fleet.stay(State::Up, INTERVAL);
+        }
+        fleet.nodes[0].disk.size()
+    };
+    let each = (size(201) - size(1)) / 200;
+    assert!((500..2_000).contains(&each), "{each} bytes");
+}
+
+#[test]
+fn a_flapping_target_is_bounded_and_still_exact_in_every_time_zone() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    let day = fleet.wall.0 / (24 * HOUR) * 24 * HOUR + 24 * HOUR;
+    fleet.run_until(day - 6 * HOUR);
+    fleet.stay(
+        State::Up,
+        Duration::from_millis((day - fleet.wall.0) as u64),
+    );
+    let before = fleet.nodes[0].disk.size();
+    for _ in 0..24 * 360 {
+        fleet.stay(State::Down, Duration::from_secs(3));
+        fleet.stay(State::Up, Duration::from_secs(7));
+    }
+    fleet.settle();
+    let bytes = fleet.nodes[0].disk.size() - before;
+    assert!(bytes < 25_000, "{bytes} bytes in a day");
+    for (from, hours) in [(day, 24), (day + 23 * HOUR / 4, 12), (day + HOUR / 4, 1)] {
+        let until = from + hours * HOUR;
+        let total = fleet.total(0, Span { from, until });
+        let (figures, outages) = (total.without, hours * 360);
+        assert_eq!(
+            (figures.observed, figures.down),
+            (hours * HOUR, outages * 3_000)
+        );
+        assert_eq!(
+            (figures.incidents, total.caveats.iter().count()),
+            (outages as u64, 0)
+        );
+    }
+}
+
+#[test]
+fn a_short_lived_target_costs_under_300_bytes() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    let before = fleet.nodes[0].disk.size();
+    for n in 0..500 {
+        fleet.targets[0] = Some(fleet::Target::new(&format!("pod-7d9f8b6c54-{n:05}")));
+        fleet.stay(State::Up, Duration::from_secs(10));
+    }
+    let each = (fleet.nodes[0].disk.size() - before) / 500;
+    assert!(each < 300, "{each} bytes");
+    assert_eq!(fleet.total(0, fleet.so_far()).targets, 501);
+}
+
+#[test]
+fn a_wrong_clock_expires_at_most_one_month() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    fleet.ledger(0).set_retention(3);
+    fleet.run_until(month("2026-06").from);
+    fleet.settle();
+    let oldest = |fleet: &mut Fleet| fleet.ledger(0).status().months[0].to_string();
+    assert_eq!(oldest(&mut fleet), "2026-02");
+    let (april, now) = (fleet.total(0, month("2026-04")), fleet.wall.0);
+    for wrong in [month("2099-01").from, 0, now] {
+        fleet.jump(wrong);
+        fleet.check();
+        fleet.settle();
+    }
+    assert_eq!(oldest(&mut fleet), "2026-03");
+    assert_eq!(fleet.total(0, month("2026-04")), april);
+}
+
+#[test]
+fn damage_loses_only_its_chunk_is_marked_and_is_repaired_by_a_peer() {
+    let mut fleet = Fleet::start(1, 2, 1);
+    let december = Month::of(fleet.wall);
+    let file = fleet.nodes[0].disk.files.lock().unwrap()[&december].clone();
+    let mut offsets = Vec::new();
+    for _ in 0..3 {
+        fleet.stay(State::Up, Duration::from_mins(1));
+        offsets.push(file.bytes.lock().unwrap().len());
+        fleet.stay(State::Down, Duration::from_mins(1));
+    }
+    fleet.stay(State::Up, Duration::from_mins(1));
+    let range = fleet.so_far();
+    fleet.settle();
+    let whole = fleet.total(0, range);
+    assert_eq!((whole.without.down, whole.without.incidents), (180_000, 3));
+    fleet.nodes[0].side = 1;
+    fleet.kill(0);
+    file.bytes.lock().unwrap()[offsets[1] + 20] ^= 1;
+    fleet.boot(0);
+    let damaged = fleet.total(0, range);
+    assert_eq!(damaged.without.down, 120_000);
+    assert!(damaged.caveats.contains(Caveat::Unchecked));
+    assert!(fleet.ledger(0).archive().damaged().eq([december]));
+    fleet.nodes[0].side = 0;
+    fleet.connect();
+    fleet.settle();
+    assert_eq!(fleet.total(0, range), whole);
+}
+
+#[test]
+fn a_full_disk_loses_nothing_once_it_has_space() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    *fleet.nodes[0].disk.is_full.lock().unwrap() = true;
+    fleet.stay(State::Down, Duration::from_mins(5));
+    fleet.stay(State::Up, Duration::from_mins(5));
+    let range = fleet.so_far();
+    let whole = fleet.total(0, range);
+    assert_eq!(whole.without.down, 300_000);
+    *fleet.nodes[0].disk.is_full.lock().unwrap() = false;
+    fleet.settle();
+    fleet.kill(0);
+    fleet.boot(0);
+    assert_eq!(fleet.total(0, range), whole);
+}
+
+#[test]
+fn a_new_node_is_ready_and_a_leaving_one_is_done_only_once_the_ledger_is_copied() {
+    let mut fleet = Fleet::start(1, 1, 3_000);
+    for _ in 0..8 {
+        fleet.jump(Month::of(fleet.wall).end().0);
+        fleet.stay(State::Down, Duration::from_mins(1));
+    }
+    let (range, totals) = (fleet.so_far(), |fleet: &Fleet, at: usize| {
+        fleet.nodes[at].history.as_ref().unwrap().totals()
+    });
+    let whole = fleet.total(0, range);
+    fleet.loss = 30;
+    fleet.add_node();
+    fleet.feed(0, Input::Checkpoint);
+    while totals(&fleet, 0).backlog > 0 && !totals(&fleet, 1).is_ready {
+        assert!(fleet.wall.0 < range.until + HOUR);
+        fleet.pass(Duration::from_millis(200));
+    }
+    assert_eq!(fleet.total(1, range), whole);
+}
+
+#[test]
+fn the_time_of_an_older_release_is_known_after_a_rollback_and_in_a_mixed_cluster() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    let older = |fleet: &mut Fleet| {
+        let older = fleet.ledger(0).status().older.into_iter();
+        Vec::from_iter(older.map(|(span, key)| (span.from, key.map(|_| span.until))))
+    };
+    let restart = |fleet: &mut Fleet, is_older| {
+        fleet.feed(0, Input::Checkpoint);
+        fleet.kill(0);
+        fleet.nodes[0].is_older = is_older;
+        fleet.boot(0);
+        let Wall(at) = fleet.wall;
+        fleet.stay(State::Up, Duration::from_hours(2));
+        at
+    };
+    restart(&mut fleet, false);
+    assert_eq!(older(&mut fleet), []);
+    let rollback = (restart(&mut fleet, true), Some(restart(&mut fleet, false)));
+    assert_eq!(older(&mut fleet), [rollback]);
+
+    fleet.nodes.push(fleet::Node::default());
+    fleet.nodes[1].is_older = true;
+    let joined = fleet.wall.0;
+    fleet.boot(1);
+    fleet.settle();
+    assert!(matches!(older(&mut fleet)[1], (from, None) if from.abs_diff(joined) < 5_000));
+    fleet.kill(1);
+    fleet.settle();
+    assert!(matches!(older(&mut fleet)[1], (_, Some(until)) if until > joined));
+}

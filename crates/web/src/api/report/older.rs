@@ -1,0 +1,210 @@
+//! Converts the history that an older release has recorded into records of the ledger.
+//!
+//! That history has only the totals of hours, days and weeks, and only for the targets that exist now. It is
+//! converted once, so that it changes no further. Until then, each report converts the part that it needs.
+
+mod maintenance;
+mod periods;
+mod plan;
+mod summaries;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use base::{Duration, Wall};
+use health::history::ledger::{Month, Profile, Record, Span, Spans, Status};
+use health::history::name_of;
+use health::journal::Incident;
+use health::{Row, View};
+use tokio::runtime::Handle;
+
+use super::{Problem, outages, unreadable};
+use maintenance::Maintenance;
+use periods::SLACK;
+
+pub use periods::Evidence;
+pub use plan::Plan;
+pub use summaries::summaries;
+
+/// The targets whose history is in memory at once.
+const BATCH: usize = 500;
+/// How often a node looks for history to convert, and repeats a query that a replica did not answer.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// How often one batch is queried before the conversion is given up, to start over later.
+const ATTEMPTS: usize = 30;
+
+/// The conversion of one span.
+#[derive(Debug)]
+pub(super) struct Conversion<'a> {
+    handle: &'a NodeHandle,
+    view: &'a View,
+    plan: Plan,
+    maintenance: Maintenance,
+    incidents: BTreeMap<Arc<str>, Vec<Incident>>,
+    now: Wall,
+}
+
+impl<'a> Conversion<'a> {
+    /// Converts the periods of `span` that overlap `range`. Returns `None` if there are none.
+    pub(super) fn new(
+        (handle, view): (&'a NodeHandle, &'a View),
+        span: Span,
+        range: Span,
+    ) -> Result<Option<Self>, Problem> {
+        let now = handle.clock.wall();
+        let kept = Span {
+            from: plan::kept_from(now),
+            until: now.0,
+        };
+        let needed = span.within(kept).within(range);
+        if needed.is_empty() {
+            return Ok(None);
+        }
+        let plan = Plan::new(Plan::new(needed, now).extent().within(span), now);
+        let extent = plan.extent().widened(SLACK);
+        let windows = handle.applied.windows.load_full();
+        Ok(Some(Self {
+            handle,
+            view,
+            plan,
+            maintenance: Maintenance::new(&windows, extent.within(kept))?,
+            incidents: outages(handle, view, extent),
+            now,
+        }))
+    }
+
+    /// Passes each target's records to `take`: its profile, then its summaries. Returns the nodes that did not
+    /// respond. Call it on one of Tokio's blocking threads.
+    pub(super) fn convert(
+        &mut self,
+        rows: &[&Row],
+        mut take: impl FnMut(Record),
+    ) -> Result<Vec<Arc<str>>, Problem> {
+        let mut silent = Vec::new();
+        for rows in rows.chunks(BATCH) {
+            let response = self.handle.recall((self.view, rows), self.plan.slices());
+            let response = Handle::current().block_on(response);
+            silent.extend(response.silent);
+            for (row, history) in rows.iter().zip(&response.histories) {
+                // An incident whose end was not recorded may have no length.
+                let incidents = self.incidents.get(row.name()).into_iter().flatten();
+                let incidents = Vec::from_iter(incidents.map(|it| {
+                    Span {
+                        from: it.began.0,
+                        until: it
+                            .ended
+                            .map_or(self.now, |(at, _)| at)
+                            .0
+                            .max(it.began.0 + 1),
+                    }
+                }));
+                let evidence = Evidence {
+                    history,
+                    incidents: &incidents,
+                    maintenance: self.maintenance.of(row)?,
+                    checked_at: row.status().recent.first().map(|it| it.at),
+                    lag_ms: 2 * row.pace().0.as_millis() as i64,
+                };
+                let summaries = summaries(&self.plan, &evidence, self.now);
+                if let Some((first, _)) = summaries.first() {
+                    take(Record::Assume(Wall(first.from), Arc::new(Profile::of(row))));
+                }
+                for (span, summary) in summaries {
+                    take(Record::Summary(
+                        name_of(row.name()),
+                        span,
+                        Box::new(summary),
+                    ));
+                }
+            }
+        }
+        Ok(silent)
+    }
+}
+
+/// Converts older releases' history whenever there is some, and this node is the first.
+pub async fn keep_converting(handle: Arc<NodeHandle>) {
+    loop {
+        tokio::time::sleep(LOOK_EVERY).await;
+        if !handle.is_ready() || !handle.history.totals().has_older {
+            continue;
+        }
+        let handle = Arc::clone(&handle);
+        if let Ok(Err(problem)) = tokio::task::spawn_blocking(move || convert_all(&handle)).await {
+            let error = problem.detail();
+            tracing::warn!(
+                event = "ledger_conversion_failed",
+                error,
+                "cannot convert the history of an older release; trying again in 10 minutes"
+            );
+            tokio::time::sleep(Duration::from_mins(10)).await;
+        }
+    }
+}
+
+fn convert_all(handle: &NodeHandle) -> Result<(), Problem> {
+    let status: Status = handle
+        .history
+        .with_ledger(|it| it.status())
+        .map_err(unreadable)?;
+    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let ended = status.older.iter().filter(|(span, _)| span.until <= now.0);
+    let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
+    if !status.is_first
+        || !status.silent.is_empty()
+        || keys.is_empty()
+        || !handle.history.is_ready()
+    {
+        return Ok(());
+    }
+    let store = |records| {
+        let stored = handle.history.with_ledger(|it| it.add_converted(records));
+        stored.map_err(unreadable)
+    };
+    let rows = Vec::from_iter(view.rows(None));
+    for span in Spans::from_iter(spans).parts() {
+        if let Some(mut conversion) = Conversion::new((handle, &view), span, span)? {
+            for rows in rows.chunks(BATCH) {
+                store(by_month(&mut conversion, rows)?)?;
+            }
+        }
+    }
+    let done = keys.into_iter().map(Record::Converted).collect();
+    store([(Month::UNDATED, done)].into())?;
+    tracing::info!(
+        event = "ledger_converted",
+        targets = rows.len(),
+        "the history of an older release was added to the ledger"
+    );
+    Ok(())
+}
+
+/// Returns the records of some targets. Each month gets all that it needs, because it is read by itself.
+fn by_month(
+    conversion: &mut Conversion<'_>,
+    rows: &[&Row],
+) -> Result<BTreeMap<Month, Vec<Record>>, Problem> {
+    let end = conversion.plan.range.until;
+    for _ in 0..ATTEMPTS {
+        let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
+        let silent = conversion.convert(rows, |record| {
+            let (from, until) = match &record {
+                Record::Summary(_, span, _) => (span.from, span.until),
+                Record::Assume(at, _) => (at.0, end),
+                _ => return,
+            };
+            for month in Month::of(Wall(from)).0..=Month::of(Wall(until - 1)).0 {
+                months.entry(Month(month)).or_default().push(record.clone());
+            }
+        })?;
+        if silent.is_empty() {
+            return Ok(months);
+        }
+        if !conversion.handle.is_ready() {
+            break;
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    Err(unreadable("a replica of the history does not respond"))
+}
