@@ -63,7 +63,7 @@ fn has_reason(row: &Value, code: &str) -> bool {
 }
 
 #[test]
-fn a_report_divides_outages_at_local_midnight_even_if_only_weeks_remain() {
+fn a_report_divides_outages_at_local_midnight_months_later() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;
     };
@@ -223,21 +223,90 @@ fn a_new_target_does_not_make_the_total_incomplete() {
 }
 
 #[test]
-fn every_node_gives_the_same_report_and_marks_a_silent_replica() {
+fn every_node_gives_the_same_report_even_without_its_peers() {
     let targets = Targets::start();
     let cluster = Cluster::converged(3, &config(&targets, 1));
     let duration = outage(&targets, &cluster.nodes[0], 100);
-    let total = |node: &Node| report(node, "--from 2020-01-01")["total"].clone();
     for node in &cluster.nodes {
         let mut found = Value::Null;
-        node.wait("all replicas respond", || {
-            found = total(node);
-            node.state("t0") == "up" && !has_reason(&found, "silent_replica")
+        node.wait("the recovery has arrived", || {
+            found = report(node, "--from 2020-01-01");
+            found["incidents"][0]["ended_at"].is_string()
         });
-        assert_down(&found, duration, 1);
+        assert_down(&found["total"], duration, 1);
     }
-    cluster.nodes[2].signal("STOP");
-    let found = cluster.nodes[0].get("/v1/report");
-    assert!(has_reason(&found["total"], "silent_replica"), "{found}");
-    assert!(list(&found["silent"]).contains(&json!("n2")), "{found}");
+    cluster.nodes[1..].iter().for_each(|it| it.signal("STOP"));
+    let alone = report(&cluster.nodes[0], "--from 2020-01-01");
+    assert_down(&alone["total"], duration, 1);
+}
+
+/// The parts of a report that must never change.
+fn lasting(node: &Node, arguments: &str) -> Value {
+    let found = report(node, arguments);
+    json!([found["rows"], found["total"], found["incidents"]])
+}
+
+#[test]
+fn a_finished_month_outlasts_its_targets_windows_labels_and_node() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    let targets = Targets::start();
+    let mut node = Node::prepare(&[], &[], "");
+    let config = |list: &str| format!("defaults: {{ interval: 500ms, timeout: 400ms }}\n{list}");
+    let (failing, healthy) = (targets.url(0), targets.url(1));
+    node.write_config(&config(&format!(
+        "targets: [{{ name: t0, labels: {{ team: a }}, http: '{failing}' }},\n  \
+         {{ name: t1, labels: {{ team: a }}, http: '{failing}' }}]\n\
+         maintenance: [{{ name: always, cron: '0 0 * * *', for: 24h, match: {{ target: t1 }} }}]"
+    )));
+    boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
+    let duration = outage(&targets, &node, 1_500);
+    node.wait_state("t1", "up");
+    node.stop();
+    boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
+    let october = "--month 2025-10 --by label:team";
+    let first = lasting(&node, october);
+    assert_down(&first[0][0], duration, 1);
+    assert_eq!(first[1]["with_maintenance"]["incidents"], 2);
+
+    node.write_config(&config(&format!(
+        "targets: [{{ name: t1, labels: {{ team: b }}, http: '{healthy}' }},\n  \
+         {{ name: t2, labels: {{ team: a }}, http: '{healthy}' }}]"
+    )));
+    node.cli(&["reload"]).success();
+    node.wait_state("t2", "up");
+    assert_eq!(lasting(&node, october), first);
+    assert_down(&report(&node, "t0 --month 2025-10")["total"], duration, 1);
+
+    let (backup, mut other) = (node.path("backup"), Node::prepare(&[], &[], "targets: []"));
+    let (backup, data) = (backup.to_str().unwrap(), other.path("data"));
+    node.cli(&["backup", backup]).success();
+    let restore = ["restore", backup, "--data-dir", data.to_str().unwrap()];
+    other.cli(&restore).success();
+    boot_at(&mut other, &faketime, "2027-11-20 12:00:00");
+    assert_eq!(lasting(&other, october), first);
+}
+
+#[test]
+fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    let targets = Targets::start();
+    let mut node = Node::prepare(&[], &[], "");
+    node.write_config(&config(&targets, 1));
+    boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
+    let duration = outage(&targets, &node, 500);
+    node.stop();
+    // An older release leaves the same files, except for the ledger.
+    std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
+    boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
+    let first = lasting(&node, "--month 2025-10");
+    assert_down(&first[1], duration, 1);
+    node.wait_log("ledger_converted");
+    node.stop();
+    node.write_config("targets: []");
+    boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
+    assert_eq!(lasting(&node, "--month 2025-10"), first);
 }
