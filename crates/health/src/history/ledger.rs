@@ -376,7 +376,7 @@ impl Ledger {
 
     /// Since when no log had run at the time `at`; `at` itself if one ran.
     fn unrecorded_since(&self, at: Wall) -> Wall {
-        let ends = self.archive.spans().filter(|(from, _)| *from <= at);
+        let ends = self.archive.spans().filter(|(from, _)| *from < at);
         let last = ends.map(|(_, until)| until).max().unwrap_or_default();
         if last.0 + NOTES_LAG >= at.0 { at } else { last }
     }

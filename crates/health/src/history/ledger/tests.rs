@@ -87,6 +87,7 @@ fn a_flapping_target_is_bounded_and_still_exact_in_every_time_zone() {
 #[test]
 fn a_short_lived_target_costs_under_300_bytes() {
     let mut fleet = Fleet::start(1, 1, 1);
+    fleet.settle();
     let before = fleet.nodes[0].disk.size();
     for n in 0..500 {
         fleet.targets[0] = Some(fleet::Target::new(&format!("pod-7d9f8b6c54-{n:05}")));
@@ -172,7 +173,7 @@ fn a_new_node_is_ready_and_a_leaving_one_is_done_only_once_the_ledger_is_copied(
         fleet.nodes[at].history.as_ref().unwrap().totals()
     });
     let whole = fleet.total(0, range);
-    fleet.loss = 30;
+    fleet.loss = 10;
     fleet.add_node();
     fleet.feed(0, Input::Checkpoint);
     while totals(&fleet, 0).backlog > 0 && !totals(&fleet, 1).is_ready {

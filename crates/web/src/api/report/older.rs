@@ -125,8 +125,11 @@ impl<'a> Conversion<'a> {
 
 /// Converts older releases' history whenever there is some, and this node is the first.
 pub async fn keep_converting(handle: Arc<NodeHandle>) {
+    let started = handle.clock.now();
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        // Right after an upgrade, the conversion should precede any edit of the targets.
+        let is_starting = handle.clock.now().since(started) < Duration::from_mins(1);
+        tokio::time::sleep(LOOK_EVERY / if is_starting { 20 } else { 1 }).await;
         if !handle.is_ready() || !handle.history.totals().has_older {
             continue;
         }

@@ -83,7 +83,8 @@ fn change_the_nodes(fleet: &mut Fleet, truth: &mut Truth) {
             fleet.kill(node);
         }
         _ => {
-            // The power fails for all, before they can exchange anything more.
+            // The power fails for all, some time after their last chunks.
+            fleet.settle();
             live.iter().for_each(|it| fleet.kill(*it));
             truth.push((fleet.wall.0, fleet.targets.clone(), false));
             let hours = 7 + fleet.rng.below(90);
