@@ -15,6 +15,7 @@ mod measure;
 mod outputs;
 mod prepare;
 mod reload;
+mod renames;
 mod requests;
 mod sections;
 mod shortage;

@@ -76,6 +76,9 @@ pub struct TlsFallback {
 #[serde(default)]
 pub struct History {
     pub target: String,
+    /// What the target is shown as. Absent if that is its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     /// Oldest first.
     pub transitions: Vec<Transition>,
     /// The owner's last results (at most 24), oldest first. Any node can be queried. They are lost when
@@ -235,6 +238,9 @@ fn warning_kinds() -> Vec<&'static str> {
 #[serde(default)]
 pub struct EventTransition {
     pub target: String,
+    /// What the target is shown as. Absent if that is its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     #[serde(flatten)]
     pub transition: Transition,
     pub group: Option<String>,

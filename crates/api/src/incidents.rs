@@ -23,6 +23,9 @@ pub struct Incident {
     pub kind: String,
     /// The name of the target; for the kinds node, uplink and zone, that of the node or zone.
     pub target: String,
+    /// What the target is shown as. Absent if that is its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     /// Set if this describes only the checks from one zone.
     pub zone: Option<String>,
     pub began_at: Time,

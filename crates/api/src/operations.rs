@@ -209,7 +209,8 @@ pub fn get_target() -> Operation {
 pub fn put_target() -> Operation {
     let body = "A target definition with the same keys as in the config file: {\"http\": \
         \"https://shop.example/\", \"interval\": \"5s\"}. The key from takes a zone, a list of zones, \
-        or {\"each\": [zones] or \"all\", \"down_if\": \"any\", \"majority\" or \"all\"}.";
+        or {\"each\": [zones] or \"all\", \"down_if\": \"any\", \"majority\" or \"all\"}. \
+        Without the key title, the target keeps its title.";
     Operation::write("putTarget", "Create or replace a target")
         .of_target()
         .body::<Map<String, Value>>()
@@ -519,7 +520,7 @@ pub fn events() -> Operation {
         resumes after that event. With follow=false and neither of them, it returns all retained \
         events. An id is valid on the node that issued it, even after a restart; a stream also \
         receives an id before its first event. A gap event means that earlier changes are no longer \
-        retained. Deleting or renaming a target during an outage ends the outage with a change to \
+        retained. Deleting a target during an outage ends the outage with a change to \
         paused and the reason deleted. A comment every 15 s keeps the connection alive.";
     let header = "The same as 'after'; takes precedence over it.";
     let events = "Events named transition (EventTransition) and gap (EventGap).";

@@ -17,6 +17,9 @@ pub struct Pauses {
 #[serde(default)]
 pub struct Pause {
     pub target: Option<String>,
+    /// What the target is shown as. Absent if that is its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     pub labels: Option<Labels>,
     /// Matching targets that were resumed by name.
     pub except: Vec<String>,

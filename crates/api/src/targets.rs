@@ -33,8 +33,11 @@ pub struct Coverage {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct Target {
-    /// Unique; 1 to 200 characters.
+    /// Unique and permanent; 1 to 200 characters.
     pub name: String,
+    /// What the target is shown as. Absent if that is its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     #[serde(flatten)]
     pub status: Status,
     /// The number of state changes; 0 before the first.

@@ -9,6 +9,9 @@ use crate::Time;
 #[serde(default)]
 pub struct Uptime {
     pub target: String,
+    /// What the target is shown as. Absent if that is its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub title: Option<String>,
     /// The requested window.
     pub over: String,
     #[serde(flatten)]

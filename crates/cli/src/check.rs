@@ -98,9 +98,12 @@ fn from_config(path: &Path, names: &[String]) -> Result<Vec<Arc<Definition>>, Fa
         return Err(Failure::Input(text));
     }
     let find = |name: &String| {
-        let found = config.targets.iter().find(|target| *target.name == **name);
+        let found = config
+            .targets
+            .iter()
+            .find(|it| *it.name == **name || it.title() == name);
         found.cloned().ok_or_else(|| {
-            let known = config.targets.iter().map(|target| &*target.name);
+            let known = config.targets.iter().map(|target| target.title());
             let near = nearest(name, known);
             let hint = match near.is_empty() {
                 true => String::new(),

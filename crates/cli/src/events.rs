@@ -157,7 +157,8 @@ impl Received {
             ..
         } = event.transition;
         let why = error.unwrap_or_else(|| text(reason.as_deref()).replace('_', " "));
-        plain(&match (event.target.as_str(), self.kind.as_str()) {
+        let target = event.title.unwrap_or(event.target);
+        plain(&match (target.as_str(), self.kind.as_str()) {
             ("", "gap") => "-- some changes were missed".to_owned(),
             ("", kind) => format!("-- {kind}"),
             (target, _) => format!("{at}  {target}  {from} -> {to}{}", prefixed(": ", &why)),

@@ -24,7 +24,14 @@ pub(crate) fn explain(node: &Client, target: &str, json: bool) -> Result<(), Fai
 
 fn details(explanation: &Explanation) -> Vec<String> {
     let Explanation { target, checks, .. } = explanation;
-    let mut lines = headline(&target.name, &target.status, target.inconclusive.as_deref());
+    let title = target.title.as_ref().unwrap_or(&target.name);
+    let mut lines = headline(title, &target.status, target.inconclusive.as_deref());
+    lines.extend(
+        target
+            .title
+            .as_ref()
+            .map(|_| format!("permanent name: {}", target.name)),
+    );
     lines.extend(explanation.locations.clone());
     if *target.status.state == *"paused" {
         lines.push(checks.why.clone());
@@ -43,7 +50,7 @@ fn details(explanation: &Explanation) -> Vec<String> {
     results(&mut lines, checks);
     for of_zone in explanation.zones.iter().flatten() {
         if let Some(zone) = zones.iter().find(|zone| zone.zone == of_zone.zone) {
-            let mut body = headline(&target.name, &zone.status, None);
+            let mut body = headline(title, &zone.status, None);
             body.extend(progress(&of_zone.checks, &zone.status, false));
             results(&mut body, &of_zone.checks);
             section(&mut lines, &from_zone(&zone.zone), body);

@@ -125,7 +125,7 @@ pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Fail
 
 fn name(it: &Incident) -> String {
     let zone = it.zone.as_deref().map(from_zone).unwrap_or_default();
-    it.target.clone() + &prefixed(" ", &zone)
+    it.title.as_ref().unwrap_or(&it.target).clone() + &prefixed(" ", &zone)
 }
 
 fn lasted(it: &Incident) -> String {

@@ -94,7 +94,7 @@ pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
         let labels = labels.map(|(key, value)| format!("{key}={value}"));
         out::print_line(plain(&format!(
             "{}{}{}  since {}{}{}{}",
-            text(pause.target.as_deref()),
+            text(pause.title.as_deref().or(pause.target.as_deref())),
             Vec::from_iter(labels).join(" "),
             prefixed(" except ", &pause.except.join(", ")),
             pause.since,

@@ -65,6 +65,7 @@ struct Listing<T> {
 #[serde(default)]
 struct Target {
     name: String,
+    title: Option<Box<str>>,
     state: String,
     since: Option<String>,
     reason: Option<String>,
@@ -122,8 +123,12 @@ fn print_json(listing: &Listing<Box<RawValue>>) -> Result<Vec<Target>, Failure> 
     Ok(targets)
 }
 
+fn title(target: &Target) -> &str {
+    target.title.as_deref().unwrap_or(&target.name)
+}
+
 fn print_table(targets: &mut [Target]) {
-    targets.sort_by_cached_key(|target| (rank(target), target.name.clone()));
+    targets.sort_by_cached_key(|target| (rank(target), title(target).to_owned()));
     let rows: Vec<Row> = targets.iter().flat_map(with_zones).map(Row::of).collect();
     let layout = Layout::of(&rows, out::columns());
     if !rows.is_empty() {
@@ -272,7 +277,7 @@ impl Row {
             is_outage: is_outage(target),
             name: match &target.zone {
                 Some(zone) => format!("  {}", from_zone(zone)),
-                None => plain(&target.name),
+                None => plain(title(target)),
             },
             span: span.unwrap_or_else(|| "-".to_owned()),
             latency: latency.unwrap_or_else(|| "-".to_owned()),

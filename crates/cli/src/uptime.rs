@@ -109,7 +109,7 @@ fn line(item: &api::Uptime) -> [String; 8] {
     [
         match &item.zone {
             Some(zone) => format!("  {}", from_zone(zone)),
-            None => plain(&item.target),
+            None => plain(item.title.as_ref().unwrap_or(&item.target)),
         },
         figures.uptime_percent.map_or_else(nothing, format_percent) + mark,
         span(Duration::from_millis(figures.down_ms)),

@@ -1,6 +1,5 @@
 //! Builds a [`Config`] from the sections of one or more files, one section or target at a time.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use config_reader::decode::{self, unknown_key};
@@ -12,6 +11,7 @@ use probes::blackbox::modules;
 use probes::target;
 use probes::target::defaults::{self, Defaults};
 
+use crate::names::Names;
 use crate::sections::{self, check_cluster_node};
 use crate::{Config, shared, status_page};
 
@@ -43,7 +43,7 @@ pub(crate) fn parse_with<'a>(
         written_defaults: None,
         inherited: None,
         discover: None,
-        lines: HashMap::new(),
+        names: Names::default(),
         seen: Vec::new(),
         written: 1,
         errors: Vec::new(),
@@ -53,6 +53,7 @@ pub(crate) fn parse_with<'a>(
         (builder.file, builder.text) = (at, text);
         builder.parse_file(file);
     }
+    builder.names.resolve_titles(&mut builder.config);
     builder.check_cluster_names();
     builder.check_page_addresses();
     builder.check_defaults();
@@ -84,8 +85,7 @@ struct Builder<'a> {
     inherited: Option<Defaults>,
     /// Read at the end, when the defaults are known.
     discover: Option<Tree<'a>>,
-    /// The file index and line of every target name.
-    lines: HashMap<Arc<str>, (u16, u32)>,
+    names: Names,
     /// The sections so far, with their file index and position.
     seen: Vec<(&'static str, usize, Position)>,
     /// The sum of the hashes of `defaults`, `discover` and every unexpanded target.
@@ -370,7 +370,7 @@ impl<'a> Builder<'a> {
         }
         while !reader.ends()? {
             let item = reader.node(&mut self.decoder.errors)?;
-            if self.lines.len() >= TARGETS_MAX {
+            if self.names.targets() >= TARGETS_MAX {
                 let message = format!("too many targets (limit: {TARGETS_MAX})");
                 return Err(SyntaxError::new(item.at, message));
             }
@@ -384,20 +384,12 @@ impl<'a> Builder<'a> {
         (self.count)();
         let (name, definition) = target::item(&mut self.decoder, item, defaults);
         if let Some((name, at)) = name {
-            let here = u16::try_from(self.file).unwrap_or(u16::MAX);
-            if let Some(&(file, line)) = self.lines.get(&name) {
-                let name = quote(&name);
-                let place = match file == here {
-                    true => String::new(),
-                    false => format!(" of {}", self.files[usize::from(file)].0),
-                };
-                let message = format!(
-                    "duplicate target name {name} (first defined on line {line}{place}); \
-                         rename one"
-                );
+            let title = definition.as_ref().and_then(|it| it.title.clone());
+            if let Err(message) = self
+                .names
+                .add(name, title, (self.file, at.line), self.files)
+            {
                 self.decoder.error(at, message);
-            } else {
-                self.lines.insert(name, (here, at.line));
             }
         }
         self.config.targets.extend(definition.map(Arc::new));

@@ -15,6 +15,7 @@ pub mod fuzz;
 pub mod items;
 mod lint;
 pub mod list;
+mod names;
 mod oidc;
 mod outline;
 pub mod public_paths;
@@ -83,7 +84,7 @@ pub struct Config {
     pub outline: Outline,
     /// The `defaults` section, if the file has one.
     pub defaults: Option<probes::target::defaults::Defaults>,
-    /// The targets in file order. Their names are unique.
+    /// The targets in file order. Their names and titles are unique.
     pub targets: Vec<Arc<Definition>>,
     /// An order-independent hash of the unexpanded `defaults`, `discover` and `targets`, or `None`
     /// if the file has no `targets` section.

@@ -117,6 +117,8 @@ target:
   +one: probes
   +: target_settings
   name!: text | A unique name of 1 to 200 characters
+  title: text | What pages and messages call the target. Changing it keeps the history.
+  previous_name: text | The first name of a renamed target, which keeps its history. Conflicts with 'title'.
   enabled: boolean | The opposite of 'paused', for a variable that switches the target on
 warn:
   latency: duration | Raises a warning if checks take longer than this

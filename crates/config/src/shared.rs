@@ -89,6 +89,19 @@ impl Tree {
             Kind::Refused => Self::Plain(String::new()),
         }
     }
+
+    /// Replaces a text, or each text of a list, if `replacement` returns another.
+    fn replace(&mut self, replacement: &dyn Fn(&str) -> Option<Arc<str>>) {
+        match self {
+            Self::Text(text) | Self::Plain(text) => {
+                if let Some(new) = replacement(text) {
+                    *self = Self::Text(escape(&new).into_owned());
+                }
+            }
+            Self::List(items) => items.iter_mut().for_each(|it| it.replace(replacement)),
+            Self::Map(_) | Self::Withheld(_) => {}
+        }
+    }
 }
 
 /// The variables and files that an item refers to.
@@ -178,6 +191,27 @@ impl SharedSections {
             name,
             content: encode(&fields).into(),
         })
+    }
+
+    /// Replaces the targets that sinks and windows match, and those that discovered targets depend on.
+    pub(crate) fn replace_targets(&mut self, replacement: &dyn Fn(&str) -> Option<Arc<str>>) {
+        let sections = self.sections.iter_mut();
+        let sections = sections.filter(|it| [ALERTS, MAINTENANCE, DISCOVER].contains(&&**it.0));
+        for item in sections.flat_map(|it| it.1) {
+            let Ok(mut fields) = serde_json::from_slice::<BTreeMap<String, Tree>>(&item.content)
+            else {
+                continue;
+            };
+            if let Some(Tree::Map(labels)) = fields.get_mut("match")
+                && let Some(targets) = labels.get_mut("target")
+            {
+                targets.replace(replacement);
+            }
+            if let Some(parents) = fields.get_mut("depends_on") {
+                parents.replace(replacement);
+            }
+            item.content = encode(&fields).into();
+        }
     }
 
     /// Whether this file has a section, which may be empty.

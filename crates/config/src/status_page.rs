@@ -99,13 +99,24 @@ impl StatusPage {
         self.name.as_deref().unwrap_or(DEFAULT)
     }
 
-    /// The public name of a target with this value of [`LABEL`]; `None` unless the label or `targets`
-    /// publishes it. [`Self::selection`] may publish it too.
+    /// The public name of a target with this name, title and value of [`LABEL`]; `None` unless the label or
+    /// `targets` publishes it. [`Self::selection`] may publish it too.
     #[must_use]
-    pub fn public_name<'a>(&'a self, target: &'a str, label: Option<&'a str>) -> Option<&'a str> {
+    pub fn public_name<'a>(
+        &'a self,
+        (name, title): (&str, &'a str),
+        label: Option<&'a str>,
+    ) -> Option<&'a str> {
         let label = label.filter(|_| self.name.is_none());
-        let labelled = label.and_then(|value| labelled_name(target, value));
-        labelled.or_else(|| Some(self.targets.get(target)?.as_deref().unwrap_or(target)))
+        let labelled = label.and_then(|value| labelled_name(title, value));
+        labelled.or_else(|| Some(self.entry(name, title)?.unwrap_or(title)))
+    }
+
+    /// The public name, if any, in the entry of `targets` for a target's name or title.
+    #[must_use]
+    pub fn entry(&self, name: &str, title: &str) -> Option<Option<&str>> {
+        let entry = self.targets.get(name).or_else(|| self.targets.get(title));
+        entry.map(Option::as_deref)
     }
 
     /// The only item of the replicated section. An older release skips the tags that it does not know.

@@ -65,6 +65,24 @@ impl Discovery {
         self.template.defaults.zones()
     }
 
+    /// Replaces each name in `depends_on` for which `replacement` returns another.
+    pub fn replace_parents(&mut self, replacement: impl Fn(&str) -> Option<Arc<str>>) {
+        let keys = self.template.keys.iter_mut();
+        for (_, node) in keys.filter(|it| it.0 == "depends_on") {
+            let items = match &mut node.kind {
+                Kind::List(items) => &mut items[..],
+                _ => std::slice::from_mut(node),
+            };
+            for item in items {
+                if let Kind::Scalar { text, plain } = &mut item.kind
+                    && let Some(name) = replacement(text)
+                {
+                    (*text, *plain) = (config_reader::escape(&name).into_owned().into(), false);
+                }
+            }
+        }
+    }
+
     /// The names in `depends_on`, apart from those with variables.
     pub fn parents(&self) -> impl Iterator<Item = &str> {
         let keys = self.template.keys.iter().filter(|it| it.0 == "depends_on");

@@ -484,7 +484,7 @@ impl Node {
                 .count()
                 > 1
         });
-        split.map(|(_, row)| row.title()).collect()
+        split.map(|(_, row)| row.shared_name()).collect()
     }
 
     /// A target's counters and next due time; `None` if the slot is empty.

@@ -6,6 +6,7 @@
 
 mod census;
 mod index;
+mod names;
 pub mod notice;
 mod overview;
 pub(crate) mod reach;
@@ -109,6 +110,8 @@ pub struct View {
     /// The slots of the per-zone checks (one for each zone of a target with `each`), sorted by name. Lists
     /// and counts of targets leave them out.
     zone_checks: Arc<[Slot]>,
+    /// The slots of the targets that have a title, sorted by title and then by name.
+    by_title: Arc<[Slot]>,
     index: index::Index,
     counts: Counts,
     pauses: Arc<Pauses>,
@@ -401,7 +404,7 @@ impl View {
     ) -> Self {
         let mut next = self.clone();
         next.version = version;
-        let mut renamed = Vec::new();
+        let (mut renamed, mut retitled) = (Vec::new(), Vec::new());
         let mut is_redefined = false;
         // The last change of each slot wins.
         let changes: BTreeMap<Slot, Option<Row>> = changes.into_iter().collect();
@@ -413,7 +416,12 @@ impl View {
             if let Some(new) = row.as_ref().filter(|row| row.zone().is_none()) {
                 next.counts.add(new.state());
             }
-            is_redefined |= old.map(Row::packed) != row.as_ref().map(Row::packed);
+            if old.map(Row::packed) != row.as_ref().map(Row::packed) {
+                is_redefined = true;
+                if old.and_then(names::title_key) != row.as_ref().and_then(names::title_key) {
+                    retitled.push(slot);
+                }
+            }
             if old.map(Row::name) != row.as_ref().map(Row::name) {
                 renamed.push(slot);
             }
@@ -428,11 +436,7 @@ impl View {
             next.index = index::Index::default();
             next.placement = Placement::default();
         }
-        if !renamed.is_empty() {
-            // Rebuilding the name index costs O(n), so do it only if a name was added or removed.
-            next.by_name = next.merged(self, &renamed, false);
-            next.zone_checks = next.merged(self, &renamed, true);
-        }
+        next.update_names(self, &renamed, &retitled);
         next
     }
 
@@ -440,47 +444,6 @@ impl View {
     #[cfg(test)]
     pub(crate) fn shared_with(&self, rows: &Rows) -> usize {
         self.rows.shared_with(rows)
-    }
-
-    /// Returns the sorted name index of `before`, updated for the `renamed` slots. `of_zones` selects the
-    /// index of per-zone checks instead of targets. Takes O(n + r log r) for n rows and r renamed slots.
-    fn merged(&self, before: &Self, renamed: &[Slot], of_zones: bool) -> Arc<[Slot]> {
-        // Service discovery makes many small changes to a large index. To keep them cheap, search for the
-        // position of each edit, and copy the entries between edits without reading their names.
-        let removed = renamed
-            .iter()
-            .filter_map(|&slot| Some((before.row(slot)?.name(), None)));
-        let added = renamed
-            .iter()
-            .filter_map(|&slot| Some((self.row(slot)?.name(), Some(slot))));
-        let mut edits: Vec<(&str, Option<Slot>)> = removed.chain(added).collect();
-        edits.retain(|(name, _)| is_zone_check(name) == of_zones);
-        edits.sort_unstable();
-        let list = match of_zones {
-            true => &before.zone_checks,
-            false => &before.by_name,
-        };
-        if edits.is_empty() {
-            return Arc::clone(list);
-        }
-        let mut rest = &list[..];
-        let mut merged = Vec::with_capacity(rest.len() + edits.len());
-        // The loop below finds each edit's position by exponential search. Reading a name costs a cache miss,
-        // so start with the mean distance between edits as the step size, which keeps the reads few.
-        let distance = (rest.len() / edits.len()).max(1);
-        for (name, added) in edits {
-            let is_earlier = |slot: &Slot| before.at(*slot).name() < name;
-            let mut bound = distance;
-            while rest.get(bound - 1).is_some_and(is_earlier) {
-                bound *= 2;
-            }
-            let run = rest[..rest.len().min(bound - 1)].partition_point(is_earlier);
-            merged.extend_from_slice(&rest[..run]);
-            merged.extend(added);
-            rest = &rest[run + usize::from(added.is_none())..];
-        }
-        merged.extend_from_slice(rest);
-        merged.into()
     }
 }
 

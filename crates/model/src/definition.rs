@@ -18,7 +18,7 @@ use thiserror::Error;
 
 pub use alerting::Alerting;
 pub use codec::{date_in, decode, encode, encode_dated, is_stored_as};
-pub use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in};
+pub use codec::{group_in, is_paused_in, labels_in, name_in, pace_in, probe_tag_in, title_in};
 pub use codec::{is_overall_in, locations_in};
 pub use locations::is_zone_check;
 pub use locations::{DownIf, Locations, Zones, split_zone, zone_check_name};
@@ -30,8 +30,10 @@ pub use secret::{SecretSource, get_source, put_source};
 /// A target: its name, probe, schedule and thresholds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {
-    /// The target's unique name. It has 1 to 200 characters and no control characters.
+    /// The target's unique and permanent name. It has 1 to 200 characters and no control characters.
     pub name: Arc<str>,
+    /// What the target is shown as, if that differs from its name. It has the form of a name.
+    pub title: Option<Arc<str>>,
     /// How the target is checked.
     pub probe: ProbeSpec,
     /// Time between two checks. Default 10 s; at least [`Definition::INTERVAL_MIN`].
@@ -73,6 +75,7 @@ impl Definition {
     pub fn new(name: &str, probe: ProbeSpec) -> Self {
         Self {
             name: name.into(),
+            title: None,
             probe,
             interval: Duration::from_secs(10),
             timeout: Duration::from_secs(2),
@@ -85,6 +88,28 @@ impl Definition {
             alerting: None,
             networks: None,
             from: None,
+        }
+    }
+
+    /// What the target is shown as: its title, or its name if it has none.
+    #[must_use]
+    pub fn title(&self) -> &str {
+        self.title.as_deref().unwrap_or(&self.name)
+    }
+
+    /// This target, shown as `title`. Its own name removes the title.
+    #[must_use]
+    pub fn with_title(self, title: &str) -> Self {
+        let title = (*title != *self.name).then(|| title.into());
+        Self { title, ..self }
+    }
+
+    /// Replaces each dependency for which `replacement` returns another name.
+    pub fn replace_dependencies(&mut self, replacement: impl Fn(&str) -> Option<Arc<str>>) {
+        for parent in self.alerting.iter_mut().flat_map(|it| &mut it.depends_on) {
+            if let Some(name) = replacement(parent) {
+                *parent = name;
+            }
         }
     }
 
@@ -107,6 +132,7 @@ impl Definition {
     /// Validates the limits that apply to every definition, regardless of its source.
     pub fn check(&self) -> Result<(), DefinitionError> {
         check_name(&self.name)?;
+        self.title.as_deref().map_or(Ok(()), check_name)?;
         if self.interval < Self::INTERVAL_MIN || self.interval > Self::INTERVAL_MAX {
             return Err(DefinitionError::Interval(self.interval));
         }

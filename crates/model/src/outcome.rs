@@ -205,7 +205,7 @@ pub enum Reason {
     Unable,
     /// The check fails on the owner, but too few other nodes have confirmed it.
     Unconfirmed,
-    /// The target was deleted or renamed while it was down. Only events have this reason.
+    /// The target was deleted while it was down. Only events have this reason.
     Deleted,
     /// No heartbeat arrived in time.
     Missed,

@@ -224,20 +224,25 @@ pub fn listed_values(matcher: &Matcher) -> Vec<String> {
     values
 }
 
+/// The matcher that lists these values of a label.
+pub fn any_of(label: &str, values: &[impl AsRef<str>]) -> Matcher {
+    if let [only] = values {
+        return Matcher::equal(label, only.as_ref());
+    }
+    let escaped = Vec::from_iter(values.iter().map(|value| regex::escape(value.as_ref())));
+    Matcher {
+        is_regex: true,
+        ..Matcher::equal(label, &escaped.join("|"))
+    }
+}
+
 /// Reads `match: { group: db, team: [pay, shop] }`. Each label must have one of its values.
 pub fn matchers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Box<[Matcher]> {
     let mut matchers = Vec::new();
     for (key, value) in decoder.pairs("'match'", node).unwrap_or_default() {
         let items = decoder.one_or_more(&key.text, value).unwrap_or_default();
         let values = Vec::from_iter(items.iter().filter_map(|n| decoder.expanded(&key.text, n)));
-        let escaped = Vec::from_iter(values.iter().map(|value| regex::escape(value)));
-        matchers.push(match &values[..] {
-            [only] => Matcher::equal(&key.text, only),
-            _ => Matcher {
-                is_regex: true,
-                ..Matcher::equal(&key.text, &escaped.join("|"))
-            },
-        });
+        matchers.push(any_of(&key.text, &values));
     }
     matchers.into()
 }

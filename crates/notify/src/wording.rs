@@ -67,6 +67,7 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
     json!({
         "key": item.key(),
         "name": &*subject.name,
+        "title": subject.title(),
         "address": &*subject.address,
         "kind": if subject.is_node && !item.kind.is_fault() { noun(subject) } else { item.kind.name() },
         "incident": incident(item),
@@ -238,14 +239,14 @@ pub(crate) fn names(items: &[&Item], limit: usize) -> String {
     for item in items {
         if !list.is_empty() {
             list.push_str(", ");
-            if list.len() + item.subject.name.len() > limit {
+            if list.len() + item.subject.title().len() > limit {
                 return list + "…";
             }
         }
         if is_mixed && item.subject.is_zone {
             list.push_str("zone ");
         }
-        list.push_str(&item.subject.name);
+        list.push_str(item.subject.title());
     }
     list
 }
@@ -281,7 +282,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
     if is_test(item) {
         return "Test notification".to_owned();
     }
-    let name = &item.subject.name;
+    let name = item.subject.title();
     let lasted = format_duration(lasted(item, now));
     if let Some((_, end)) = item.ended {
         return match (end, item.kind) {

@@ -28,6 +28,9 @@ pub fn target_to_json(definition: &Definition) -> Value {
     let mut out = Object::new();
     let rule = definition.rule;
     put(&mut out, "name", escape(&definition.name).as_ref());
+    if let Some(title) = &definition.title {
+        put(&mut out, "title", escape(title).as_ref());
+    }
     let probe = Probe::of(definition);
     put(&mut out, probe.kind(), probe.to_json());
     put(&mut out, "interval", duration_text(definition.interval));
@@ -136,16 +139,12 @@ fn from_request(decoder: &mut Decoder<'_>, node: Node<'_>, name: &str) -> Option
             format!("'name' is {inner} but the request path specifies {name}; remove 'name'");
         decoder.error(at, message);
     }
-    definition_from(
-        decoder,
-        fields,
-        (name.into(), None),
-        &Defaults::built_in(),
-        before,
-    )
+    let title = fields.read(decoder, "title", self::name);
+    let names = (name.into(), title, None);
+    definition_from(decoder, fields, names, &Defaults::built_in(), before)
 }
 
-/// Reads an item of `targets`. Returns its name and position if the name is valid, and its
+/// Reads an item of `targets`. Returns its permanent name and position if that is valid, and its
 /// definition if the whole item is valid.
 pub fn item(
     decoder: &mut Decoder<'_>,
@@ -170,17 +169,33 @@ fn item_of(
     let Some(mut fields) = decoder.fields("a target", node) else {
         return (None, None);
     };
-    let name = fields
-        .require(decoder, "name")
-        .read_at(decoder, "name", name);
+    let (name, title) = names(decoder, &mut fields);
     let placeholder = || Arc::from("unnamed");
     let known = name
         .as_ref()
         .map_or_else(placeholder, |(name, _)| Arc::clone(name));
     (
         name,
-        definition_from(decoder, fields, (known, source), defaults, before),
+        definition_from(decoder, fields, (known, title, source), defaults, before),
     )
+}
+
+/// The permanent name with its position, and the title. `previous_name` makes `name` the title.
+fn names(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+) -> (Option<(Arc<str>, Position)>, Option<Arc<str>>) {
+    let current = fields
+        .require(decoder, "name")
+        .read_at(decoder, "name", name);
+    let title = fields.read_at(decoder, "title", name);
+    let Some(previous) = fields.read_at(decoder, "previous_name", name) else {
+        return (current, title.map(|it| it.0));
+    };
+    if let Some((_, at)) = title {
+        decoder.error(at, "'title' conflicts with 'previous_name'; remove one");
+    }
+    (Some(previous), current.map(|it| it.0))
 }
 
 fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str>> {
@@ -190,12 +205,12 @@ fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str
     Some(name.into())
 }
 
-/// Reads every key except `name`. `before` is the error count before this target. Warnings name
+/// Reads every key except the names. `before` is the error count before this target. Warnings name
 /// `source` if the target is its sample.
 fn definition_from(
     decoder: &mut Decoder<'_>,
     mut fields: Fields<'_>,
-    (name, source): (Arc<str>, Option<&str>),
+    (name, title, source): (Arc<str>, Option<Arc<str>>, Option<&str>),
     defaults: &Defaults,
     before: usize,
 ) -> Option<Definition> {
@@ -246,6 +261,7 @@ fn definition_from(
     let (mut rule, mut confirm) = (defaults.rule, votes);
     timing.apply(&mut rule, &mut confirm);
     let definition = Definition {
+        title: title.filter(|title| *title != name),
         name,
         probe: probe.spec(),
         interval,
@@ -266,7 +282,7 @@ fn definition_from(
     // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());
     decoder.value(at, checked)?;
-    let subject = source.unwrap_or(&definition.name);
+    let subject = source.unwrap_or_else(|| definition.title());
     let mut warn = |message| decoder.warnings.add(message, subject);
     lint::check((&definition, &probe), source.is_none(), &mut warn);
     // An exported definition lists the default timeout.

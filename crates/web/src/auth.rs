@@ -121,7 +121,7 @@ fn required(handle: &NodeHandle, route: Route, request: &Request) -> Option<Role
 pub(super) fn is_public_file(handle: &NodeHandle, path: &str) -> bool {
     let is_public_badge = badge_of(path).is_some_and(|name| {
         let view = handle.view.load();
-        view.get(&name)
+        view.resolve(&name)
             .is_some_and(|row| public_name(&handle.status_page.load(), row).is_some())
     });
     is_public_badge || ui::is_asset(path)

@@ -230,7 +230,7 @@ fn is_page_prefix(handle: &NodeHandle, path: &str) -> bool {
 
 /// The URI for the router, or `None` if the request must not reach it.
 fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -> Option<Uri> {
-    let rejoin = |uri| names::rejoin(uri, &|name| handle.view.load().get(name).is_some());
+    let rejoin = |uri| names::rejoin(uri, &|name| handle.view.load().resolve(name).is_some());
     let is_visitor = audience == Audience::Visitors;
     let page = handle.status_page.load();
     let page = config::public_paths::prefix(page.url.as_deref().unwrap_or_default());

@@ -68,7 +68,7 @@ pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) ->
             .entry(list.to_owned())
             .or_insert_with(|| is_removed(list))
         {
-            changes.push(Change::Remove(row.title()));
+            changes.push(Change::Remove(row.shared_name()));
         }
     }
     if !changes.is_empty() {
@@ -92,7 +92,7 @@ fn changes(view: &View, source: &Discovery, mut defined: Defined) -> Vec<Change>
             Some(new) if is_changed(row, &new) => changes.push(Change::Define(Box::new(new))),
             Some(_) => {}
             None if row.source != Source::Api || found_by(&row.definition()) != Some(list) => {}
-            None if !defined.keeps(row.name()) => changes.push(Change::Remove(row.title())),
+            None if !defined.keeps(row.name()) => changes.push(Change::Remove(row.shared_name())),
             None if row.definition().networks != source.networks => {
                 let mut kept = Definition::clone(&row.definition());
                 kept.networks.clone_from(&source.networks);

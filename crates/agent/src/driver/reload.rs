@@ -15,7 +15,7 @@ use health::{Cause, Diff, File, Input, View};
 use tokio::sync::oneshot;
 use transport::Keyring;
 
-use super::{Driver, LocalFile, Message, guard};
+use super::{Driver, LocalFile, Message, guard, renames};
 use crate::handle::Settings;
 use crate::handle::running::too_new;
 
@@ -65,6 +65,7 @@ impl Driver {
         let is_automatic = self.cause == Some(Cause::Changed);
         // A read that applies nothing must not hide a change.
         let is_applied = self.cause != Some(Cause::Wanted);
+        let is_forced = self.cause == Some(Cause::Forced);
         let auto_reload = self.auto_reload.clone().filter(|_| is_applied);
         let unread = file_error(&path, "cannot start a thread");
         let reader = std::thread::Builder::new().name("reload".into());
@@ -87,8 +88,13 @@ impl Driver {
                 None => Some(load()),
             });
             net::tls::trust::reload();
-            // An older member could not decode some kinds of target.
-            let accept = |config: Config| match too_new(&handle.view.load(), &config.targets) {
+            let obstacle = |config: &Config| {
+                let view = handle.view.load_full();
+                let conflict = || renames::conflict(&view, &config.targets).filter(|_| !is_forced);
+                // An older member could not decode some kinds of target.
+                too_new(&view, &config.targets).or_else(conflict)
+            };
+            let accept = |config: Config| match obstacle(&config) {
                 Some(error) if is_applied => Err(vec![file_error(&path, &error)]),
                 Some(_) | None => Ok(encode(config)),
             };

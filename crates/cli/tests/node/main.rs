@@ -38,6 +38,7 @@ mod proxy;
 mod push;
 mod quickstart;
 mod reads;
+mod renames;
 mod reports;
 mod secrets;
 mod sections;

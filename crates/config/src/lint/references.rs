@@ -116,9 +116,11 @@ impl<'a> Known<'a> {
                 labels.entry(name).or_default().extend(&values);
             }
         }
+        let targets = config.targets.iter();
+        let names = targets.flat_map(|it| [&it.name].into_iter().chain(&it.title));
         Self {
             config,
-            names: config.targets.iter().map(|it| &*it.name).collect(),
+            names: names.map(|it| &**it).collect(),
             labels,
             is_complete: !config.targets.is_empty()
                 && config.discover.as_deref().unwrap_or_default().is_empty(),
@@ -250,17 +252,20 @@ impl<'a> Known<'a> {
             )),
             None => {}
         }
-        let mut missing = BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1));
+        let mut missing =
+            BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
         for target in &self.config.targets {
             let is_selected = || page.selection.as_ref().is_some_and(|it| it.selects(target));
             if missing.is_empty() || !self.is_complete {
                 return;
             }
-            let listed = page.targets.get(&target.name);
-            match listed.and_then(Option::as_ref) {
-                Some(name) => missing.remove(name),
-                None => (listed.is_some() || is_selected()) && missing.remove(&target.name),
-            };
+            let listed = page.entry(&target.name, target.title());
+            if let Some(name) = listed.flatten() {
+                missing.remove(name);
+            } else if listed.is_some() || is_selected() {
+                missing.remove(&*target.name);
+                missing.remove(target.title());
+            }
         }
         for service in missing.into_iter().filter(|_| self.is_complete) {
             warn(format!(
@@ -287,14 +292,15 @@ impl<'a> Known<'a> {
             };
             let (value, group) = (label(LABEL).map(|it| &**it), label(GROUP_LABEL));
             let is_labelled = value.is_some_and(|it| labelled_name(&target.name, it).is_some());
-            if is_labelled && page.targets.contains_key(&*target.name) {
+            if is_labelled && page.entry(&target.name, target.title()).is_some() {
                 warn(format!(
                     "the label '{LABEL}' of '{}' overrides its entry in 'status_page.targets'; remove one",
                     target.name
                 ));
             }
-            let name = page.public_name(&target.name, value);
+            let name = page.public_name((&target.name, target.title()), value);
             public.extend(name);
+            public.extend((name == Some(target.title())).then_some(&*target.name));
             match (name, group) {
                 (Some(name), Some(group)) => {
                     if listed.get(name).is_some_and(|it| *it != group) {

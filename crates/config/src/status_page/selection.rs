@@ -43,7 +43,7 @@ impl Selection {
     }
 
     /// Rules out most targets without their definitions, which are slow to decode. `has` tells whether a
-    /// text is the target's name, its group or the value of one of its labels.
+    /// text is the target's name, title or group or the value of one of its labels.
     pub fn may_select(&self, has: impl Fn(&str) -> bool) -> bool {
         let mut labels = self.values.iter();
         labels.all(|values| values.iter().any(|it| has(it)))

@@ -82,8 +82,8 @@ impl Comparison {
         let row = file_row(cx, self.next_slot);
         if let Some(row) = row.filter(|row| !self.targets.contains(row.name())) {
             match cx.members().is_sole && row.shadowed() {
-                true => self.uncovered.insert(row.title()),
-                false => self.removed.insert(row.title()),
+                true => self.uncovered.insert(row.shared_name()),
+                false => self.removed.insert(row.shared_name()),
             };
         }
         self.next_slot += 1;

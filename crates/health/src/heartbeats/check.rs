@@ -38,7 +38,7 @@ impl Heartbeats {
         push: &Push,
     ) -> Outcome {
         let (name, status, now) = (
-            cx.row(slot).title(),
+            cx.row(slot).shared_name(),
             verdicts.newest_of(cx.row(slot), cx.cluster),
             self.clocks(cx),
         );

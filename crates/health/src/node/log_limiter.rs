@@ -60,7 +60,7 @@ impl LogLimiter {
         let (count, named) = self.moved.entry((is_taken, other, why)).or_default();
         *count += 1;
         if named.len() < NAMED_MAX {
-            named.push(row.title());
+            named.push(row.shared_name());
         }
     }
 

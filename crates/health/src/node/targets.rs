@@ -25,6 +25,11 @@ impl Node {
         if before.is_none() && winner.is_none() {
             return;
         }
+        if let (Some(before), Some(after)) = (&before, &after)
+            && after.is_retitled(before)
+        {
+            return self.retitle(slot, after);
+        }
         // The owner deletes a removed target's store entries. For a push target, the first standby deletes
         // them too, in case the owner has just died. A new job of the same name would inherit leftovers.
         let cleans_up = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
@@ -145,6 +150,16 @@ impl Node {
         );
     }
 
+    /// Changes only a target's title, which its checks, votes and timers do not depend on.
+    fn retitle(&mut self, slot: Slot, after: &Winner) {
+        let bytes = targets::encode(&mut self.shared.cluster.store, after);
+        let origin = (after.source, after.shadowed);
+        if let Some(saved) = self.shared.targets.masked_mut(slot) {
+            *saved = saved.with_definition(Arc::clone(&bytes), origin);
+        }
+        self.put(self.row(slot).with_definition(bytes, origin));
+    }
+
     /// Replaces a target's definition. Its status stays.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
         self.scheduler(|it, cx| it.carry_freshness(cx, slot));
@@ -198,7 +213,7 @@ impl Node {
         );
         self.shared.staging.change(slot, None);
         let row = self.shared.targets.remove(slot);
-        let (name, status) = (row.title(), row.status());
+        let (name, status) = (row.shared_name(), row.status());
         self.events(|it, cx| it.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
             self.events.mark_emitted(Arc::clone(&name), &status);
@@ -412,7 +427,7 @@ impl Node {
             });
         self.verdicts.define_overall(slot, overall);
         for check in obsolete {
-            self.define(&self.row(check).title(), self.row(check).source, None);
+            self.define(&self.row(check).shared_name(), self.row(check).source, None);
         }
         if self.shared.targets.is_live(slot) {
             self.mask(slot);

@@ -92,7 +92,7 @@ fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
     Streak {
         // A new owner uses this flag to repeat a check whose result was lost, but only for long intervals.
         is_checking: active.in_flight && active.interval > DELAY_MAX,
-        ..streak_of(row.title(), row.transition(), active.counters)
+        ..streak_of(row.shared_name(), row.transition(), active.counters)
     }
 }
 
@@ -264,7 +264,7 @@ impl Scheduler {
     pub(super) fn keep_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
         if active.has_failed && active.counters.failures > 0 {
-            let streak = streak_of(row.title(), row.transition(), active.counters);
+            let streak = streak_of(row.shared_name(), row.transition(), active.counters);
             self.remember_streak((active.last_start, Duration::ZERO), streak);
         }
     }
@@ -469,7 +469,7 @@ impl Scheduler {
 
     fn write_streak(&mut self, cx: &Context<'_>, row: &Row, status: &Status, counters: &Counters) {
         let value = encoding::encode_streak(status, counters, cx.wall());
-        let name = row.title();
+        let name = row.shared_name();
         self.streaks.saved.insert(Arc::clone(&name));
         let write = Write::Set(Key::Status(name), value);
         self.effects.push_back(Effect::Write(write));

@@ -52,6 +52,16 @@ pub(crate) struct Winner {
     pub(crate) shadowed: bool,
 }
 
+impl Winner {
+    /// Whether the title is the only difference from `before`.
+    pub(crate) fn is_retitled(&self, before: &Self) -> bool {
+        let (old, new) = (&*before.definition, &*self.definition);
+        old.title != new.title
+            && before.source == self.source
+            && old.clone().with_title(new.title()) == *new
+    }
+}
+
 fn hash_of(name: &str) -> u32 {
     hash64(name.as_bytes()) as u32
 }

@@ -189,7 +189,7 @@ impl Row {
         }
     }
 
-    /// The target's name.
+    /// The target's permanent name.
     #[must_use]
     pub fn name(&self) -> &str {
         definition::name_in(&self.definition)
@@ -215,8 +215,20 @@ impl Row {
 
     /// The target's name as an owned string.
     #[must_use]
-    pub fn title(&self) -> Arc<str> {
+    pub fn shared_name(&self) -> Arc<str> {
         self.name().into()
+    }
+
+    /// What the target is shown as: its title, or its name if it has none.
+    #[must_use]
+    pub fn title(&self) -> &str {
+        self.own_title().unwrap_or_else(|| self.name())
+    }
+
+    /// The target's title, if it has one. A per-zone check has none.
+    #[must_use]
+    pub fn own_title(&self) -> Option<&str> {
+        definition::title_in(&self.definition)
     }
 
     /// The target's state, which readers see only once it is on disk.
@@ -423,7 +435,7 @@ mod tests {
         for definition in definitions() {
             let row = row(&definition);
             assert_eq!(row.name(), &*definition.name);
-            assert_eq!(row.title(), definition.name);
+            assert_eq!(row.shared_name(), definition.name);
             assert_eq!(row.pace(), (definition.interval, definition.timeout));
             assert_eq!(row.group(), definition.group.as_deref());
             assert_eq!(row.probe_tag(), definition.probe.tag());

@@ -106,7 +106,7 @@ mod tests {
         assert_eq!(rows.set(Slot(99), row(99, "b")), None);
         assert_eq!(rows.set(Slot(0), row(0, "a")), None);
         let names = |rows: &Rows| {
-            let all = rows.iter().map(|(slot, row)| (slot.0, row.title()));
+            let all = rows.iter().map(|(slot, row)| (slot.0, row.shared_name()));
             all.collect::<Vec<_>>()
         };
         assert_eq!(names(&rows), [(0, "a".into()), (99, "b".into())]);

@@ -41,6 +41,7 @@ pub(super) struct ZoneIndex {
 pub(crate) fn zone_check(target: &Definition, zone: &Arc<str>) -> Definition {
     Definition {
         name: zone_check_name(&target.name, zone),
+        title: None,
         from: Some(Locations::Only([Arc::clone(zone)].into())),
         ..target.clone()
     }
@@ -177,6 +178,11 @@ impl Targets {
         let shown = row.with_status(&status, &None);
         self.zones.masked.insert(slot, row);
         Some(shown)
+    }
+
+    /// The saved row of a masked target.
+    pub(crate) fn masked_mut(&mut self, slot: Slot) -> Option<&mut Row> {
+        self.zones.masked.get_mut(&slot)
     }
 
     /// Undoes [`Self::mask`], and returns the saved row.

@@ -108,7 +108,7 @@ impl Verdicts {
 
     /// Replaces concurrent writes of a status with the winning one, without counting a new transition.
     pub(crate) fn collapse(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let name = cx.row(slot).title();
+        let name = cx.row(slot).shared_name();
         let (Some(entry), siblings) = cx.cluster.held_status(&name) else {
             return;
         };

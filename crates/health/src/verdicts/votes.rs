@@ -276,7 +276,7 @@ impl Verdicts {
         let (reason, detail) = (vote_round.reason, vote_round.detail.clone());
         self.effects
             .push_back(Effect::Event(LogEvent::VotesDecided {
-                target: cx.row(slot).title(),
+                target: cx.row(slot).shared_name(),
                 vote_round: vote_round.id,
                 decision: decision.name(),
                 votes: votes.votes.clone(),

@@ -403,7 +403,7 @@ impl Verdicts {
         if self.yields.yielded.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
             return;
         }
-        let name = cx.row(slot).title();
+        let name = cx.row(slot).shared_name();
         let why = self.yields.yielded.get(&name).map(|(_, why)| *why);
         if why == Some(Unable::CannotProbe) || self.must_retry(cx, slot) {
             self.take_back_target(cx, &name);
@@ -414,7 +414,7 @@ impl Verdicts {
     /// only one to see it fail.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: Unable) {
         let now = cx.now;
-        let name = cx.row(slot).title();
+        let name = cx.row(slot).shared_name();
         // Yield if this node has any peer, even one in another zone. Such a peer cannot take the target over,
         // but it may send the alerts, and the yield informs it of the gap.
         if cx.members().others() == 0 || self.yields.yielded.contains_key(&name) {

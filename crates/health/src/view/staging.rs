@@ -354,7 +354,7 @@ mod tests {
         staging.show(&second);
         // "a" and "c" are in one chunk, which the view cannot share until "c" is on disk.
         let names = |staging: &Staging| {
-            let rows = staging.view().rows(None).map(|row| row.title());
+            let rows = staging.view().rows(None).map(|row| row.shared_name());
             rows.collect::<Vec<_>>().join(" ")
         };
         assert_eq!(names(&staging), "a b");

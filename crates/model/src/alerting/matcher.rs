@@ -91,6 +91,7 @@ impl Matcher {
     pub fn selects(&self, target: &Definition, kind: Kind, patterns: Patterns) -> bool {
         let labels = Labels {
             name: &target.name,
+            title: target.title.as_deref(),
             group: target.group.as_deref(),
             own: &target.labels,
             is_node: false,
@@ -168,6 +169,7 @@ fn longest_literal(pattern: &str) -> Option<&str> {
 #[derive(Clone, Copy, Debug)]
 pub struct Labels<'a> {
     name: &'a str,
+    title: Option<&'a str>,
     group: Option<&'a str>,
     own: &'a [(Arc<str>, Arc<str>)],
     is_node: bool,
@@ -180,6 +182,7 @@ impl<'a> Labels<'a> {
     pub fn of(subject: &'a Subject, kind: Kind) -> Self {
         Self {
             name: &subject.name,
+            title: subject.title.as_deref(),
             group: subject.group.as_deref(),
             own: &subject.labels,
             is_node: subject.is_node && !subject.is_zone,
@@ -189,7 +192,8 @@ impl<'a> Labels<'a> {
     }
 
     /// Returns the values of a label. If the target defines a label with a built-in name, such as `group`,
-    /// both the target's value and the built-in value are returned, so that neither hides the other.
+    /// both the target's value and the built-in value are returned, so that neither hides the other. A label
+    /// that holds the name also holds the title.
     pub fn values(self, label: &str) -> impl Iterator<Item = &'a str> {
         let exact = self.own.iter().find(|(name, _)| **name == *label);
         let own = exact.or_else(|| {
@@ -198,16 +202,17 @@ impl<'a> Labels<'a> {
                 .rfind(|(name, _)| plain_name(name).eq(label.chars()))
         });
         let own = own.map(|(_, value)| &**value);
+        let is_name = label == "target" || matches!(label, "instance" | "name") && own.is_none();
         let built_in = match label {
-            "target" => Some(self.name),
+            _ if is_name => Some(self.name),
             "node" if self.is_node => Some(self.name),
             "zone" if self.is_zone => Some(self.name),
-            "instance" | "name" if own.is_none() => Some(self.name),
             "group" => self.group,
             "alertname" => Some(self.alert_name),
             _ => None,
         };
         let missing = (own.is_none() && built_in.is_none()).then_some("");
-        [own, built_in, missing].into_iter().flatten()
+        let title = self.title.filter(|_| is_name);
+        [own, built_in, title, missing].into_iter().flatten()
     }
 }

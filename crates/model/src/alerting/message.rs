@@ -91,7 +91,7 @@ pub enum End {
     Well,
     /// The target was paused.
     Paused,
-    /// The target was deleted or renamed.
+    /// The target was deleted.
     Gone,
 }
 

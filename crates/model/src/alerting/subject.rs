@@ -18,6 +18,8 @@ use crate::status::{State, Status, Transition};
 pub struct Subject {
     /// The target's name, or the node's.
     pub name: Arc<str>,
+    /// The target's title, if it has one.
+    pub title: Option<Arc<str>>,
     /// Whether the subject is a node.
     pub is_node: bool,
     /// Whether the subject stands for all nodes of the zone `name`. If so, `is_node` is set too.
@@ -35,6 +37,8 @@ pub struct Subject {
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The targets whose outage suppresses this one's alerts.
     pub depends_on: Box<[Arc<str>]>,
+    /// The names and titles of those dependencies that have a title.
+    pub dependency_titles: Box<[(Arc<str>, Arc<str>)]>,
     /// The address of the target's probe, with variables unexpanded.
     pub address: Arc<str>,
     /// The current state.
@@ -123,6 +127,7 @@ impl Subject {
         let rises = definition.interval * u32::from(definition.rule.rise);
         Self {
             name: Arc::clone(&definition.name),
+            title: definition.title.clone(),
             is_node: false,
             is_zone: false,
             is_overall: definition.is_overall(),
@@ -131,6 +136,7 @@ impl Subject {
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
+            dependency_titles: Box::default(),
             address: (probes.address)(&definition.probe).into(),
             state: status.state,
             since: status.since,
@@ -151,6 +157,12 @@ impl Subject {
             look_at: flaps.map(|_| after(last, FLAPS_FOR)),
             is_gone: false,
         }
+    }
+
+    /// What messages call the subject.
+    #[must_use]
+    pub fn title(&self) -> &str {
+        self.title.as_deref().unwrap_or(&self.name)
     }
 
     /// Adds an outage for a target that no node has been able to check since `began`. Also makes the target
@@ -227,9 +239,15 @@ impl Subject {
         self.is_unchecked && *self.reason == *NO_UPLINK
     }
 
-    /// The targets that this subject depends on, without nodes and zones.
+    /// What messages call the targets that this subject depends on, without nodes and zones.
     pub fn dependencies(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.depends_on.iter().filter(|id| !is_node(id))
+        self.depends_on
+            .iter()
+            .filter(|id| !is_node(id))
+            .map(|name| {
+                let titled = self.dependency_titles.iter().find(|it| it.0 == *name);
+                titled.map_or(name, |it| &it.1)
+            })
     }
 
     /// Creates the subject for a node that has been missing since `since`.
@@ -243,6 +261,7 @@ impl Subject {
         let zone = name.strip_prefix(ZONE);
         Self {
             name: zone.unwrap_or(name).into(),
+            title: None,
             is_node: true,
             is_zone: zone.is_some(),
             is_overall: false,
@@ -251,6 +270,7 @@ impl Subject {
             group: None,
             labels: Box::default(),
             depends_on: Box::default(),
+            dependency_titles: Box::default(),
             address: "".into(),
             state: State::Down,
             since,

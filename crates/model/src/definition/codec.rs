@@ -47,6 +47,9 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
         w.field_bytes(40, networks.as_bytes());
     }
     put_flag(&mut w, 43, definition.ignore_uplink);
+    if let Some(title) = &definition.title {
+        w.field_bytes(TITLE, title.as_bytes());
+    }
     w.finish()
 }
 
@@ -79,6 +82,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
     let (mut name, mut probe, mut labels) = (None, None, Vec::new());
     let mut rest = Definition {
         name: Arc::from(""),
+        title: None,
         probe: ProbeSpec::new(2, |_| {}),
         interval: INTERVAL,
         timeout: TIMEOUT,
@@ -112,6 +116,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             20 => rest.alerting = Some(Box::new(Alerting::get(field)?)),
             40 => rest.networks = Some(field.rest_text()?.into()),
             43 => rest.ignore_uplink = true,
+            TITLE => rest.title = Some(field.rest_text()?.into()),
             FROM => rest.from = Some(Locations::get(field)?),
             RESTRICTED_PROBE => probe = field.field()?.map(get_probe).transpose()?.flatten(),
             _ if is_probe_tag(tag) => probe = get_probe((tag, field))?,
@@ -154,6 +159,12 @@ pub fn name_in(bytes: &[u8]) -> &str {
     let name = fields_in(bytes).find(|(tag, _)| *tag == 1);
     let name = name.and_then(|(_, field)| field.rest_text().ok());
     name.expect("a valid definition has a name")
+}
+
+/// The title in a valid encoded definition.
+pub fn title_in(bytes: &[u8]) -> Option<&str> {
+    let (_, field) = fields_in(bytes).find(|(tag, _)| *tag == TITLE)?;
+    field.rest_text().ok()
 }
 
 /// Reads the pace of checks, as (interval, timeout), from a valid encoded definition.
@@ -204,6 +215,7 @@ const FROM: u64 = 41;
 /// If a target is limited to some zones (`from`), its probe is nested under this tag. An older node would
 /// ignore the zones. The nesting hides the probe from such a node, so it never checks or votes on the target.
 const RESTRICTED_PROBE: u64 = 42;
+const TITLE: u64 = 44;
 const WRITTEN_AT: u64 = 60;
 
 /// The defaults that apply if an encoded definition has no interval or no timeout.

@@ -56,7 +56,7 @@ impl Service for PagerDuty {
             "links": links.take(LINKS_MAX).collect::<Value>(),
             "payload": {
                 "summary": shortened(&content.title, SUMMARY_MAX),
-                "source": shortened(&first.subject.name, SOURCE_MAX),
+                "source": shortened(first.subject.title(), SOURCE_MAX),
                 "severity": severity,
                 "timestamp": rfc3339(since(first, content.now)),
                 "custom_details": { "text": content.body },

@@ -226,6 +226,7 @@ fn probe(rng: &mut Rng) -> Probe {
 
 fn definition(rng: &mut Rng) -> Definition {
     Definition {
+        title: Some("Shop".into()),
         networks: Some("10.0.0.0/8 fd00::/8".into()),
         interval: Duration::from_micros(rng.word() >> 20),
         timeout: Duration::from_micros(rng.word() >> 20),

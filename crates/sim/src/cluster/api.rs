@@ -211,7 +211,7 @@ impl Cluster {
         let after = rows
             .last()
             .filter(|_| rows.len() == count)
-            .map(|row| row.title());
+            .map(|row| row.shared_name());
         let polls = &mut self.process(node).polls;
         (polls.ages_at, polls.ages_after) = (now + AGES_EVERY, after);
         let claim = |age: &Age| (age.checked, age.status);

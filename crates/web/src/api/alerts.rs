@@ -19,7 +19,7 @@ use notify::format_duration;
 use super::extract::read_body;
 use super::failure::zones_detail;
 use super::silences::{describe, fresh_id, store};
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, time};
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, TargetName, time};
 
 /// How long an acknowledgement lasts, so that a forgotten outage is notified again.
 const ACK_DURATION: Duration = Duration::from_hours(7 * 24);
@@ -208,9 +208,9 @@ fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<S
         false
     };
     let parent = parents.find(|parent| parent.is_outage() && !is_in_cycle(parent))?;
-    let name = parent.name();
+    let name = parent.title();
     Some(Suppression {
-        id: name.into(),
+        id: parent.name().into(),
         kind: "dependency".into(),
         from: time(parent.since()),
         text: format!("depends on {name}, which is down"),
@@ -258,7 +258,7 @@ pub(super) fn delivered(name: &str, answer: Answer) -> JsonResult<Accepted> {
 pub(super) async fn acknowledge(
     State(app): App,
     token: Authorized,
-    Name(name): Name,
+    TargetName(name): TargetName,
     _: NoQuery,
     body: Body,
 ) -> JsonResult<SilenceId> {
@@ -288,7 +288,10 @@ pub(crate) async fn acknowledge_outage(
     let subject = row.subject(now, probes::PROBE_KINDS);
     let Some(outage) = subject.incident(Kind::Outage) else {
         let state = handle.state(&row, handle.clock.now()).name();
-        let detail = format!("'{name}' is {state}: there is no outage to acknowledge");
+        let detail = format!(
+            "'{}' is {state}: there is no outage to acknowledge",
+            row.title()
+        );
         return Err(Problem::conflict(detail));
     };
     let millis = i64::try_from(ACK_DURATION.as_millis()).expect("a week");

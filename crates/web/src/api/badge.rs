@@ -10,7 +10,7 @@ use maud::{Markup, html};
 
 use super::published::is_degraded;
 use super::uptime::{of_one, over};
-use super::{App, Name, Problem, Query};
+use super::{App, Problem, Query, TargetName};
 
 /// The longest label, in characters.
 const LETTERS: usize = 48;
@@ -18,7 +18,7 @@ const LETTERS: usize = 48;
 /// `GET /v1/targets/{name}/badge.svg`.
 pub(super) async fn badge(
     State(app): App,
-    Name(name): Name,
+    TargetName(name): TargetName,
     query: Query,
 ) -> Result<Response, Problem> {
     query.allow(&["show", "over", "label"], &[])?;
@@ -58,8 +58,8 @@ pub(super) async fn badge(
     let window = query.get("over").filter(|_| what != "state");
     let label = query.get("label").map_or_else(
         || match window {
-            Some(window) => format!("{} {window}", truncate(&name)),
-            None => truncate(&name),
+            Some(window) => format!("{} {window}", truncate(row.title())),
+            None => truncate(row.title()),
         },
         truncate,
     );

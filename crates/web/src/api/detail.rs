@@ -17,7 +17,7 @@ use health::{
 use super::failure::{code, last_detail, shown_failure, zones_detail};
 use super::target::{self, order};
 use super::zones::{locations_text, selected};
-use super::{App, JsonResult, Name, NoQuery, Problem, Query, strings, time};
+use super::{App, JsonResult, NoQuery, Problem, Query, TargetName, strings, time};
 
 /// A transition with its error detail, if that is still known.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub(crate) fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
 /// `GET /v1/targets/{name}/history`.
 pub(super) async fn history(
     State(app): App,
-    Name(name): Name,
+    TargetName(name): TargetName,
     query: Query,
 ) -> JsonResult<History> {
     query.allow(&["since", "zone"], &[])?;
@@ -102,6 +102,7 @@ pub(super) async fn history(
         .collect();
     Ok(Json(History {
         target: name,
+        title: row.own_title().map(String::from),
         transitions,
         outcomes,
         provider: provider(by.as_deref()),
@@ -170,7 +171,7 @@ fn outcome(record: &CheckRecord) -> api::Outcome {
 pub(super) async fn explain(
     State(app): App,
     Extension(audience): Extension<Audience>,
-    Name(name): Name,
+    TargetName(name): TargetName,
     _: NoQuery,
 ) -> JsonResult<api::Explanation> {
     let handle = &*app.handle;
@@ -178,7 +179,7 @@ pub(super) async fn explain(
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     // The owners are queried at the same time, so that their timeouts do not add up.
     let fetch = |(zone, row): (_, &Row)| {
-        let (handle, name) = (Arc::clone(&app.handle), row.title());
+        let (handle, name) = (Arc::clone(&app.handle), row.shared_name());
         let task = tokio::spawn(async move {
             let result = handle
                 .owner_stats(&name)

@@ -158,6 +158,7 @@ fn transition(handle: &NodeHandle, id: Version, event: &Event, audience: Audienc
     transition.error = with_sole_voter(transition.error, event.seen_only_by.as_deref());
     let body = json!(EventTransition {
         target: event.target.to_string(),
+        title: definition.and_then(|it| it.title.as_deref().map(String::from)),
         transition,
         group: definition.and_then(|it| it.group.as_deref().map(String::from)),
         labels: definition.map(|it| labels(&it.labels)).unwrap_or_default(),

@@ -33,6 +33,9 @@ impl Authorized {
 /// The decoded path parameter, which must be UTF-8.
 pub(crate) struct Name(pub(crate) String);
 
+/// The permanent name of the target whose name or title is the path parameter, or else that parameter.
+pub(crate) struct TargetName(pub(crate) String);
+
 pub(super) struct NoQuery;
 
 impl FromRequestParts<Arc<AppState>> for Authorized {
@@ -53,6 +56,15 @@ impl<S: Send + Sync> FromRequestParts<S> for Name {
         let path = Path::from_request_parts(parts, state).await;
         let Path(name) = path.map_err(|why| Problem::bad_request(why.body_text()))?;
         Ok(Self(name))
+    }
+}
+
+impl FromRequestParts<Arc<AppState>> for TargetName {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Problem> {
+        let Name(text) = Name::from_request_parts(parts, app).await?;
+        Ok(Self(app.handle.view.load().name_of(&text).to_owned()))
     }
 }
 

@@ -99,6 +99,7 @@ fn search(
         Part::Past => selection.has_ended = true,
     }
     selection.limit += 1;
+    selection.target = selection.target.map(|it| view.name_of(&it).into());
     let mut found = journal.incidents(view, &selection);
     let has_more = found.len() > limit;
     found.truncate(limit);
@@ -159,6 +160,8 @@ fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api
     api::Incident {
         kind: incident.kind.name().into(),
         target: incident.target.to_string(),
+        title: super::titles::field(view, &incident.target)
+            .filter(|_| incident.kind.is_of_target()),
         zone: incident.zone.as_deref().map(String::from),
         began_at: time(incident.began),
         ended_at: incident.ended.map(|(at, _)| time(at)),

@@ -132,6 +132,7 @@ impl Section {
     ) -> Result<bool, Problem> {
         self.reject_from_file(handle, name)?;
         reject_older_members(handle, self.noun)?;
+        super::titles::resolve_settings(&handle.view.load(), self.key, &mut settings);
         if self.key == STATUS_PAGES {
             pages::restore_password(handle, name, &mut settings);
         }
@@ -143,7 +144,10 @@ impl Section {
             })?;
             match &resolved {
                 Resolved::Window(window) => windows::admit(handle, window, self.limit).await?,
-                Resolved::Page(page) => pages::admit(handle, page)?,
+                Resolved::Page(page) => {
+                    pages::admit(handle, page)?;
+                    super::titles::resolve_services(&handle.view.load(), page, &mut settings);
+                }
                 Resolved::Sink(_) | Resolved::List(_) => {}
             }
         }

@@ -106,7 +106,7 @@ impl Exposition {
         for row in &rows {
             family.write(row, &self.scrape.handle, &self.uptimes, &mut out);
         }
-        self.after = rows.get(ROWS - 1).map(|row| row.title());
+        self.after = rows.get(ROWS - 1).map(|row| row.shared_name());
         if self.after.is_none() {
             self.zone_families = rest;
         }

@@ -19,7 +19,7 @@ use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 
 use super::access::Caller;
 use super::extract::read_json;
-use super::published::public_name;
+use super::published::{former_name, public_name};
 use super::silences::fresh_id;
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, time};
 
@@ -155,7 +155,8 @@ fn services_error(
     let shown = all.iter().filter(|page| is_shown(page.id()));
     let shown = shown.flat_map(|page| {
         view.rows(None)
-            .filter_map(move |row| public_name(page, row))
+            .flat_map(move |row| [public_name(page, row), former_name(page, row)])
+            .flatten()
     });
     let listed = notice.into_iter().flat_map(Notice::services);
     for name in listed.map(|name| &**name).chain(shown) {

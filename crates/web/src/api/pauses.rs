@@ -22,13 +22,13 @@ const LISTED_MAX: usize = 100;
 /// How long a response waits for the owners to write the new states.
 const STATE_WAIT: Duration = Duration::from_secs(1);
 
-fn selectors(request: &PauseRequest) -> Result<Vec<Selector>, Problem> {
+fn selectors(view: &View, request: &PauseRequest) -> Result<Vec<Selector>, Problem> {
     let labels = request.labels.iter();
     let labels = labels.map(|(key, value)| (key.as_str().into(), value.as_str().into()));
     let names = request.targets.iter();
     let selectors = match (request.targets.is_empty(), request.labels.is_empty()) {
         (true, false) => vec![Selector::Labels(labels.collect())],
-        (false, true) => Vec::from_iter(names.map(|it| Selector::Name(it.as_str().into()))),
+        (false, true) => Vec::from_iter(names.map(|it| Selector::Name(view.name_of(it).into()))),
         _ => return Err(Problem::bad_request("specify either 'targets' or 'labels'")),
     };
     for name in &request.targets {
@@ -48,7 +48,7 @@ pub(super) async fn list(State(app): App, _: NoQuery) -> JsonResult<api::Pauses>
     let items = view
         .pauses()
         .iter()
-        .map(|(of, pause)| describe_pause(of, pause));
+        .map(|(of, pause)| describe_pause(&view, of, pause));
     Ok(Json(api::Pauses {
         items: items.collect(),
     }))
@@ -65,7 +65,8 @@ pub(super) async fn post(
     let duration = posted.duration.as_deref().map(duration).transpose()?;
     let by = &caller.author(&app.handle, posted.by.as_deref().unwrap_or_default());
     let comment = posted.comment.as_deref().unwrap_or_default();
-    let result = pause(&app.handle, selectors(&posted)?, duration, by, comment).await?;
+    let selectors = selectors(&app.handle.view.load(), &posted)?;
+    let result = pause(&app.handle, selectors, duration, by, comment).await?;
     Ok(Json(result))
 }
 
@@ -82,7 +83,8 @@ pub(super) async fn end(
             "only 'targets' and 'labels' apply to resuming",
         ));
     }
-    Ok(Json(resume(&app.handle, selectors(&posted)?).await?))
+    let selectors = selectors(&app.handle.view.load(), &posted)?;
+    Ok(Json(resume(&app.handle, selectors).await?))
 }
 
 /// Parses the duration of a pause, such as `2h`.
@@ -229,7 +231,7 @@ fn selected<'a>(view: &'a View, selectors: &'a [Selector]) -> impl Iterator<Item
 
 fn still_paused<'a>(view: &'a View, selectors: &'a [Selector]) -> impl Iterator<Item = String> {
     let paused = selected(view, selectors).filter(|row| row.is_paused());
-    paused.map(|row| format!("'{}' is paused {}", row.name(), cause(view, row)))
+    paused.map(|row| format!("'{}' is paused {}", row.title(), cause(view, row)))
 }
 
 fn no_match(selector: &Selector) -> Problem {
@@ -280,15 +282,18 @@ pub(crate) fn cause(view: &View, row: &Row) -> String {
 
 /// The `pause` field of a target.
 pub(super) fn of_target(view: &View, row: &Row) -> Option<api::Pause> {
-    longest(view, row).map(|(selector, pause)| describe_pause(selector, pause))
+    longest(view, row).map(|(selector, pause)| describe_pause(view, selector, pause))
 }
 
-fn describe_pause(selector: &Selector, pause: &Pause) -> api::Pause {
+fn describe_pause(view: &View, selector: &Selector, pause: &Pause) -> api::Pause {
     let (target, labels) = match selector {
         Selector::Name(name) => (Some(name.to_string()), None),
         Selector::Labels(pairs) => (None, Some(labels(&Vec::from_iter(pairs.clone())))),
     };
     api::Pause {
+        title: target
+            .as_deref()
+            .and_then(|name| super::titles::field(view, name)),
         target,
         labels,
         except: strings(&pause.except),

@@ -15,13 +15,22 @@ use super::items::store;
 
 /// The public name of a target; `None` if `page` does not show it.
 pub(crate) fn public_name<'a>(page: &'a StatusPage, row: &'a Row) -> Option<&'a str> {
+    let names = (row.name(), row.title());
     let has = |text: &str| {
-        row.name() == text || row.group() == Some(text) || row.labels().any(|it| it.1 == text)
+        names.0 == text
+            || names.1 == text
+            || row.group() == Some(text)
+            || row.labels().any(|it| it.1 == text)
     };
-    page.public_name(row.name(), label(row, LABEL)).or_else(|| {
+    page.public_name(names, label(row, LABEL)).or_else(|| {
         let selection = page.selection.as_ref()?;
-        (selection.may_select(has) && selection.selects(&row.definition())).then(|| row.name())
+        (selection.may_select(has) && selection.selects(&row.definition())).then_some(names.1)
     })
+}
+
+/// The name of a target that `page` shows under its title. Groups, notices and badges may still use it.
+pub(crate) fn former_name<'a>(page: &StatusPage, row: &'a Row) -> Option<&'a str> {
+    (Some(row.own_title()?) == public_name(page, row)).then(|| row.name())
 }
 
 /// Whether a target that is up is slow, flapping, or down from some zones. An expiry that lies ahead does
@@ -76,23 +85,16 @@ pub(crate) fn listing(handle: &NodeHandle, target: &str) -> Option<Vec<Listing>>
     (!all.is_empty()).then_some(all)
 }
 
-/// Moves the entries of `old` to the name `new`, or drops them. They would otherwise publish a later target of
-/// that name. If there is an entry, the caller must hold [`super::AppState::editing`].
-pub(crate) async fn move_entry(
+/// Drops the entries of a deleted target. They would otherwise publish a later target of that name. If there
+/// is an entry, the caller must hold [`super::AppState::editing`].
+pub(crate) async fn drop_entries(
     handle: &NodeHandle,
-    old: &str,
-    new: Option<&str>,
+    target: &str,
     by: &str,
 ) -> Result<(), Problem> {
-    for mut it in listing(handle, old).unwrap_or_default() {
+    for mut it in listing(handle, target).unwrap_or_default() {
         let mut page = Arc::unwrap_or_clone(it.page);
-        let name = page.targets.remove(old).flatten();
-        if let Some(new) = new {
-            // Groups list public names, so a service in one keeps its name.
-            let mut grouped = page.groups.iter().flat_map(|it| &it.1);
-            let name = name.or_else(|| grouped.find(|it| ***it == *old).cloned());
-            page.targets.insert(new.into(), name);
-        }
+        page.targets.remove(target);
         it.settings["targets"] = page.to_json().get("targets").cloned().unwrap_or(json!([]));
         store(handle, it.section, &it.name, Some((&it.settings, by))).await?;
         tracing::info!(
@@ -100,7 +102,7 @@ pub(crate) async fn move_entry(
             section = it.section,
             name = &*it.name,
             by,
-            "status page updated for a deleted or renamed target"
+            "status page updated for a deleted target"
         );
     }
     Ok(())

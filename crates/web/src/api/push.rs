@@ -23,7 +23,7 @@ use tokio_stream::StreamExt as _;
 
 use super::access::tokens::Tokens;
 use super::access::{Caller, bearer_token, constant_time_eq, is_cross_site};
-use super::{App, JsonResult, Name, Problem, Query};
+use super::{App, JsonResult, Problem, Query, TargetName};
 use report::Report;
 
 /// How long an unfinished body delays a success, which has a deadline to meet.
@@ -37,7 +37,7 @@ const BODY_MAX: Duration = Duration::from_secs(60);
 /// `POST` and `GET /v1/push/{name}`.
 pub(super) async fn push(
     State(app): App,
-    Name(name): Name,
+    TargetName(name): TargetName,
     query: Query,
     headers: HeaderMap,
     body: Body,

@@ -88,6 +88,7 @@ impl Search {
         let error = LazyCell::new(|| error(handle, row, self.audience).unwrap_or_default());
         let mentions = |text: &str| {
             contains(row.name(), text)
+                || row.own_title().is_some_and(|title| contains(title, text))
                 || row.group().is_some_and(|group| contains(group, text))
                 || row.labels().any(|(k, v)| is_in_label(k, v, text))
                 || contains(&address, text)

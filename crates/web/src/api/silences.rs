@@ -208,6 +208,31 @@ pub(crate) async fn silence_targets(
     store(handle, silence(handle, posted)?).await.map(drop)
 }
 
+/// The accepted values, unless the matcher is a negation or a real pattern.
+pub(crate) fn accepted_values(matcher: &Matcher) -> Option<Vec<String>> {
+    let values = notify::config::listed_values(matcher);
+    let mut characters = matcher.value.chars();
+    while let Some(character) = characters.next().filter(|_| matcher.is_regex) {
+        match character {
+            '\\' if characters.next()?.is_ascii_punctuation() => {}
+            '\\' | '.' | '*' | '+' | '?' | '(' | '[' | '{' | '^' | '$' => return None,
+            _ => {}
+        }
+    }
+    matcher.is_equal.then_some(values)
+}
+
+/// Replaces the titles in a matcher that lists targets, so that the silence survives a rename.
+fn with_names(view: &health::View, matcher: Matcher) -> Matcher {
+    match accepted_values(&matcher).filter(|_| &*matcher.name == "target") {
+        Some(values) if values.iter().any(|it| view.name_of(it) != it) => {
+            let names = values.iter().map(|it| view.name_of(it));
+            notify::config::any_of("target", &Vec::from_iter(names))
+        }
+        _ => matcher,
+    }
+}
+
 /// A regular expression that matches exactly `text`.
 fn literal(text: &str) -> String {
     let escape = |letter| r"\.+*?()|[]{}^$".contains(letter).then_some('\\');
@@ -285,7 +310,8 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Proble
             "the silence is too large (limits: 100 matchers, 4 KiB per text)",
         ));
     }
-    let of: Vec<Matcher> = posted.matchers.into_iter().map(Matcher::from).collect();
+    let matchers = posted.matchers.into_iter().map(Matcher::from);
+    let of = Vec::from_iter(matchers.map(|it| with_names(&handle.view.load(), it)));
     if of.iter().any(|m| m.name.is_empty()) {
         return Err(Problem::bad_request("a matcher needs a label name"));
     }

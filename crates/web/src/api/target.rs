@@ -51,6 +51,7 @@ pub(super) fn with_reading(
     let mut order = order(handle, row).into_iter();
     Target {
         name: row.name().into(),
+        title: row.own_title().map(String::from),
         status: Status {
             state: status.state.name().into(),
             since: time(status.since),

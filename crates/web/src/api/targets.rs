@@ -11,7 +11,7 @@ use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use health::{OpenRow, Reach, Row, View};
 
-use super::{App, Filter, Freshness, Name, Problem, Query, target, token};
+use super::{App, Filter, Freshness, Problem, Query, TargetName, target, token};
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
@@ -165,7 +165,7 @@ fn cursor(query: &Query) -> Result<Option<String>, Problem> {
 /// `GET /v1/targets/{name}`.
 pub(super) async fn one(
     State(app): App,
-    Name(name): Name,
+    TargetName(name): TargetName,
     query: Query,
 ) -> Result<Response, Problem> {
     query.allow(&["min_version", "within"], &[])?;

@@ -12,7 +12,7 @@ use health::{Row, split_zone};
 
 use super::targets::Page;
 use super::zones::{Histories, recall, selected};
-use super::{App, Filter, JsonResult, Name, Problem, Query, strings, time};
+use super::{App, Filter, JsonResult, Problem, Query, TargetName, strings, time};
 
 /// The page size limit, at which a week of history from another node fits in one message.
 const TARGETS: usize = 400;
@@ -23,7 +23,7 @@ const LEAST: Duration = Duration::from_mins(5);
 /// `GET /v1/targets/{name}/uptime`.
 pub(super) async fn one(
     State(app): App,
-    Name(name): Name,
+    TargetName(name): TargetName,
     query: Query,
 ) -> JsonResult<UptimeOfOne> {
     query.allow(&["over", "periods", "zone"], &[])?;
@@ -105,6 +105,7 @@ fn describe(
     let (target, zone) = split_zone(row.name());
     api::Uptime {
         target: target.into(),
+        title: row.own_title().map(String::from),
         over: over_text.into(),
         figures: UptimePeriod {
             from: time(uptime.from),

@@ -14,10 +14,14 @@ use axum::response::{IntoResponse, Response};
 use base::Version;
 use config_reader::text::encode_target;
 use discovery::config::FOUND_BY;
-use health::{Answer, Audience, Definition, Row};
+use health::{Answer, Audience, Definition, Row, View};
+use serde_json::Value;
 
 use super::extract::read_body;
-use super::{App, Authorized, Name, NoQuery, Problem, Query, published, strings, target, token};
+use super::{
+    App, Authorized, Name, NoQuery, Problem, Query, TargetName, published, strings, target, titles,
+    token,
+};
 
 /// The header that carries a deletion's version, because that response has no body.
 const VERSION: &str = "roundsman-version";
@@ -26,35 +30,58 @@ const VERSION: &str = "roundsman-version";
 pub(super) async fn put(
     State(app): App,
     caller: Authorized,
-    Name(name): Name,
+    TargetName(name): TargetName,
     _: NoQuery,
     body: Body,
 ) -> Result<Response, Problem> {
     let handle = &*app.handle;
     let body = read_body(body).await?;
-    if let Err(wrong) = serde_json::from_str::<serde::de::IgnoredAny>(&body) {
-        return Err(Problem::bad_request(format!(
-            "the body is not JSON: {wrong}"
-        )));
-    }
-    // API clients must not read the node's environment, so no variable is defined.
-    let definition = probes::target::parse_target(&name, &body, &|_| None)
-        .map_err(|errors| Problem::invalid_body(&errors))?;
+    let keys: Value = serde_json::from_str(&body)
+        .map_err(|wrong| Problem::bad_request(format!("the body is not JSON: {wrong}")))?;
+    // Two requests must not take the same title. Other writes need not wait for each other.
+    let _lock = match keys.get("title") {
+        Some(_) => Some(app.editing.lock().await),
+        None => None,
+    };
+    let definition = parse(&handle.view.load(), &name, &body, &keys)?;
     let (status, version) = define(handle, definition, &caller.author(handle, "")).await?;
     let place = format!("/v1/targets/{}", encode_target(&name));
     let body = Json(written(handle, &name, version));
     Ok((status, [(header::LOCATION, place)], body).into_response())
 }
 
+/// Reads the definition of the target `name` from `body`, whose JSON value is `keys`.
+fn parse(view: &View, name: &str, body: &str, keys: &Value) -> Result<Definition, Problem> {
+    let current = view.title_of(name);
+    // Like the path, the body may refer to the target by its title.
+    let called = if keys["name"] == current {
+        current
+    } else {
+        name
+    };
+    // API clients must not read the node's environment, so no variable is defined.
+    let parsed = probes::target::parse_target(called, body, &|_| None)
+        .map_err(|errors| Problem::invalid_body(&errors))?;
+    // A client that knows no titles must not undo a rename.
+    let title = keys
+        .get("title")
+        .map_or(current, |_| parsed.title())
+        .to_owned();
+    let name = name.into();
+    Ok(Definition { name, ..parsed }.with_title(&title))
+}
+
 /// Creates or replaces a target. Completes once the view shows it.
 pub(crate) async fn define(
     handle: &NodeHandle,
-    definition: Definition,
+    mut definition: Definition,
     by: &str,
 ) -> Result<(StatusCode, Version), Problem> {
     let name = &*Arc::clone(&definition.name);
     reject_reserved_label(&definition)?;
     reject_discovered(handle, name)?;
+    titles::admit(&handle.view.load(), &definition)?;
+    titles::resolve_dependencies(&handle.view.load(), &mut definition);
     let answer = handle.put(definition).await?.map_err(Problem::refused)?;
     let (status, version) = match answer {
         Answer::Created(version) => (StatusCode::CREATED, version),
@@ -105,7 +132,7 @@ fn written(handle: &NodeHandle, name: &str, version: Version) -> Written {
 pub(super) async fn delete(
     State(app): App,
     caller: Authorized,
-    Name(name): Name,
+    TargetName(name): TargetName,
     _: NoQuery,
 ) -> Result<Response, Problem> {
     // Other deletions need not wait for each other.
@@ -126,7 +153,7 @@ pub(crate) async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<
             tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
             super::pauses::forget(handle, name).await;
             if handle.view.load().get(name).is_none() {
-                published::move_entry(handle, name, None, by).await?;
+                published::drop_entries(handle, name, by).await?;
             }
             Ok(version)
         }

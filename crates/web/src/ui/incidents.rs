@@ -152,7 +152,7 @@ fn nothing(viewer: &Viewer, selection: &Selection) -> String {
         || selection.kind.is_some()
         || selection.after.is_some();
     match selection.target.as_deref() {
-        Some(name) if view.get(name).is_none() => {
+        Some(name) if view.resolve(name).is_none() => {
             format!("There is no target “{name}”. Enter its full name.")
         }
         None if !is_filtered => "No incidents yet. Each outage will be recorded here.".to_owned(),

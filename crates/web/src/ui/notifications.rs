@@ -207,7 +207,9 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
         }
         @for (at, matcher) in filter.of.iter().enumerate() {
             @if at == 0 { " with " } @else { " and " }
-            code { (matcher.name) "=" (listed_values(matcher).join("|")) }
+            @let (view, values) = (handle.view.load(), listed_values(matcher));
+            @let shown = values.iter().map(|it| if &*matcher.name == "target" { view.title_of(it) } else { it });
+            code { (matcher.name) "=" (Vec::from_iter(shown).join("|")) }
         }
         @if wanted.len() < states.len() { " · only " (wanted.join(", ")) }
         @if wants.down && !wants.unchecked { " · skips targets that cannot be checked" }

@@ -594,39 +594,39 @@ async fn a_restricted_address_is_rejected_with_the_line_that_allows_it() {
 }
 
 #[tokio::test]
-async fn renaming_keeps_the_secrets_and_names_the_consequences() {
+async fn renaming_changes_only_the_title() {
     let (handle, user) = admin().await;
     let job = json!({ "push": { "every": "1h", "token": "hunter2" } });
     put(&user, &job).await;
     add(&user, &[("name", "child"), ("depends_on", "t")]).await;
-    let page = user.get("/targets/t/rename").await.text;
-    for text in [
-        "history and incidents stay",
-        "old URL stops working",
-        ">child</a>",
-    ] {
-        assert!(page.contains(text) && !page.contains("hunter2"), "{text}");
-    }
     let rename = async |name| {
-        submit(
-            &user,
-            "/targets/t/rename",
-            &fields(&page),
-            &[("name", name)],
-        )
-        .await
+        let revision = &open(&user, "/targets/t/rename").await["revision"];
+        let fields = [("revision", &**revision), ("name", name)];
+        user.post("/targets/t/rename", &fields).await
     };
-    // The fake node refuses the name `denied`.
-    for (name, status) in [("child", 409), ("", 422), ("denied", 422), ("t", 303)] {
+    for (name, status) in [("child", 409), ("..", 422), ("a\tb", 422), ("t", 303)] {
         assert_eq!(rename(name).await.status, status, "{name}");
         assert_eq!(stored(&handle), parsed(&job));
     }
-    assert_eq!(rename("a/b").await.header("location"), "/targets/a%2Fb");
-    let renamed = handle.view.load().get("a/b").unwrap().definition();
+    assert_eq!(rename("a/b").await.header("location"), "/targets/t");
+    assert_eq!(stored(&handle), parsed(&job).map(|it| it.with_title("a/b")));
+    let list = user.get("/?sort=name").await.text;
+    assert!(between(&list, "data-row>a/b<", "data-row>child<").contains("</tr>"));
+
+    let form = open(&user, "/targets/child/edit").await;
+    assert_eq!(form["depends_on"], "a/b");
     assert_eq!(
-        (stored(&handle), &renamed.probe),
-        (None, &parsed(&job).unwrap().probe)
+        submit(&user, "/targets/child/edit", &form, &[])
+            .await
+            .status,
+        303
     );
+    rename("Job").await;
+    assert_eq!(
+        open(&user, "/targets/child/edit").await["depends_on"],
+        "Job"
+    );
+    assert_eq!(add(&user, &[]).await.status, 409);
 }
 
 #[tokio::test]

@@ -61,7 +61,6 @@ async fn the_form_creates_edits_and_deletes_a_page_and_never_shows_its_password(
 
     let saved = submit(&ada, "/page?name=acme", &[("title", "Acme")]).await;
     assert_eq!(saved.status, 303);
-    submit(&ada, "/targets/a/rename", &[("name", "b")]).await;
     let mut read = call(&router, "GET", "/v1/status-pages/acme", "")
         .await
         .json();
@@ -86,7 +85,7 @@ async fn the_form_creates_edits_and_deletes_a_page_and_never_shows_its_password(
         422
     );
     let expected = json!({
-        "title": "Acme", "targets": ["b"], "match": { "team": "pay" }, "days": 90,
+        "title": "Acme", "targets": ["a"], "match": { "team": "pay" }, "days": 90,
         "password": password, "host": "status.example.org",
     });
     assert_eq!(stored(), Some(expected));

@@ -120,9 +120,10 @@ async fn an_entry_follows_its_target_and_a_stale_form_cannot_restore_it() {
     let ada = User::sign_in(&router, "ada-token").await;
     call(&router, "PUT", "/v1/targets/a", r#"{"push": "1h"}"#).await;
     submit(&ada, "/page", &[("target:a", "on"), ("name:a", "Job")]).await;
-    submit(&ada, "/targets/a/rename", &[("name", "b")]).await;
-    let moved = [("b".into(), Some("Job".into()))];
-    assert_eq!(Vec::from_iter(apply(&handle).targets.clone()), moved);
+    let renamed = r#"{"push": "1h", "title": "b"}"#;
+    call(&router, "PUT", "/v1/targets/a", renamed).await;
+    let kept = [("a".into(), Some("Job".into()))];
+    assert_eq!(Vec::from_iter(apply(&handle).targets.clone()), kept);
     let form = ada.get("/targets/b/edit").await.text;
     assert!(form.contains("This target is public") && !form.contains("Not shown"));
 
@@ -140,6 +141,23 @@ async fn an_entry_follows_its_target_and_a_stale_form_cannot_restore_it() {
     let reply = submit(&ada, "/page", &fields).await;
     assert!(reply.status == 409 && reply.text.contains("value=\"Mine\""));
     assert!(apply(&handle).targets.is_empty());
+}
+
+#[tokio::test]
+async fn entries_and_groups_that_were_given_by_title_survive_the_next_rename() {
+    let (handle, router) = node(|_| {});
+    let rename = async |title| {
+        let body = json!({ "push": "1h", "title": title }).to_string();
+        call(&router, "PUT", "/v1/targets/a", &body).await
+    };
+    rename("Backup").await;
+    let page =
+        json!({ "targets": ["Backup"], "groups": [{ "name": "Jobs", "services": "Backup" }] });
+    call(&router, "PUT", "/v1/status-page", &page.to_string()).await;
+    rename("Archive").await;
+    apply(&handle);
+    let page = visit(&router, "/status").await.text;
+    assert!(between(&page, "<h2>Jobs", "</section>").contains("Archive"));
 }
 
 #[tokio::test]

@@ -354,7 +354,7 @@ impl Holds {
             {
                 ends.push(end);
                 if watched.outage.or(watched.gap).is_some() {
-                    self.pass_on(row.title(), end, is_gap);
+                    self.pass_on(row.shared_name(), end, is_gap);
                 }
             }
         }

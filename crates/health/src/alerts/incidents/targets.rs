@@ -185,6 +185,11 @@ impl Incidents {
         let warnings = self.warnings.get(row.name());
         let warnings = warnings.map_or(&[][..], |warnings| warnings);
         let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
+        let titled = subject.depends_on.iter().filter_map(|name| {
+            let title = cx.targets.rows().get(cx.known(name)?.slot)?.own_title()?;
+            Some((Arc::clone(name), title.into()))
+        });
+        subject.dependency_titles = titled.collect();
         alerts::add_long_pause(&mut subject, pauses, &row, wall);
         let cause = cause.unwrap_or_else(|| match facts.is_lossy {
             true => Cause::of(InconclusiveReason::NothingAnswers, None),

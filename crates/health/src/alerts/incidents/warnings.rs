@@ -126,7 +126,7 @@ impl Incidents {
         w.raw(&Warning::encode_all(warnings));
         w.field_number(THRESHOLD_TAG, micros(valid_for));
         let value = (!warnings.is_empty()).then(|| w.finish());
-        self.write_entry(cx, Key::Warnings(cx.row(slot).title()), value);
+        self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
     }
 
     fn expiry_warning(
@@ -163,7 +163,7 @@ impl Incidents {
     }
 
     fn stored_threshold(&self, cx: &Context<'_>, slot: Slot) -> Option<u64> {
-        let key = Key::Warnings(cx.row(slot).title()).to_bytes();
+        let key = Key::Warnings(cx.row(slot).shared_name()).to_bytes();
         let mut r = Reader::new(cx.cluster.store.get(&key)?);
         let mut fields = std::iter::from_fn(|| r.field().ok()?);
         fields

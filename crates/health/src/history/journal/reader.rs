@@ -212,7 +212,7 @@ impl Journal {
         for (name, entries) in by_target {
             let row = view.get(name).into_iter();
             let rows = row.flat_map(|row| view.zone_rows(row).map(|it| it.1).chain([row]));
-            let statuses = Vec::from_iter(rows.map(|row| (row.title(), row.status())));
+            let statuses = Vec::from_iter(rows.map(|row| (row.shared_name(), row.status())));
             let assembled = assemble(entries, &statuses).into_iter();
             found.extend(assembled.filter(|it| selection.matches(it)));
         }

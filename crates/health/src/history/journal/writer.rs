@@ -127,7 +127,8 @@ impl JournalWriter {
 
     /// Records a status that this node has written, if it begins, amends or ends an outage.
     pub(crate) fn status_written(&mut self, cx: &mut Context<'_>, slot: Slot, new: StatusEntry) {
-        let Some(mut entry) = Entry::of_status(&cx.row(slot).title(), &new.status).pop() else {
+        let Some(mut entry) = Entry::of_status(&cx.row(slot).shared_name(), &new.status).pop()
+        else {
             return;
         };
         if let Fact::Failing(seen) = &mut entry.fact {

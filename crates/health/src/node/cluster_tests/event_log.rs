@@ -84,7 +84,7 @@ fn the_event_stream_gets_a_new_origin_if_its_events_are_not_on_disk() {
 }
 
 #[test]
-fn deleting_or_renaming_a_down_target_closes_its_outage_on_every_node() {
+fn deleting_or_replacing_a_down_target_closes_its_outage_on_every_node() {
     let mut cluster = TestCluster::new(3, 4);
     cluster.run(8);
     cluster.create_target(0, "new");

@@ -66,7 +66,7 @@ fn of_two_files_loaded_during_a_partition_one_takes_effect_completely() {
         let shown = |at: usize| -> BTreeMap<Arc<str>, Arc<Definition>> {
             let view = cluster.view(at);
             view.rows(None)
-                .map(|row| (row.title(), row.definition()))
+                .map(|row| (row.shared_name(), row.definition()))
                 .collect()
         };
         let by_name = |file: &[Arc<Definition>]| -> BTreeMap<Arc<str>, Arc<Definition>> {

@@ -99,7 +99,7 @@ fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
         assert_applies(&cluster, &format!("a={expected}"));
         for at in 0..3 {
             let view = cluster.view(at);
-            let names = Vec::from_iter(view.rows(None).map(|row| row.title().to_string()));
+            let names = Vec::from_iter(view.rows(None).map(|row| row.shared_name().to_string()));
             assert_eq!(names, [format!("t{expected}")], "n{at}");
         }
     }

@@ -239,7 +239,7 @@ impl Verdicts {
         self.send_vote(cx, from, vote_round, Some(slot), result);
         let to = cx.members().name_of(from);
         if let Some(row) = cx.targets.rows().get(slot) {
-            let target = row.title();
+            let target = row.shared_name();
             self.effects.push_back(Effect::Event(LogEvent::VoteSent {
                 target,
                 vote_round,

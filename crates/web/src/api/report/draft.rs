@@ -67,13 +67,17 @@ impl Draft {
         let maintenance = Maintenance::new(&windows, extent.within(kept))?;
         let selection = Selection {
             kind: Some(IncidentKind::Outage),
-            target: rows.first().filter(|_| rows.len() == 1).map(Row::title),
+            target: rows
+                .first()
+                .filter(|_| rows.len() == 1)
+                .map(Row::shared_name),
             since: Some(Wall(extent.from)),
             until: Some(Wall(extent.until)),
             limit: usize::MAX,
             ..Selection::default()
         };
-        let mut incidents = BTreeMap::from_iter(rows.iter().map(|row| (row.title(), Vec::new())));
+        let mut incidents =
+            BTreeMap::from_iter(rows.iter().map(|row| (row.shared_name(), Vec::new())));
         let found = handle.journal().incidents(&view, &selection).into_iter();
         // An outage of single zones is no downtime of the target.
         for incident in found.filter(|incident| incident.zone.is_none()) {

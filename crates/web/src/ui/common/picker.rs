@@ -1,8 +1,10 @@
 //! A field for choosing several names: a bounded list of checkboxes, and a text field for the names beyond it.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use config_reader::escape;
+use health::View;
 use maud::{Markup, html};
 use serde_json::Value;
 
@@ -32,6 +34,8 @@ pub(crate) struct Options {
     pub(crate) fixed: Vec<(String, String)>,
     /// What to do if the list is incomplete, besides typing names.
     pub(crate) advice: &'static str,
+    /// Has the titles to show, if the options are names of targets.
+    pub(crate) targets: Option<Arc<View>>,
 }
 
 impl Options {
@@ -45,6 +49,12 @@ impl Options {
             has_more: all.next().is_some(),
             ..Self::default()
         }
+    }
+
+    fn label<'a>(&'a self, option: &'a str) -> &'a str {
+        self.targets
+            .as_ref()
+            .map_or(option, |view| view.title_of(option))
     }
 }
 
@@ -105,13 +115,13 @@ impl Picker {
                     // If all checkboxes are disabled, the keyboard needs another way to scroll.
                     ul tabindex=[all.is_empty().then_some("0")] {
                         @for (option, why) in &options.fixed {
-                            li { label { input type="checkbox" checked disabled; (option) } span.quiet { (why) } }
+                            li { label { input type="checkbox" checked disabled; (options.label(option)) } span.quiet { (why) } }
                         }
                         @for option in &all {
                             li {
                                 label {
                                     input type="checkbox" name={ (self.prefix) (option) } checked[ticked.contains(option)];
-                                    (option)
+                                    (options.label(option))
                                 }
                                 (beside(option))
                             }

@@ -50,9 +50,10 @@ pub(super) fn badge(kind: IncidentKind) -> Markup {
 /// A link to what the incident is about. `fragment` is a section of a target's page.
 pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
     match kind(it) {
-        IncidentKind::Outage | IncidentKind::Gap => {
-            (parts::target_path(&it.target) + fragment, it.target.clone())
-        }
+        IncidentKind::Outage | IncidentKind::Gap => (
+            parts::target_path(&it.target) + fragment,
+            it.title.as_ref().unwrap_or(&it.target).clone(),
+        ),
         IncidentKind::Node | IncidentKind::Uplink => {
             ("/nodes".into(), format!("node {}", it.target))
         }

@@ -1,6 +1,7 @@
 //! The fields that state which targets a window covers, and the description of matchers in lists.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use health::Overview;
@@ -9,6 +10,7 @@ use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
 
+use crate::api::silences::accepted_values;
 use crate::ui::Form;
 use crate::ui::common::document::{Document, line, take};
 use crate::ui::common::form::Field;
@@ -86,6 +88,7 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value) {
 pub(super) fn show(form: &Form, overview: &Overview) -> Markup {
     let view = &*overview.view;
     let mut targets = Options::of(view.rows(None).map(health::Row::name));
+    targets.targets = Some(Arc::clone(&overview.view));
     targets.advice = "To cover many targets, choose All targets, Groups or Labels above.";
     let groups = Options::of(overview.groups.iter().filter_map(|it| it.name.as_deref()));
     let labels = BTreeSet::from_iter(view.rows(None).take(SAMPLED).flat_map(health::Row::labels));
@@ -149,7 +152,7 @@ pub(super) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<Str
     };
     for matcher in matchers {
         let is_unknown = |value: &String| match &*matcher.name {
-            "target" => view.get(value).is_none(),
+            "target" => view.resolve(value).is_none(),
             "group" => !is_group(value),
             _ => false,
         };
@@ -173,7 +176,7 @@ pub(super) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
         @if matchers.is_empty() { "all targets" }
         @for (index, matcher) in matchers.iter().enumerate() {
             @if index > 0 { " and " }
-            @match (&*matcher.name, values(matcher)) {
+            @match (&*matcher.name, accepted_values(matcher)) {
                 ("target", Some(names)) => {
                     @for (index, name) in names.iter().take(NAMES_SHOWN).enumerate() {
                         @if index > 0 { ", " }
@@ -192,24 +195,10 @@ pub(super) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
     }
 }
 
-/// The accepted values, unless the matcher is a negation or a real pattern.
-fn values(matcher: &Matcher) -> Option<Vec<String>> {
-    let values = listed_values(matcher);
-    let mut characters = matcher.value.chars();
-    while let Some(character) = characters.next().filter(|_| matcher.is_regex) {
-        match character {
-            '\\' if characters.next()?.is_ascii_punctuation() => {}
-            '\\' | '.' | '*' | '+' | '?' | '(' | '[' | '{' | '^' | '$' => return None,
-            _ => {}
-        }
-    }
-    matcher.is_equal.then_some(values)
-}
-
 /// A link to a target, or a note that it does not exist.
 pub(super) fn target(handle: &NodeHandle, name: &str) -> Markup {
     html! {
-        @if handle.view.load().get(name).is_some() { a href=(parts::target_path(name)) { (name) } }
+        @if let Some(row) = handle.view.load().resolve(name) { a href=(parts::target_path(row.name())) { (row.title()) } }
         @else { (name) " " span.badge.failing { "no such target" } }
     }
 }

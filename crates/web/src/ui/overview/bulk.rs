@@ -31,8 +31,8 @@ const DURATIONS: [(&str, &str); 4] = [
     ("7d", "1 week"),
 ];
 
-pub(super) fn checkbox(name: &str) -> Markup {
-    html! { input type="checkbox" name={ (PREFIX) (name) } aria-label={ "Select " (name) }; }
+pub(super) fn checkbox(row: &Row) -> Markup {
+    html! { input type="checkbox" name={ (PREFIX) (row.name()) } aria-label={ "Select " (row.title()) }; }
 }
 
 /// The id of [`all_checkbox`] depends on the filter, so that a new search clears it.
@@ -122,7 +122,7 @@ async fn apply(viewer: &Viewer, action: Action, form: &Form) -> Result<Response,
         return Ok(viewer.redirect(&options.address(&[("done", Some(&done))])));
     }
     let content = html! {
-        (skipped(&report))
+        (skipped(viewer, &report))
         p.buttons { a.button.primary href=(options.address(&[])) { "Back to the targets" } }
     };
     Ok(viewer.page(StatusCode::OK, &summary(action, report.done), &content))
@@ -182,26 +182,27 @@ fn confirm(
     let content = html! {
         @if !form.get("confirmed").is_empty() { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }
         p { "This stops their checks on all nodes, and cannot be undone." }
-        (list(names))
-        (skipped(report))
+        (list(viewer, names))
+        (skipped(viewer, report))
         (viewer.form(&Action::Delete.path(), &fields))
     };
     viewer.page(StatusCode::OK, &format!("Delete {count}?"), &content)
 }
 
-fn skipped(report: &Report) -> Markup {
+fn skipped(viewer: &Viewer, report: &Report) -> Markup {
     html! {
         @for (why, names) in report.skipped.iter().take(NAMED) {
             p { b { "Skipped " (targets(names.len())) ":" } " " (why) "." }
-            (list(names))
+            (list(viewer, names))
         }
     }
 }
 
-fn list(names: &[String]) -> Markup {
+fn list(viewer: &Viewer, names: &[String]) -> Markup {
+    let view = viewer.app.handle.view.load();
     html! {
         ul.names {
-            @for name in names.iter().take(NAMED) { li { (name) } }
+            @for name in names.iter().take(NAMED) { li { (view.title_of(name)) } }
             @if names.len() > NAMED { li.more { "and " (names.len() - NAMED) " more" } }
         }
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use agent::handle::latency::last_known;
 use base::Duration;
-use health::{Flags, Overview, Push, Row, State};
+use health::{Flags, Overview, Push, Row, State, View};
 
 use super::options::{Column, Order};
 use crate::api::inventory::Inventory;
@@ -99,9 +99,10 @@ impl<'a> Found<'a> {
             let (addresses, now) = (addresses.unwrap_or_default(), app.handle.clock.now());
             let rows = filter.candidates(&overview.view, None);
             let rows = rows.map(|row| (row, overview.flags(row)));
-            Vec::from_iter(rows.filter(|(row, flags)| {
+            let rows = rows.filter(|(row, flags)| {
                 filter.admits(*flags) && filter.describes(&app.handle, row, now, &addresses)
-            }))
+            });
+            by_title(&overview.view, rows)
         };
         Self {
             fleet,
@@ -170,7 +171,8 @@ impl<'a> Found<'a> {
             None => {
                 let rows = warned.iter().filter_map(|name| overview.view.get(name));
                 let rows = rows.map(|row| (row, overview.flags(row)));
-                Box::new(rows.filter(|it| rank(it.1) == UP && self.filter.admits(it.1)))
+                let rows = rows.filter(|it| rank(it.1) == UP && self.filter.admits(it.1));
+                Box::new(by_title(&overview.view, rows).into_iter())
             }
         };
         let ranks = |ranks: Range<usize>| ranks.flat_map(|rank| self.with_rank(Some(rank)));
@@ -179,11 +181,54 @@ impl<'a> Found<'a> {
     }
 
     fn with_rank(&self, wanted: Option<usize>) -> Rows<'a, '_> {
+        let overview = &self.fleet.overview;
         let has_rank = move |flags| wanted.is_none_or(|wanted| rank(flags) == wanted);
-        let admits = |flags| self.filter.admits(flags) && has_rank(flags);
+        let admits = move |flags| self.filter.admits(flags) && has_rank(flags);
         match &self.listed {
-            None => Box::new(self.fleet.overview.rows(None, &admits)),
+            None if overview.view.titled_rows().len() == 0 => {
+                Box::new(overview.rows(None, &admits))
+            }
+            None => {
+                let titled = overview
+                    .view
+                    .titled_rows()
+                    .map(|row| (row, overview.flags(row)));
+                let others = overview
+                    .rows(None, &admits)
+                    .filter(|it| it.0.own_title().is_none());
+                Box::new(merge(titled.filter(move |it| admits(it.1)), others))
+            }
             Some(rows) => Box::new(rows.iter().copied().filter(move |it| has_rank(it.1))),
         }
     }
+}
+
+/// Reorders rows that are sorted by name, so that they are sorted as they are shown.
+fn by_title<'a>(
+    view: &View,
+    rows: impl Iterator<Item = (&'a Row, Flags)>,
+) -> Vec<(&'a Row, Flags)> {
+    let mut rows = Vec::from_iter(rows);
+    if view.titled_rows().len() > 0 {
+        rows.sort_by_cached_key(|it| it.0.title());
+    }
+    rows
+}
+
+/// Merges targets that are sorted by title with targets that have none.
+fn merge<'a>(
+    titled: impl Iterator<Item = (&'a Row, Flags)>,
+    others: impl Iterator<Item = (&'a Row, Flags)>,
+) -> impl Iterator<Item = (&'a Row, Flags)> {
+    let (mut titled, mut others) = (
+        titled.map(|it| (it.0.title(), it)).peekable(),
+        others.peekable(),
+    );
+    std::iter::from_fn(move || {
+        let is_next = |(title, _): &(&str, _)| others.peek().is_none_or(|it| *title < it.0.name());
+        titled
+            .next_if(is_next)
+            .map(|it| it.1)
+            .or_else(|| others.next())
+    })
 }

@@ -130,7 +130,7 @@ fn line(
     let has_checks = status.state != State::Paused && !row.awaits_first_heartbeat();
     html! {
         tr data-key=(name) class=(parts::look(&status)) {
-            @if may_select { td.pick { (bulk::checkbox(name)) } }
+            @if may_select { td.pick { (bulk::checkbox(row)) } }
             td.state-cell {
                 (parts::status(&status))
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
@@ -139,7 +139,7 @@ fn line(
                 }
             }
             th scope="row" {
-                a href={ "/targets/" (encode_target(name)) } data-row { (name) }
+                a href={ "/targets/" (encode_target(name)) } data-row { (row.title()) }
                 span.address { (probes::safe_address(&row.definition.probe)) }
                 @if row.is_overall() { (zones(handle, row, now)) }
             }

@@ -33,7 +33,7 @@ pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
     let letters: Vec<(&Row, &str)> = letters.collect();
     let sizes = letters
         .iter()
-        .map(|(row, _)| row.name().len() * 3 + SQUARE_BYTES);
+        .map(|(row, _)| row.name().len() + row.title().len() * 2 + SQUARE_BYTES);
     if sizes.sum::<usize>() > BYTES {
         return placeholder;
     }
@@ -57,7 +57,7 @@ pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
 }
 
 fn square(row: &Row, letter: &str) -> Markup {
-    let name = row.name();
+    let (name, title) = (row.name(), row.title());
     let label = match letter {
         "s" => "unknown, stale",
         "w" => "up, with a warning",
@@ -67,7 +67,7 @@ fn square(row: &Row, letter: &str) -> Markup {
     };
     html! {
         a class=(letter) href={ "/targets/" (encode_target(name)) } tabindex="-1"
-            title={ (name) ": " (label) } aria-label={ (name) " " (label) } {}
+            title={ (title) ": " (label) } aria-label={ (title) " " (label) } {}
     }
 }
 
@@ -75,6 +75,7 @@ fn version(letters: &[(&Row, &str)]) -> String {
     let mut text = String::new();
     for (row, letter) in letters {
         text.push_str(row.name());
+        text.push_str(row.own_title().unwrap_or_default());
         // No name holds a line break.
         text.push('\n');
         text.push_str(letter);

@@ -30,7 +30,7 @@
       const option = address.value.trim() && [...kind.options].find((it) => it.value === inferred.kind);
       automatic.dataset.kind = option ? option.value : "http";
       automatic.textContent = option ? `Automatic: ${option.textContent}` : "Automatic";
-      if (name) name.placeholder = address.value.trim() || kind.value === "push" ? inferred.name : "Automatic";
+      if (!form.elements.revision) name.placeholder = address.value.trim() || kind.value === "push" ? inferred.name : "Automatic";
       update();
     } catch {
       // The server infers the same when the form is saved.

@@ -12,7 +12,7 @@ use health::{OpenRow, Selector};
 use maud::{Markup, html};
 
 use super::{is_editable, origin};
-use crate::api::{Name, Problem, alerts, pauses, silences};
+use crate::api::{Problem, TargetName, alerts, pauses, silences};
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
 use crate::ui::{Form, Viewer, sign_in};
@@ -73,7 +73,6 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
                     @if viewer.may(Role::Admin) {
                         @if is_editable(row) {
                             a.button #edit href={ (path) "/edit" } { "Edit" }
-                            a.button #rename href={ (path) "/rename" } { "Rename" }
                         }
                         a.button #clone href={ "/new-target?clone=" (name) } { "Clone" }
                         @if is_editable(row) {
@@ -133,7 +132,11 @@ fn duration(form: &mut Form, field: Field) -> Option<Duration> {
 }
 
 /// `POST /targets/{name}/silence`.
-pub(in crate::ui) async fn silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+pub(in crate::ui) async fn silence(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    form: Form,
+) -> Response {
     let handle = &*viewer.app.handle;
     if handle.view.load().get(&name).is_none() {
         return viewer.error(&Problem::no_target(&name));
@@ -147,26 +150,34 @@ pub(in crate::ui) async fn silence(viewer: Viewer, Name(name): Name, form: Form)
         silences::silence_target(handle, &name, until, by, why).await?;
         Ok(Some(target_path(&name)))
     };
-    let title = format!("Silence {name}");
+    let title = format!("Silence {}", handle.view.load().title_of(&name));
     let page =
         |form: &Form| viewer.page(form.status(), &title, &silence_form(&viewer, &name, form));
     viewer.submit(form, write, page).await
 }
 
 /// `POST /targets/{name}/acknowledge`.
-pub(in crate::ui) async fn acknowledge(viewer: Viewer, Name(name): Name) -> Response {
+pub(in crate::ui) async fn acknowledge(viewer: Viewer, TargetName(name): TargetName) -> Response {
     let result = alerts::acknowledge_outage(&viewer.app.handle, &name, viewer.author(), "").await;
     viewer.finish(result, &target_path(&name))
 }
 
 /// `POST /targets/{name}/end-silence`.
-pub(in crate::ui) async fn end_silence(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+pub(in crate::ui) async fn end_silence(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    form: Form,
+) -> Response {
     let result = silences::expire(&viewer.app.handle, form.get("id"), viewer.author()).await;
     viewer.finish(result, &target_path(&name))
 }
 
 /// `POST /targets/{name}/pause`.
-pub(in crate::ui) async fn pause(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+pub(in crate::ui) async fn pause(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    form: Form,
+) -> Response {
     let write = async |form: &mut Form| {
         let duration = match form.get(PAUSE_FOR.name) {
             "" => None,
@@ -180,13 +191,13 @@ pub(in crate::ui) async fn pause(viewer: Viewer, Name(name): Name, form: Form) -
         pauses::pause(&viewer.app.handle, target, duration, by, comment).await?;
         Ok(Some(target_path(&name)))
     };
-    let title = format!("Pause {name}");
+    let title = format!("Pause {}", viewer.app.handle.view.load().title_of(&name));
     let page = |form: &Form| viewer.page(form.status(), &title, &pause_form(&viewer, &name, form));
     viewer.submit(form, write, page).await
 }
 
 /// `POST /targets/{name}/resume`.
-pub(in crate::ui) async fn resume(viewer: Viewer, Name(name): Name) -> Response {
+pub(in crate::ui) async fn resume(viewer: Viewer, TargetName(name): TargetName) -> Response {
     let target = vec![Selector::Name(name.as_str().into())];
     let result = pauses::resume(&viewer.app.handle, target).await;
     viewer.finish(result, &target_path(&name))

@@ -27,7 +27,7 @@ use serde_json::json;
 use super::actions;
 use crate::api::incidents::{Part, find};
 use crate::api::zones::{recall, selected, zone_title};
-use crate::api::{Name, Problem, Query, TargetDetails};
+use crate::api::{Problem, Query, TargetDetails, TargetName};
 use crate::ui::common::{assets, parts};
 use crate::ui::{Viewer, bad_request, incidents, not_found};
 
@@ -39,12 +39,12 @@ const INCIDENTS_LISTED: usize = 5;
 /// `GET /targets/{name}`.
 pub(in crate::ui) async fn show(
     viewer: Viewer,
-    name: Result<Name, Problem>,
+    name: Result<TargetName, Problem>,
     query: Query,
     headers: HeaderMap,
 ) -> Response {
     let name = match name {
-        Ok(Name(name)) => name,
+        Ok(TargetName(name)) => name,
         Err(why) => return bad_request(&viewer, "Invalid target name", &why),
     };
     let handle = &viewer.app.handle;
@@ -63,7 +63,7 @@ pub(in crate::ui) async fn show(
     let slices = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, handle.clock.wall()));
     let (rows, probed) = ([row], Vec::from_iter(view.zone_rows(row).map(|it| it.1)));
     let selection = Selection {
-        target: Some(row.title()),
+        target: Some(row.shared_name()),
         limit: INCIDENTS_SHADED,
         ..Selection::default()
     };
@@ -129,7 +129,7 @@ pub(in crate::ui) async fn show(
         link rel="stylesheet" href=(assets::CHART_STYLE.path());
         script type="module" src=(assets::TARGET.path()) {}
     };
-    viewer.live_page(&name, &content, query.get("fragment").is_some())
+    viewer.live_page(row.title(), &content, query.get("fragment").is_some())
 }
 
 /// Asks the owners at the same time. After a timeout, a row is shown without its owner's details.
@@ -139,7 +139,7 @@ async fn read_details(
     audience: Audience,
 ) -> Vec<TargetDetails> {
     let ask = |row: &&Row| {
-        let (handle, name) = (Arc::clone(handle), row.title());
+        let (handle, name) = (Arc::clone(handle), row.shared_name());
         tokio::spawn(async move {
             let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.owner_stats(&name)).await;
             let result = response.ok().and_then(Result::ok);

@@ -1,4 +1,4 @@
-//! The pages that add, test, edit, rename and delete targets. They write through the API's own functions.
+//! The pages that add, test, edit and delete targets. They write through the API's own functions.
 
 mod address;
 mod draft;
@@ -7,7 +7,6 @@ mod input;
 pub(in crate::ui) mod list;
 mod page;
 mod prefill;
-pub(in crate::ui) mod rename;
 mod restricted;
 mod secrets;
 mod trial;
@@ -17,14 +16,14 @@ use std::sync::Arc;
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use health::{Definition, Source};
+use health::{Definition, Source, check_name};
 use maud::{Markup, html};
 use net::Guard;
 use probes::Probe;
 use probes::target::target_with_secrets;
 use serde_json::json;
 
-use crate::api::{Name, Problem, Query, writes};
+use crate::api::{Problem, Query, TargetName, titles, writes};
 use crate::ui::common::parts::target_path;
 use crate::ui::{Form, Viewer};
 use draft::Origin;
@@ -64,20 +63,51 @@ pub(in crate::ui) async fn create(viewer: Viewer, form: Form) -> Response {
     submit(&viewer, None, form).await
 }
 
-/// `GET /targets/{name}/edit`.
-pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
-    let filled = editable(&viewer, &name).and_then(|it| Ok((draft::fill(&it)?, it)));
-    match filled {
-        Ok((mut form, definition)) => {
-            form.set("revision", revision(&viewer, &definition));
-            page::show(&viewer, Some(&name), &form, &html! {})
-        }
+/// `GET /targets/{name}/edit` and `/rename`.
+pub(in crate::ui) async fn edit(viewer: Viewer, TargetName(name): TargetName) -> Response {
+    match filled(&viewer, &name) {
+        Ok(form) => page::show(&viewer, Some(&name), &form, &html! {}),
         Err(problem) => viewer.error(&problem),
     }
 }
 
+/// The form of an existing target.
+fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
+    let (current, view) = (editable(viewer, name)?, viewer.app.handle.view.load());
+    let mut shown = Definition::clone(&current);
+    // Saving must turn each title back into the same name.
+    shown.replace_dependencies(|parent| {
+        let title = view.title_of(parent);
+        (view.name_of(title) == parent).then(|| title.into())
+    });
+    let mut form = draft::fill(&shown)?;
+    form.set(NAME.name, current.title());
+    form.set("revision", revision(viewer, &current));
+    Ok(form)
+}
+
+/// `POST /targets/{name}/rename`: an edit that has only the name.
+pub(in crate::ui) async fn rename(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    sent: Form,
+) -> Response {
+    let mut form = match filled(&viewer, &name) {
+        Ok(form) => form,
+        Err(problem) => return viewer.error(&problem),
+    };
+    for field in [NAME.name, "revision"] {
+        form.set(field, sent.get(field));
+    }
+    submit(&viewer, Some(&name), form).await
+}
+
 /// `POST /targets/{name}/edit`.
-pub(in crate::ui) async fn update(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+pub(in crate::ui) async fn update(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    form: Form,
+) -> Response {
     submit(&viewer, Some(&name), form).await
 }
 
@@ -126,6 +156,7 @@ async fn act(
         *result = trial::run(&viewer.app, definition).await?;
         return Ok(None);
     }
+    titles::resolve_dependencies(&handle.view.load(), &mut definition);
     check_dependencies(viewer, &definition, current, form);
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
     restricted::check(form, &guard, &definition, current).await;
@@ -140,7 +171,7 @@ async fn act(
     );
     match current {
         Some(_) => drop(unchanged(viewer, &name, form)?),
-        None => check_new_name(viewer, &name, form),
+        None => check_new_name(viewer, &name, None, form),
     }
     if !form.is_valid() {
         return Ok(None);
@@ -151,13 +182,24 @@ async fn act(
 
 fn read(viewer: &Viewer, current: Option<&Definition>, form: &mut Form) -> Option<Definition> {
     if let Some(current) = current {
-        return draft::read(form, &current.name, Origin::Target(current));
+        let title = match form.get(NAME.name) {
+            // A field loses the spaces around its text.
+            same if same.is_empty() || same == current.title().trim() => current.title().to_owned(),
+            new => new.to_owned(),
+        };
+        match check_name(&title) {
+            Ok(()) if title == current.title() => {}
+            Ok(()) => check_new_name(viewer, &title, Some(&current.name), form),
+            Err(why) => form.fail(NAME.name, why.to_string()),
+        }
+        let definition = draft::read(form, &current.name, Origin::Target(current));
+        return definition.map(|it| it.with_title(&title));
     }
     let name = match form.get(NAME.name) {
         "" => inferred_name(viewer, form),
         name => name.to_owned(),
     };
-    check_new_name(viewer, &name, form);
+    check_new_name(viewer, &name, None, form);
     draft::read(
         form,
         &name,
@@ -173,10 +215,10 @@ fn inferred_name(viewer: &Viewer, form: &Form) -> String {
     )
 }
 
-fn check_new_name(viewer: &Viewer, name: &str, form: &mut Form) {
-    if viewer.app.handle.view.load().get(name).is_some() {
-        let taken = format!("a target named '{name}' already exists; choose another name");
-        form.reject(NAME.name, &Problem::conflict(taken));
+/// `own` is the permanent name of the target that is being renamed.
+fn check_new_name(viewer: &Viewer, name: &str, own: Option<&str>, form: &mut Form) {
+    if let Err(taken) = titles::reject_taken(&viewer.app.handle.view.load(), name, own) {
+        form.reject(NAME.name, &taken);
     }
     if matches!(name, "." | "..") {
         form.fail(NAME.name, "this name cannot be part of a URL");
@@ -234,7 +276,7 @@ fn unchanged(viewer: &Viewer, name: &str, form: &Form) -> Result<Arc<Definition>
 }
 
 /// `GET /targets/{name}/delete`.
-pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response {
+pub(in crate::ui) async fn confirm(viewer: Viewer, TargetName(name): TargetName) -> Response {
     let definition = match editable(&viewer, &name) {
         Ok(definition) => definition,
         Err(problem) => return viewer.error(&problem),
@@ -248,11 +290,19 @@ pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response
         }
     };
     let form = viewer.form(&(target_path(&name) + "/delete"), &fields);
-    viewer.page(StatusCode::OK, &format!("Delete {name}?"), &form)
+    viewer.page(
+        StatusCode::OK,
+        &format!("Delete {}?", definition.title()),
+        &form,
+    )
 }
 
 /// `POST /targets/{name}/delete`.
-pub(in crate::ui) async fn delete(viewer: Viewer, Name(name): Name, form: Form) -> Response {
+pub(in crate::ui) async fn delete(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    form: Form,
+) -> Response {
     let _lock = viewer.app.editing.lock().await;
     if let Err(problem) = unchanged(&viewer, &name, &form) {
         return viewer.error(&problem);

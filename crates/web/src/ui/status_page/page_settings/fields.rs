@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::Subject;
 use crate::api::pages::restore_password;
-use crate::api::published::public_name;
+use crate::api::published::{former_name, public_name};
 use crate::ui::Form;
 use crate::ui::common::document::{self, Control, Document, Setting};
 use crate::ui::common::form::Field;
@@ -165,7 +165,9 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
                 name.as_deref().unwrap_or_default(),
             );
         }
-        let lines = document::take(&mut rest, &["groups"], |_| group_lines(&page));
+        let lines = document::take(&mut rest, &["groups"], |_| {
+            group_lines(&handle.view.load(), &page)
+        });
         form.set(GROUPS.name, lines.unwrap_or_default());
     }
     form.set(YAML.name, yaml::write(&rest));
@@ -173,8 +175,13 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
 }
 
 /// `None` if a name contains a separator.
-fn group_lines(page: &StatusPage) -> Option<String> {
+fn group_lines(view: &health::View, page: &StatusPage) -> Option<String> {
+    let shown = |service: &Arc<str>| match view.get(service) {
+        Some(row) if former_name(page, row).is_some() => row.title().to_owned(),
+        _ => service.to_string(),
+    };
     let line = |(name, services): &(Arc<str>, Vec<Arc<str>>)| {
+        let services = Vec::from_iter(services.iter().map(shown));
         let fits = !name.contains(':') && !services.iter().any(|it| it.contains(','));
         fits.then(|| format!("{name}: {}\n", services.join(", ")))
     };
@@ -203,6 +210,7 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
         ))
     });
     let mut options = Options::of(unlabelled.map(health::Row::name));
+    options.targets = Some(Arc::clone(&view));
     options.fixed = labelled.take(LISTED_MAX).collect();
     options.advice = match is_default {
         true => {
@@ -218,9 +226,9 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
     let public_name = |target: &str| {
         let name = format!("{NAME}{target}");
         html! {
-            @if view.get(target).is_none() { span.badge.failing { "no such target" } }
+            @if view.resolve(target).is_none() { span.badge.failing { "no such target" } }
             input type="text" name=(name) value=(form.raw(&name)) placeholder="Public name (optional)"
-                aria-label={ "Public name of " (target) } autocomplete="off";
+                aria-label={ "Public name of " (view.title_of(target)) } autocomplete="off";
         }
     };
     html! {
@@ -329,7 +337,7 @@ fn targets(handle: &NodeHandle, form: &Form) -> Vec<Value> {
     for line in TARGETS.typed(form) {
         // The name of a target may contain the separator.
         let pair = line.split_once(" = ").or_else(|| line.split_once('='));
-        let pair = pair.filter(|_| view.get(line).is_none());
+        let pair = pair.filter(|_| view.resolve(line).is_none());
         let (target, name) = pair.unwrap_or_else(|| (line, beside(line)));
         names.insert(target.trim(), name.trim());
     }
@@ -362,7 +370,7 @@ fn reject_unknown_names(
         saved(handle, subject).1.unwrap_or_default(),
     );
     let is_unknown =
-        |name: &&Arc<str>| !before.targets.contains_key(*name) && view.get(name).is_none();
+        |name: &&Arc<str>| !before.targets.contains_key(*name) && view.resolve(name).is_none();
     if let Some(name) = page.targets.keys().find(is_unknown) {
         form.fail(
             TARGETS.field.name,
@@ -371,7 +379,10 @@ fn reject_unknown_names(
     }
     let mut unknown = BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
     let known = before.groups.iter().flat_map(|it| &it.1).map(|it| &**it);
-    for name in known.chain(view.rows(None).filter_map(|row| public_name(page, row))) {
+    let shown = view
+        .rows(None)
+        .flat_map(|row| [public_name(page, row), former_name(page, row)]);
+    for name in known.chain(shown.flatten()) {
         unknown.remove(name);
     }
     if let Some(name) = unknown.first() {

@@ -126,7 +126,9 @@ pub(super) struct Cache {
     /// The page for a URL without and with a final slash.
     html: [Bytes; 2],
     feed: Option<Bytes>,
-    pub(super) services: BTreeMap<String, Summary>,
+    services: BTreeMap<String, Summary>,
+    /// See [`service::renamed`].
+    renamed: BTreeMap<String, String>,
     expires: Time,
     sources: Sources,
     months: Months,
@@ -137,6 +139,12 @@ impl Cache {
         self.html[usize::from(has_slash)].clone()
     }
 
+    /// The service that has or had this name, with its current name.
+    pub(super) fn service(&self, name: &str) -> Option<(&String, &Summary)> {
+        let current = self.renamed.get(name).map_or(name, String::as_str);
+        self.services.get_key_value(current)
+    }
+
     pub(super) fn feed(&mut self, handle: &NodeHandle) -> Bytes {
         let Sources {
             page,
@@ -145,8 +153,9 @@ impl Cache {
             ..
         } = &self.sources;
         let render = || {
-            let notices =
-                notice::published(notices, (page, items), |it| self.services.contains_key(it));
+            let notices = notice::published(notices, (page, items), &self.renamed, |it| {
+                self.services.contains_key(it)
+            });
             Bytes::from(feed::render(handle, page, &notices).into_string())
         };
         self.feed.get_or_insert_with(render).clone()
@@ -160,11 +169,18 @@ impl Cache {
             .months
             .refresh(handle, &view, &services, (page.days, now)))
         .await;
+        let renamed = service::renamed(&services).into_iter();
+        self.renamed = renamed
+            .map(|(name, title)| (name.into(), title.into()))
+            .collect();
         let markup = Page {
             config: page,
-            notices: &notice::published(&sources.notices, (page, &sources.items), |it| {
-                services.contains_key(it)
-            }),
+            notices: &notice::published(
+                &sources.notices,
+                (page, &sources.items),
+                &self.renamed,
+                |it| services.contains_key(it),
+            ),
             services: &services,
             periods: &maintenance::periods(&sources.quiet, &services, now),
             months: &self.months,

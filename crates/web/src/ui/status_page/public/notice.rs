@@ -1,5 +1,7 @@
 //! Incident notices as the public sees them: text and links, without authors.
 
+use std::collections::BTreeMap;
+
 use agent::handle::items::ApiItems;
 use config::status_page::StatusPage;
 use health::notice::{Notice, Progress, Update};
@@ -26,16 +28,23 @@ impl<'a> Shown<'a> {
     }
 }
 
-/// The open notices of a page, followed by its most recently resolved ones.
+/// The open notices of a page, followed by its most recently resolved ones. `renamed` has the
+/// current names of services.
 pub(super) fn published<'a>(
     all: &'a [Notice],
     (page, items): (&StatusPage, &ApiItems),
+    renamed: &'a BTreeMap<String, String>,
     is_service: impl Fn(&str) -> bool,
 ) -> Vec<Shown<'a>> {
     let own = all.iter().filter(|it| is_on(items, page.id(), it));
     let open = own.clone().filter(|it| it.is_open()).count();
     let shown = own.take(open + RESOLVED_SHOWN).map(|notice| {
         let mut shown = Shown::whole(notice);
+        for name in &mut shown.services {
+            *name = renamed.get(*name).map_or(*name, String::as_str);
+        }
+        shown.services.sort_unstable();
+        shown.services.dedup();
         // The services of a notice for one page were all taken from it, even if it has lost some since.
         if notice.pages().len() > 1 {
             shown.services.retain(|name| is_service(name));

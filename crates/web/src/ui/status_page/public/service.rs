@@ -88,16 +88,30 @@ pub(super) fn services<'a>(
     services
 }
 
+/// The services that are titles of targets, by the permanent names of those targets.
+pub(super) fn renamed<'a>(services: &Services<'a>) -> BTreeMap<&'a str, &'a str> {
+    let all = services.iter().flat_map(|(name, service)| {
+        let titled = service
+            .rows
+            .iter()
+            .filter(move |row| row.own_title() == Some(name));
+        titled.map(move |row| (row.name(), *name))
+    });
+    all.filter(|it| !services.contains_key(it.0)).collect()
+}
+
 /// A group's name, unless its services have no group, and its services with their names.
 pub(super) type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
 
 /// Sorts the services into groups. Outages come first; then the config's order applies, then names.
 pub(super) fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
     let (mut ranks, mut listed) = (BTreeMap::new(), BTreeMap::new());
+    let renamed = renamed(services);
     for (group, names) in &config.groups {
         ranks.insert(&**group, ranks.len());
         for name in names {
-            listed.insert(&**name, (listed.len(), &**group));
+            let name = renamed.get(&**name).copied().unwrap_or(name);
+            listed.insert(name, (listed.len(), &**group));
         }
     }
     let mut groups: BTreeMap<Option<&str>, Vec<(&str, &Service<'_>)>> = BTreeMap::new();

@@ -138,8 +138,8 @@ impl Visit {
                 ];
                 (headers, cache.feed(&app.handle)).into_response()
             }
-            File::Badge(name) => match cache.services.get(name) {
-                Some(service) => {
+            File::Badge(name) => match cache.service(name) {
+                Some((name, service)) => {
                     let query = Query::read(query.unwrap_or_default());
                     super::badge::respond(name, service, &query).into_response()
                 }

@@ -30,7 +30,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
             h1 {
                 @if is_waiting { span.state.paused { (parts::shape("stale")) "waiting" } }
                 @else { (parts::status(&details.shown)) }
-                " " span.name { (row.name()) } " "
+                " " span.name { (row.title()) } " "
                 small { "for " (parts::ago(row.status.since, details.wall)) }
             }
             @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
@@ -64,6 +64,9 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                     None => span { "no reachable owner" }
                 }
                 span { (origin(row)) }
+                @if definition.title.is_some() {
+                    span #permanent-name title="Metrics and URLs use this name" { "permanent name " code { (row.name()) } }
+                }
             }
             @if !definition.labels.is_empty() {
                 ul.labels {

@@ -17,6 +17,6 @@ pub(super) fn unused(view: &View, name: &str) -> String {
     let numbered = (2..).map(|number: u32| format!("{stem}-{number}"));
     let mut names = [name.to_owned()].into_iter().chain(numbered);
     names
-        .find(|it| view.get(it).is_none())
+        .find(|it| view.resolve(it).is_none())
         .expect("the number of targets is limited")
 }

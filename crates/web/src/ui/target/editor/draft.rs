@@ -39,7 +39,7 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
     only_yaml.set(SETTINGS.name, yaml::write(&keys));
     for mut form in [form_of(kind, keys), only_yaml] {
         let same = read(&mut form, &definition.name, Origin::Target(definition));
-        if same.as_ref() == Some(definition) {
+        if same.is_some_and(|it| it.with_title(definition.title()) == *definition) {
             return Ok(form);
         }
     }
@@ -48,12 +48,13 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
     ))
 }
 
-/// The keys of a target, without its name, its secrets and the values that an empty field stands for.
+/// The keys of a target, without its name, its title, its secrets and the values that an empty field stands for.
 pub(super) fn keys_of(definition: &Definition) -> Value {
     let mut keys = target_to_json(definition);
     let timeout = definition.interval.min(base::Duration::from_secs(2));
-    let implied: [(&[&str], Value); 7] = [
+    let implied: [(&[&str], Value); 8] = [
         (&["name"], keys["name"].clone()),
+        (&["title"], keys["title"].clone()),
         (&["interval"], json!("10s")),
         (&["timeout"], json!(config_reader::duration_text(timeout))),
         (&["fall"], json!(3)),
@@ -97,8 +98,11 @@ pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
 pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<Definition> {
     let checked = check_name(name).map_err(|why| form.fail(NAME.name, why.to_string()));
     let mut document = Document::of(form, SETTINGS)?;
-    if document.has("name") {
-        form.fail(SETTINGS.name, "the name cannot be set here; remove 'name'");
+    if let Some(key) = ["name", "title"].into_iter().find(|key| document.has(key)) {
+        form.fail(
+            SETTINGS.name,
+            format!("the name cannot be set here; remove '{key}'"),
+        );
     }
     let kind = kind(form, &document)?;
     add_address(form, &mut document, kind);

@@ -74,7 +74,7 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
 async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), LineErrors> {
     let handle = &*viewer.app.handle;
     let (view, defaults) = (handle.view.load_full(), prefill::inherited(handle));
-    let list = config::list::read(text, LIMIT, &|name| view.get(name).map(Row::definition))?;
+    let list = config::list::read(text, LIMIT, &|name| view.resolve(name).map(Row::definition))?;
     let mut definitions = Vec::new();
     for target in &list.targets {
         let failed = |why: &str| vec![(target.line, why.to_owned())];
@@ -99,7 +99,7 @@ async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Problem> {
         let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
         tasks.spawn(async move {
             // Another form may have been saved during the lookups.
-            if handle.view.load().get(&definition.name).is_some() {
+            if handle.view.load().resolve(&definition.name).is_some() {
                 let taken = format!("a target named '{}' already exists", definition.name);
                 return Some(Problem::conflict(taken));
             }

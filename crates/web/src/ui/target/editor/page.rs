@@ -22,6 +22,7 @@ use crate::ui::{Form, Viewer};
 
 /// The number of suggestions for one field, and of the targets that are read for them.
 const SUGGESTIONS_MAX: usize = 200;
+const RENAMING: &str = "A new name keeps the history, notifications and heartbeat URL.";
 
 /// `edited` is the name of the target that the form replaces, and `result` that of a test.
 pub(super) fn show(
@@ -30,9 +31,10 @@ pub(super) fn show(
     form: &Form,
     result: &Markup,
 ) -> Response {
+    let view = viewer.app.handle.view.load();
     let (title, action, back) = match edited {
         Some(name) => (
-            format!("Edit {name}"),
+            format!("Edit {}", view.title_of(name)),
             target_path(name) + "/edit",
             target_path(name),
         ),
@@ -54,8 +56,8 @@ pub(super) fn show(
         .handle
         .status_page
         .load()
-        .targets
-        .contains_key(name);
+        .entry(name, view.title_of(name))
+        .is_some();
     let fields = html! {
         (form.alert())
         (result)
@@ -63,7 +65,10 @@ pub(super) fn show(
         div data-for=(ADDRESSED) { (form.input(ADDRESS)) }
         div.fields {
             (kind(form))
-            @if edited.is_none() { (form.input(NAME)) }
+            @match edited {
+                Some(_) => (form.input(Field { hint: RENAMING, example: "Unchanged", ..NAME })),
+                None => (form.input(NAME)),
+            }
         }
         @if has_placeholder {
             p.hint {
@@ -177,7 +182,7 @@ fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
                 .collect()
         }
         "depends_on" => rows
-            .map(|row| row.name().to_owned())
+            .map(|row| row.title().to_owned())
             .filter(|it| !it.contains(','))
             .collect(),
         "from" | "from_each" => {

@@ -35,7 +35,7 @@ pub(super) fn defaults(handle: &NodeHandle) -> Form {
 /// The form for a copy of the target `name`. Its placeholders must be replaced before it can be saved.
 pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<Form, Problem> {
     let view = handle.view.load();
-    let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
+    let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
     let kind = probes::kind_of(row.probe_tag());
     if !KINDS.iter().any(|it| it.0 == kind) {
         return Err(Problem::conflict(format!(
@@ -54,7 +54,7 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<Form, Problem> {
     }
     hide_references(&mut keys[kind]);
     let mut form = draft::form_of(kind, keys);
-    form.set(NAME.name, address::unused(&view, name));
+    form.set(NAME.name, address::unused(&view, row.title()));
     Ok(form)
 }
 
