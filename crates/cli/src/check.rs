@@ -164,6 +164,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
             let outcome = probe_once(&prepared, &shared, target.timeout).await;
             results.push(Checked {
                 target: Arc::clone(&target.name),
+                title: target.title().into(),
                 from: target.from.clone(),
                 is_timed: target.probe.tag() != ProbeSpec::DOMAIN_TAG,
                 at,
@@ -176,6 +177,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
 
 struct Checked {
     target: Arc<str>,
+    title: Box<str>,
     from: Option<Locations>,
     /// A `domain` check has no phases, because it does not contact the target.
     is_timed: bool,
@@ -207,7 +209,7 @@ impl Checked {
         };
         let mut lines = vec![plain(&format!(
             "{} {result}{why}{detail}{took}",
-            self.target
+            self.title
         ))];
         for phase in Phase::ALL.into_iter().filter(|_| self.is_timed) {
             let time = phases.get(phase);

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
-use model::{CheckResult, Reason, State, definition};
+use model::{CheckResult, Definition, Reason, State, definition};
 
 use super::yields::Unable;
 use super::{Effect, Verdicts, Why};
@@ -29,6 +29,13 @@ const LOG_EVERY: Duration = Duration::from_secs(60);
 const PING_EVERY: Duration = Duration::from_millis(200);
 /// An owner that is outvoted this many times in a row yields the target to the next node.
 const OUTVOTED_MAX: u8 = 3;
+
+/// Identifies the definition that a vote is about. It omits the title, so that a rename disturbs no vote, and
+/// so that releases without titles compute the same sum.
+fn definition_sum(definition: &Definition) -> u64 {
+    let untitled = definition.clone().with_title(&definition.name);
+    hash64(&definition::encode(&untitled))
+}
 
 impl Verdicts {
     pub(super) fn needs_votes(&self, cx: &Context<'_>, slot: Slot) -> bool {
@@ -123,7 +130,7 @@ impl Verdicts {
         let request = VoteRequest {
             vote_round: id,
             target: Arc::clone(&definition.name),
-            sum: hash64(&definition::encode(&definition)),
+            sum: definition_sum(&definition),
         };
         let vote_round = self.vote_rounds.of(slot).expect("it was opened above");
         // A reopened round keeps its recent votes, so only the missing ones are requested.
@@ -216,7 +223,7 @@ impl Verdicts {
         let request = VoteRequest {
             vote_round: vote_round.id,
             target: Arc::clone(&definition.name),
-            sum: hash64(&definition::encode(&definition)),
+            sum: definition_sum(&definition),
         };
         let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
         for (id, _) in silent {
@@ -424,4 +431,16 @@ fn may_answer(members: &Members, id: NodeId, last: Option<&VoteRound>) -> bool {
     let silent = last.filter(|it| matches!(it.voters.get(&id), Some(None)));
     member.is_some_and(|member| member.state == membership::State::Alive)
         && silent.is_none_or(|it| members.last_packet_from(id) > Some(it.opened))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_without_titles_can_vote_on_a_renamed_target() {
+        let target = Definition::new("shop", model::ProbeSpec::http_get("http://a"));
+        let released = hash64(&definition::encode(&target));
+        assert_eq!(definition_sum(&target.with_title("Store")), released);
+    }
 }

@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time, hash64};
 use model::outcome::Probed;
-use model::{Check, CheckResult, InconclusiveReason, State, definition};
+use model::{Check, CheckResult, InconclusiveReason, State};
 
+use super::definition_sum;
 use crate::cluster::{LogEvent, Section, VoteReply, VoteRequest};
 use crate::context::Context;
 use crate::targets::{Role, streak};
@@ -169,7 +170,7 @@ impl Verdicts {
         let entry = cx.known(&request.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
             let row = cx.row(*slot);
-            cx.may_probe(*slot) && hash64(&definition::encode(&row.definition())) == request.sum
+            cx.may_probe(*slot) && definition_sum(&row.definition()) == request.sum
         });
         let Some(slot) = slot else {
             // Abstain if the target is unknown, paused, defined differently here or meant for other zones.

@@ -10,7 +10,10 @@ use crate::Source;
 fn shown(config: &Config, page: &StatusPage) -> Vec<String> {
     let names = config.targets.iter().filter_map(|target| {
         let label = target.labels.iter().find(|(name, _)| &**name == LABEL);
-        page.public_name((&target.name, target.title()), label.map(|(_, value)| &**value))
+        page.public_name(
+            (&target.name, target.title()),
+            label.map(|(_, value)| &**value),
+        )
     });
     names.map(str::to_owned).collect()
 }
