@@ -98,9 +98,12 @@ fn from_config(path: &Path, names: &[String]) -> Result<Vec<Arc<Definition>>, Fa
         return Err(Failure::Input(text));
     }
     let find = |name: &String| {
-        let found = config.targets.iter().find(|target| *target.name == **name);
+        let found = config
+            .targets
+            .iter()
+            .find(|it| *it.name == **name || it.title() == name);
         found.cloned().ok_or_else(|| {
-            let known = config.targets.iter().map(|target| &*target.name);
+            let known = config.targets.iter().map(|target| target.title());
             let near = nearest(name, known);
             let hint = match near.is_empty() {
                 true => String::new(),
@@ -161,6 +164,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
             let outcome = probe_once(&prepared, &shared, target.timeout).await;
             results.push(Checked {
                 target: Arc::clone(&target.name),
+                title: target.title().into(),
                 from: target.from.clone(),
                 is_timed: target.probe.tag() != ProbeSpec::DOMAIN_TAG,
                 at,
@@ -173,6 +177,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
 
 struct Checked {
     target: Arc<str>,
+    title: Box<str>,
     from: Option<Locations>,
     /// A `domain` check has no phases, because it does not contact the target.
     is_timed: bool,
@@ -204,7 +209,7 @@ impl Checked {
         };
         let mut lines = vec![plain(&format!(
             "{} {result}{why}{detail}{took}",
-            self.target
+            self.title
         ))];
         for phase in Phase::ALL.into_iter().filter(|_| self.is_timed) {
             let time = phases.get(phase);
