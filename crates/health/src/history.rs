@@ -341,7 +341,7 @@ impl History {
         HistoryTotals {
             targets: self.cell_store.locations.len()
                 - usize::from(self.cell_store.find(last_run::NAME).is_some()),
-            failures: pager.failures + pager.refused,
+            failures: pager.failures + pager.refused + ledger.map_or(0, Ledger::failures),
             damaged: pager.damaged,
             has_gap: pager.header.gap.is_some(),
             unwritten: pager.unwritten() + usize::from(ledger.is_some_and(|it| !it.is_written())),

@@ -280,9 +280,8 @@ fn a_finished_month_outlasts_its_targets_windows_labels_and_node() {
     assert_down(&report(&node, "t0 --month 2025-10")["total"], duration, 1);
 
     let (backup, mut other) = (node.path("backup"), Node::prepare(&[], &[], "targets: []"));
-    let (backup, data) = (backup.to_str().unwrap(), other.path("data"));
-    node.cli(&["backup", backup]).success();
-    let restore = ["restore", backup, "--data-dir", data.to_str().unwrap()];
+    node.cli(&["backup", &backup]).success();
+    let restore = ["restore", &backup, "--data-dir", &other.path("data")];
     other.cli(&restore).success();
     boot_at(&mut other, &faketime, "2027-11-20 12:00:00");
     assert_eq!(lasting(&other, october), first);

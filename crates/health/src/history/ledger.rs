@@ -30,6 +30,7 @@ pub use span::{Span, Spans};
 pub use tally::{Account, Caveat, Caveats, Figures, Outage, Tally};
 pub use timelines::{Timeline, Timelines};
 
+use super::clock::TOLERANCE;
 use super::{Layout, NOTES_LAG, Output, STALLED};
 use crate::View;
 use catalog::Catalog;
@@ -254,7 +255,19 @@ impl Ledger {
             self.catalog = Catalog::default();
             return;
         }
-        let latest = self.archive.index(self.log.month).and_then(|it| it.catalog);
+        let logs = self
+            .archive
+            .index(self.log.month)
+            .into_iter()
+            .flat_map(|it| &it.logs);
+        let all = logs.filter_map(|(log, it)| Some((it.checksum?, *log)));
+        // A list that a wrong clock has dated in the future is overruled once its time has come.
+        let all = all.filter(|((at, _), _)| at.0 <= self.wall.0 + TOLERANCE.cast_signed());
+        let foreign = all
+            .clone()
+            .filter(|it| it.1 != self.log.id)
+            .map(|it| it.0.0);
+        let latest = (all.map(|it| it.0).max(), foreign.max().unwrap_or_default());
         if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
             self.append(self.log.month, records);
         }
@@ -315,6 +328,10 @@ impl Ledger {
     pub(super) fn has_older(&self) -> bool {
         let index = self.archive.index(Month::UNDATED);
         index.is_some_and(|it| it.older.len() > it.converted.len())
+    }
+
+    pub(super) const fn failures(&self) -> u64 {
+        self.archive.failures
     }
 
     pub(super) fn is_written(&self) -> bool {
@@ -413,15 +430,22 @@ impl Ledger {
         let Some(index) = self.archive.index(Month::UNDATED) else {
             return Vec::new();
         };
-        let older = index.older.iter();
-        let pending = older.filter(|(at, _)| !index.converted.contains(at));
-        Vec::from_iter(pending.map(|(at, until)| {
+        let spans = index.older.iter().map(|(at, until)| {
             let span = Span {
                 from: self.unrecorded_since(*at).0,
                 until: until.unwrap_or(self.wall).0,
             };
             (span, until.map(|_| *at))
-        }))
+        });
+        let is_converted = |key: &Option<Wall>| key.is_some_and(|at| index.converted.contains(&at));
+        let (done, mut pending): (Vec<_>, Vec<_>) = spans.partition(|it| is_converted(&it.1));
+        // A second conversion would see other targets, windows and incidents than the first.
+        for done in Spans::from_iter(done.into_iter().map(|it| it.0)).parts() {
+            for (span, _) in pending.iter_mut().filter(|it| done.from <= it.0.from) {
+                span.from = span.from.max(done.until);
+            }
+        }
+        pending
     }
 }
 

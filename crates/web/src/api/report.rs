@@ -32,8 +32,6 @@ use older::Conversion;
 pub(crate) use request::Request;
 
 const ROWS_MAX: usize = 10_000;
-/// Bounds the memory of a report at about 500 MB.
-const RECORDS_MAX: usize = 8_000_000;
 /// How long a report waits for the ones before it.
 const WAIT: Duration = Duration::from_secs(30);
 
@@ -95,8 +93,14 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Problem> {
     let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
     for (span, _) in &status.older {
         if let Some(mut conversion) = Conversion::new((handle, &view), *span, range)? {
-            silent.extend(conversion.convert(&rows, |record| timelines.add(record))?);
+            silent.extend(conversion.convert(&rows, |record| timelines.add(record))?.0);
         }
+    }
+    if timelines.is_full() {
+        return Err(Problem::bad_request(format!(
+            "this report needs more than {} records; choose a shorter range or fewer targets",
+            thousands(Timelines::RECORDS_MAX)
+        )));
     }
     if range.until > now.0 {
         // The ledger lists a new target a moment later.
@@ -145,8 +149,11 @@ fn read(
     rows: &[&Row],
 ) -> Result<Timelines, Problem> {
     let chunks = |month| {
-        let pieces: Result<Vec<_>, _> = handle.history.chunks(vec![month]).collect();
-        pieces.map(|it| it.concat()).map_err(unreadable)
+        let mut bytes = Vec::new();
+        for piece in handle.history.chunks(vec![month]) {
+            bytes.extend(piece.map_err(unreadable)?);
+        }
+        Ok::<_, Problem>(bytes)
     };
     let (mut timelines, months) = (Timelines::default(), status.months_of(request.range));
     if request.is_filtered() {
@@ -157,12 +164,6 @@ fn read(
     }
     for month in months {
         timelines.add_month(&chunks(*month)?, &status.marks);
-        if timelines.records() > RECORDS_MAX {
-            return Err(Problem::bad_request(format!(
-                "this report needs more than {} records; choose a shorter range or fewer targets",
-                thousands(RECORDS_MAX)
-            )));
-        }
     }
     Ok(timelines)
 }

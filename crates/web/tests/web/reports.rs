@@ -301,7 +301,7 @@ async fn a_report_of_a_fully_checked_day_is_complete_in_a_half_hour_zone() {
     assert_eq!(report["rows"][1], row, "{report}");
     assert_eq!(report["total"]["targets"], 3);
     let csv = call(&router, "GET", &format!("{path}&format=csv"), "").await;
-    let total = "3,99.9,100,259200,0,0,259.2,met,100,259200,0,0,259.2,met,\r\n";
+    let total = "3,99.9,100,259200,0,0,259.2,met,100,259200,0,0,259.2,met,,100,\r\n";
     assert!(csv.text.ends_with(total), "{}", csv.text);
 }
 
@@ -412,5 +412,5 @@ async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
     assert_eq!(listed[999]["target"], "t5");
     let path = "/v1/report?from=2020-01-01&format=incidents-csv";
     let csv = call(&router, "GET", path, "").await.text;
-    assert!(csv.ends_with("not listed: 5.\r\n"));
+    assert!(csv.ends_with("not listed: 5.,\r\n"));
 }

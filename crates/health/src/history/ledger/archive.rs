@@ -38,6 +38,8 @@ pub(super) struct Segment {
     runs: BTreeMap<u32, (u32, u64)>,
     /// The first and the last time at which the log is known to have run.
     pub(super) span: Option<(Wall, Wall)>,
+    /// The latest [`Record::Checksum`].
+    pub(super) checksum: Option<(Wall, u64)>,
 }
 
 impl Segment {
@@ -81,8 +83,6 @@ pub(super) struct Index {
     pub(super) logs: BTreeMap<u64, Segment>,
     /// The sum of the chunks' checksums, which does not depend on their order.
     pub(super) digest: u64,
-    /// The latest [`Record::Checksum`].
-    pub(super) catalog: Option<(Wall, u64)>,
     /// The earliest known end of each [`Record::Older`].
     pub(super) older: BTreeMap<Wall, Option<Wall>>,
     pub(super) converted: BTreeSet<Wall>,
@@ -107,7 +107,10 @@ impl Index {
         for record in chunk.records().indexed() {
             match record {
                 Record::Mark(mark) => self.logs.entry(mark.log).or_default().ran_at(mark.until),
-                Record::Checksum(at, sum) => self.catalog = self.catalog.max(Some((at, sum))),
+                Record::Checksum(at, sum) => {
+                    let segment = self.logs.entry(chunk.head.log).or_default();
+                    segment.checksum = segment.checksum.max(Some((at, sum)));
+                }
                 Record::Older(at, until) => {
                     let end = self.older.entry(at).or_default();
                     *end = end.iter().copied().chain(until).min();
@@ -191,6 +194,8 @@ impl File {
 pub struct Archive {
     folder: Box<dyn Folder>,
     files: BTreeMap<Month, File>,
+    /// The number of flushes that failed.
+    pub(super) failures: u64,
 }
 
 impl Archive {
@@ -201,6 +206,7 @@ impl Archive {
         let files = months.map(|month| (month, File::open(folder.open(month))));
         Self {
             files: files.collect(),
+            failures: 0,
             folder,
         }
     }
@@ -228,6 +234,7 @@ impl Archive {
     /// Writes the new chunks, and returns whether all of them are written.
     pub fn flush(&mut self) -> bool {
         self.files.values_mut().for_each(File::flush);
+        self.failures += u64::from(!self.is_written());
         self.is_written()
     }
 

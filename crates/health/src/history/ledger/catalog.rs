@@ -34,10 +34,6 @@ fn pace_ms(row: &Row) -> u32 {
     u32::try_from((interval + timeout).as_millis()).unwrap_or(u32::MAX)
 }
 
-fn title(row: &Row) -> Option<&str> {
-    Some(row.name()).filter(|it| *it != row.name())
-}
-
 impl Profile {
     /// A target's present profile.
     #[must_use]
@@ -45,7 +41,7 @@ impl Profile {
         let labels = row.labels().map(|(key, value)| (key.into(), value.into()));
         Self {
             name: row.name().into(),
-            title: title(row).map(Arc::from),
+            title: row.own_title().map(Arc::from),
             group: row.group().map(Arc::from),
             labels: labels.collect(),
             pace_ms: pace_ms(row),
@@ -59,7 +55,7 @@ fn hashes(row: &Row) -> (u64, u64) {
     let mut w = Writer::new();
     w.number(activity(row) as u64);
     w.number(pace_ms(row).into());
-    let texts = [Some(row.name()), title(row), row.group()].map(Option::unwrap_or_default);
+    let texts = [Some(row.name()), row.own_title(), row.group()].map(Option::unwrap_or_default);
     let labels = row.labels().flat_map(<[&str; 2]>::from);
     let texts = texts.into_iter().chain(labels);
     texts.for_each(|text| w.bytes(text.as_bytes()));
@@ -74,19 +70,24 @@ pub(super) struct Catalog {
     token: (Placement, usize, usize),
     compared_at: Time,
     overruled_at: Option<Time>,
+    /// The time of this node's last whole list, or of another node's that equalled its own.
+    agreed_at: Wall,
 }
 
 impl Catalog {
-    /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum.
+    /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum, and
+    /// `foreign` the time of the latest one from another log.
     pub(super) fn update<'a>(
         &mut self,
         (now, wall): (Time, Wall),
         view: &'a View,
-        latest: Option<(Wall, u64)>,
+        (latest, foreign): (Option<(Wall, u64)>, Wall),
     ) -> Option<impl Iterator<Item = Record> + use<'a>> {
         let (counts, waited) = (view.counts(), now.since(self.compared_at));
         let own = self.list.as_ref().map(|(sum, _)| *sum);
-        let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum);
+        // A node that was cut off may have written its own list between two of this node's changes.
+        let is_mixed = foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
+        let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum) && !is_mixed;
         let is_same = self.token.0.is_same(view.placement())
             && (self.token.1, self.token.2) == (counts.paused, counts.unknown);
         let overrules = own.is_some() && latest.is_some() && !is_mine;
@@ -109,7 +110,10 @@ impl Catalog {
         let is_gone = |name: &u64| list.binary_search_by_key(name, |it| it.0).is_err();
         let deleted = Vec::from_iter(before.iter().map(|it| it.0).filter(is_gone));
         self.list = Some((sum, list));
-        if latest.is_some_and(|(_, latest)| latest == sum) {
+        if let Some((at, _)) = latest.filter(|it| it.1 == sum && !(is_mixed && own.is_some())) {
+            if !is_mine || foreign == at {
+                self.agreed_at = at;
+            }
             return None;
         }
         if overrules {
@@ -117,6 +121,9 @@ impl Catalog {
         }
         // The previous writer's clock may be ahead.
         let at = latest.map_or(wall, |(at, _)| wall.max(Wall(at.0 + 1)));
+        if !is_mine {
+            self.agreed_at = at;
+        }
         let rows = view.rows(None);
         let changed = rows.filter(move |row| before.binary_search(&hashes(row)).is_err());
         let first = [Record::Checksum(at, sum)].into_iter();

@@ -40,6 +40,8 @@ struct Peer {
     has_ledger: Option<bool>,
     /// Its log, as of its last digest.
     log: Option<Mark>,
+    /// The marks of its last digest. They are taken once the chunks before them have arrived.
+    marks: Vec<Mark>,
     /// The months to request, and when the last of them was requested.
     wanted: BTreeSet<Month>,
     requested_at: Time,
@@ -203,8 +205,7 @@ impl Ledger {
 
     fn compare(&mut self, name: &Arc<str>, r: &mut Reader<'_>) -> Result<(), DecodeError> {
         let (wants_digest, log) = (r.number()? != 0, Mark::get(r)?);
-        let (mut differing, mut has) = (BTreeSet::new(), None);
-        self.note_mark(log);
+        let (mut differing, mut marks, mut has) = (BTreeSet::new(), vec![log], None);
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => {
@@ -212,7 +213,7 @@ impl Ledger {
                     let own = self.archive.index(month).map_or(0, |it| it.digest);
                     differing.extend((own != digest).then_some(month));
                 }
-                2 => self.note_mark(Mark::get(&mut field)?),
+                2 => marks.push(Mark::get(&mut field)?),
                 3 => has = Some(Mark::get(&mut field)?),
                 _ => {}
             }
@@ -220,7 +221,7 @@ impl Ledger {
         let Some(peer) = self.gossip.peers.get_mut(name) else {
             return Ok(());
         };
-        (peer.log, peer.has) = (Some(log), has);
+        (peer.log, peer.marks, peer.has) = (Some(log), marks, has);
         peer.needs_digest |= wants_digest;
         let is_waiting = !peer.wanted.is_empty() && self.now.since(peer.requested_at) < TIMEOUT;
         peer.wanted.append(&mut differing);
@@ -231,12 +232,14 @@ impl Ledger {
     }
 
     fn note_mark(&mut self, mark: Mark) {
+        let segment = self.archive.segment(mark.month, mark.log);
+        let has_chunks = segment.is_some_and(|it| it.end() >= mark.chunks);
         let marks = &mut self.gossip.marks;
         let is_newer = match marks.get(&mark.log) {
             Some((known, _)) => known.until < mark.until,
             None => marks.len() < MARKS_MAX,
         };
-        if is_newer && mark.log != self.log.id && !self.archive.covers(&mark) {
+        if is_newer && has_chunks && mark.log != self.log.id && !self.archive.covers(&mark) {
             marks.insert(mark.log, (mark, self.now));
         }
     }
@@ -252,7 +255,11 @@ impl Ledger {
         peer.requested_at = self.now;
         let Some(&month) = peer.wanted.last() else {
             peer.copied_at = Some(self.now);
-            if std::mem::take(&mut peer.needs_digest) {
+            let needs_digest = std::mem::take(&mut peer.needs_digest);
+            for mark in std::mem::take(&mut peer.marks) {
+                self.note_mark(mark);
+            }
+            if needs_digest {
                 self.send_digest(name, false);
             }
             return;

@@ -359,8 +359,13 @@ impl Timeline {
             let span = Span { from: at, until };
             at = until;
 
-            let piece = active.iter().copied().max_by_key(|it| it.rank());
             let (_, profile, exists) = era;
+            // A job that has never reported is shown as up, and excused like a target in maintenance.
+            let is_new = profile.activity == Activity::New;
+            let is_excused =
+                |it: &Piece| matches!(it.content, Content::Phase(Phase::MaintenanceUp, _));
+            let piece = active.iter().copied().max_by_key(|it| it.rank());
+            let piece = piece.filter(|it| !(is_new && is_excused(it)));
             let mut inside = span.within(range);
             if piece.is_none() {
                 inside.until = inside.until.min(now.0);

@@ -147,6 +147,36 @@ fn damage_loses_only_its_chunk_is_marked_and_is_repaired_by_a_peer() {
 }
 
 #[test]
+fn the_outdated_list_of_a_node_that_was_cut_off_is_overruled() {
+    let mut fleet = Fleet::start(1, 2, 2);
+    fleet.nodes[1].side = 1;
+    fleet.connect();
+    let regroup = |fleet: &mut Fleet, slot: usize, group: &str| {
+        fleet.targets[slot].as_mut().unwrap().group = group.to_owned();
+        fleet.pass(Duration::from_secs(1));
+    };
+    fleet.jump(month("2026-01").from);
+    // Each side shows the targets only to its own first node.
+    let show = |fleet: &mut Fleet, at: usize| fleet.feed(at, Input::Targets(fleet.view()));
+    regroup(&mut fleet, 0, "new");
+    show(&mut fleet, 0);
+    regroup(&mut fleet, 0, "web");
+    show(&mut fleet, 1);
+    regroup(&mut fleet, 0, "new");
+    regroup(&mut fleet, 1, "new");
+    show(&mut fleet, 0);
+    fleet.nodes[1].side = 0;
+    fleet.connect();
+    fleet.settle();
+    fleet.check();
+    let from = fleet.wall.0;
+    fleet.settle();
+    let until = fleet.wall.0;
+    let groups = fleet.report(1, Span { from, until }).into_keys();
+    assert_eq!(Vec::from_iter(groups.map(|it| it.0)), ["new", "new"]);
+}
+
+#[test]
 fn a_full_disk_loses_nothing_once_it_has_space() {
     let mut fleet = Fleet::start(1, 1, 1);
     *fleet.nodes[0].disk.is_full.lock().unwrap() = true;

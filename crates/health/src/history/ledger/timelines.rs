@@ -108,6 +108,9 @@ pub struct Timelines {
 }
 
 impl Timelines {
+    /// The most records that are held. They take about 500 MB.
+    pub const RECORDS_MAX: usize = 8_000_000;
+
     /// Keeps only the targets that have a profile in these months for which `selects` is true.
     pub fn select(&mut self, month: &[u8], selects: impl Fn(&Profile) -> bool) {
         let selected = self.selected.get_or_insert_default();
@@ -132,10 +135,10 @@ impl Timelines {
         timeline.is_some_and(|it| !it.changes.is_empty())
     }
 
-    /// The number of records that are held.
+    /// Whether records were left out, because there are more than [`Self::RECORDS_MAX`].
     #[must_use]
-    pub const fn records(&self) -> usize {
-        self.records
+    pub const fn is_full(&self) -> bool {
+        self.records > Self::RECORDS_MAX
     }
 
     /// Reads all chunks of one month. `marks` are those of [`super::Status`].
@@ -252,7 +255,7 @@ impl Timelines {
     }
 
     fn timeline(&mut self, name: u64) -> Option<&mut Timeline> {
-        self.is_selected(name).then(|| {
+        (self.is_selected(name) && !self.is_full()).then(|| {
             self.records += 1;
             self.targets.entry(name).or_default()
         })

@@ -12,11 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use base::{Duration, Wall};
+use base::{Duration, Time, Wall};
 use health::history::ledger::{Month, Profile, Record, Span, Spans, Status};
-use health::history::name_of;
+use health::history::{Cell, name_of};
 use health::journal::Incident;
-use health::{Row, View};
+use health::{Row, State, View};
 use tokio::runtime::Handle;
 
 use super::{Problem, outages, unreadable};
@@ -31,14 +31,13 @@ pub use summaries::summaries;
 const BATCH: usize = 500;
 /// How often a node looks for history to convert, and repeats a query that a replica did not answer.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
-/// How often one batch is queried before the conversion is given up, to start over later.
-const ATTEMPTS: usize = 30;
+/// For how long a conversion waits for history that absent nodes may have.
+const WAIT_FOR_ABSENT: Duration = Duration::from_hours(1);
 
 /// The conversion of one span.
 #[derive(Debug)]
 pub(super) struct Conversion<'a> {
     handle: &'a NodeHandle,
-    view: &'a View,
     plan: Plan,
     maintenance: Maintenance,
     incidents: BTreeMap<Arc<str>, Vec<Incident>>,
@@ -48,7 +47,7 @@ pub(super) struct Conversion<'a> {
 impl<'a> Conversion<'a> {
     /// Converts the periods of `span` that overlap `range`. Returns `None` if there are none.
     pub(super) fn new(
-        (handle, view): (&'a NodeHandle, &'a View),
+        (handle, view): (&'a NodeHandle, &View),
         span: Span,
         range: Span,
     ) -> Result<Option<Self>, Problem> {
@@ -66,7 +65,6 @@ impl<'a> Conversion<'a> {
         let windows = handle.applied.windows.load_full();
         Ok(Some(Self {
             handle,
-            view,
             plan,
             maintenance: Maintenance::new(&windows, extent.within(kept))?,
             incidents: outages(handle, view, extent),
@@ -75,15 +73,15 @@ impl<'a> Conversion<'a> {
     }
 
     /// Passes each target's records to `take`: its profile, then its summaries. Returns the nodes that did not
-    /// respond. Call it on one of Tokio's blocking threads.
+    /// respond, and whether a target that was checked has no history. Call it on one of Tokio's blocking threads.
     pub(super) fn convert(
         &mut self,
         rows: &[&Row],
         mut take: impl FnMut(Record),
-    ) -> Result<Vec<Arc<str>>, Problem> {
-        let mut silent = Vec::new();
+    ) -> Result<(Vec<Arc<str>>, bool), Problem> {
+        let (view, mut silent, mut is_lacking) = (self.handle.view.load_full(), Vec::new(), false);
         for rows in rows.chunks(BATCH) {
-            let response = self.handle.recall((self.view, rows), self.plan.slices());
+            let response = self.handle.recall((&view, rows), self.plan.slices());
             let response = Handle::current().block_on(response);
             silent.extend(response.silent);
             for (row, history) in rows.iter().zip(&response.histories) {
@@ -106,6 +104,10 @@ impl<'a> Conversion<'a> {
                     checked_at: row.status().recent.first().map(|it| it.at),
                     lag_ms: 2 * row.pace().0.as_millis() as i64,
                 };
+                is_lacking |= matches!(row.state(), State::Up | State::Down)
+                    && !row.awaits_first_heartbeat()
+                    && row.since().0 < self.plan.range.until
+                    && history.values().all(Cell::is_empty);
                 let summaries = summaries(&self.plan, &evidence, self.now);
                 if let Some((first, _)) = summaries.first() {
                     take(Record::Assume(Wall(first.from), Arc::new(Profile::of(row))));
@@ -119,7 +121,7 @@ impl<'a> Conversion<'a> {
                 }
             }
         }
-        Ok(silent)
+        Ok((silent, is_lacking))
     }
 }
 
@@ -165,11 +167,17 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Problem> {
         let stored = handle.history.with_ledger(|it| it.add_converted(records));
         stored.map_err(unreadable)
     };
-    let rows = Vec::from_iter(view.rows(None));
+    let (rows, deadline) = (
+        Vec::from_iter(view.rows(None)),
+        handle.clock.now() + WAIT_FOR_ABSENT,
+    );
     for span in Spans::from_iter(spans).parts() {
         if let Some(mut conversion) = Conversion::new((handle, &view), span, span)? {
             for rows in rows.chunks(BATCH) {
-                store(by_month(&mut conversion, rows)?)?;
+                let Some(records) = by_month(&mut conversion, rows, deadline)? else {
+                    return Ok(());
+                };
+                store(records)?;
             }
         }
     }
@@ -184,14 +192,16 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Problem> {
 }
 
 /// Returns the records of some targets. Each month gets all that it needs, because it is read by itself.
+/// Returns `None` if the node is stopping.
 fn by_month(
     conversion: &mut Conversion<'_>,
     rows: &[&Row],
-) -> Result<BTreeMap<Month, Vec<Record>>, Problem> {
-    let end = conversion.plan.range.until;
-    for _ in 0..ATTEMPTS {
+    deadline: Time,
+) -> Result<Option<BTreeMap<Month, Vec<Record>>>, Problem> {
+    let (handle, end) = (conversion.handle, conversion.plan.range.until);
+    while handle.is_ready() {
         let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
-        let silent = conversion.convert(rows, |record| {
+        let (silent, is_lacking) = conversion.convert(rows, |record| {
             let (from, until) = match &record {
                 Record::Summary(_, span, _) => (span.from, span.until),
                 Record::Assume(at, _) => (at.0, end),
@@ -201,13 +211,16 @@ fn by_month(
                 months.entry(Month(month)).or_default().push(record.clone());
             }
         })?;
-        if silent.is_empty() {
-            return Ok(months);
-        }
-        if !conversion.handle.is_ready() {
-            break;
+        // After a full stop, the replicas of some targets may not have started yet.
+        let (view, totals) = (handle.view.load_full(), handle.history.totals());
+        let is_doubtful = !silent.is_empty()
+            || is_lacking && view.cluster_view().is_some()
+            || totals.incoming > 0
+            || totals.clock_offset_ms != 0;
+        if !is_doubtful || handle.clock.now() >= deadline {
+            return Ok(Some(months));
         }
         std::thread::sleep(LOOK_EVERY);
     }
-    Err(unreadable("a replica of the history does not respond"))
+    Ok(None)
 }

@@ -70,9 +70,7 @@ impl Request {
             by: by.unwrap_or_else(|| "target".to_owned()),
             objective: query.parse("objective", expected, objective)?,
             targets: BTreeSet::from_iter(
-                query
-                    .all("target")
-                    .map(|it| view.get(it).map_or(it, Row::name).to_owned()),
+                query.all("target").map(|it| view.name_of(it).to_string()),
             ),
             filter: Filter::read(query)?,
             audience: query.audience(),

@@ -23,7 +23,7 @@ pub(super) fn figures(report: &Report) -> Response {
     let first = "by name from to time_zone targets objective_percent".split(' ');
     let mut names = Vec::from_iter(first.chain(FIGURES).map(String::from));
     names.extend(FIGURES.map(|name| format!("{name}_with_maintenance")));
-    names.push("incomplete".to_owned());
+    names.extend(["incomplete", "observed_percent", "title"].map(String::from));
     let rows = report.rows.iter().map(|row| line(report, &report.by, row));
     let lines = rows.chain([line(report, "total", &report.total)]);
     download("report", report, names, lines)
@@ -44,13 +44,17 @@ fn line(report: &Report, by: &str, row: &ReportRow) -> Vec<String> {
             row.verdict(figures).to_owned(),
         ]);
     }
-    cells.push(row.incomplete_reasons.join(" "));
+    cells.extend([
+        row.incomplete_reasons.join(" "),
+        number(row.observed_percent),
+    ]);
+    cells.push(row.title.clone().unwrap_or_default());
     cells
 }
 
 /// The listed incidents. If some are not listed, the last row says so.
 pub(super) fn incidents(report: &Report) -> Response {
-    let names = "target began ended time_zone duration_seconds in_maintenance reason error";
+    let names = "target began ended time_zone duration_seconds in_maintenance reason error title";
     let names = Vec::from_iter(names.split(' ').map(String::from));
     let lines = report.incidents.iter().map(|it| {
         vec![
@@ -62,10 +66,18 @@ pub(super) fn incidents(report: &Report) -> Response {
             it.in_maintenance.to_string(),
             it.reason.clone(),
             it.error.clone(),
+            it.title.clone().unwrap_or_default(),
         ]
     });
     let omission = report.omission();
-    let omission = omission.map(|text| [vec![String::new(); names.len() - 1], vec![text]].concat());
+    let in_error = |text| {
+        [
+            vec![String::new(); names.len() - 2],
+            vec![text, String::new()],
+        ]
+        .concat()
+    };
+    let omission = omission.map(in_error);
     download("incidents", report, names, lines.chain(omission))
 }
 

@@ -108,6 +108,7 @@ impl Target {
 
     fn row(&self, slot: Slot) -> OpenRow {
         let definition = Definition {
+            title: self.title.as_deref().map(Arc::from),
             interval: INTERVAL,
             paused: self.state == State::Paused,
             group: Some(self.group.as_str().into()),
@@ -240,6 +241,12 @@ impl Fleet {
         (0..60).for_each(|_| self.pass(Duration::from_secs(1)));
     }
 
+    pub(super) fn view(&self) -> Arc<View> {
+        let targets = (0..).map(Slot).zip(&self.targets);
+        let rows = targets.filter_map(|(slot, it)| Some(it.as_ref()?.row(slot)));
+        Arc::new(View::of(Version::default(), rows.collect()))
+    }
+
     /// Checks every target on each side, and shows the targets to every node.
     pub(super) fn check(&mut self) {
         self.check_without(usize::MAX);
@@ -247,10 +254,8 @@ impl Fleet {
 
     /// The same, but the node `silent` gets no targets, and is not told that it has lost its own.
     pub(super) fn check_without(&mut self, silent: usize) {
-        let slots = || (0..).map(Slot).zip(self.targets.clone());
-        let rows = slots().filter_map(|(slot, it)| Some(it?.row(slot)));
-        let view = Arc::new(View::of(Version::default(), rows.collect()));
-        let targets = Vec::from_iter(slots());
+        let view = self.view();
+        let targets = Vec::from_iter((0..).map(Slot).zip(self.targets.clone()));
         for at in self.live() {
             let mut owners = self.beside(at);
             owners.retain(|it| *it != silent);

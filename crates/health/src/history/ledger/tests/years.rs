@@ -59,7 +59,7 @@ fn change_a_target(fleet: &mut Fleet) {
         0..10 => target.state = State::Down,
         10..13 => target.state = State::Paused,
         13..17 => target.group = format!("group-{word}"),
-        17..20 => target.title = None,
+        17..20 => target.title = Some(format!("Shop {slot}.{word}")),
         20..22 => fleet.targets[slot] = None,
         22..32 => target.is_maintained = true,
         32..60 => target.is_maintained = false,
