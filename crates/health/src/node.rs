@@ -276,6 +276,7 @@ impl Node {
             Input::Fault(fault, text) => {
                 self.incidents(|it, cx| it.report_fault(cx, fault, text.as_deref()))
             }
+            Input::Expire(before) => self.journal.expire(before),
             Input::Tick => {
                 self.scheduler.tick(cx, &self.verdicts);
                 self.apply_scheduler_effects();

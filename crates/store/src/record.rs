@@ -103,6 +103,15 @@ impl Record {
         self.read().map(drop)
     }
 
+    /// The key and the value that the record holds, if it is a valid entry. A deletion has no value.
+    #[must_use]
+    pub fn entry(&self) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
+        let (_, Decoded::Entry(sent)) = self.read().ok()?? else {
+            return None;
+        };
+        Some((sent.key, sent.value))
+    }
+
     fn read(&self) -> Result<Option<(Origin, Decoded)>, ConfigError> {
         let Some(content) = &self.content else {
             return Ok(None);

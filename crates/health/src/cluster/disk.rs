@@ -18,7 +18,8 @@ pub enum Key {
     Store(Vec<u8>),
     /// A published event, by its position in the ring buffer of the event log.
     Event(u64),
-    /// An alert record of an older release's standalone node, or [`Self::RESTORED`].
+    /// An alert record of an older release's standalone node, a record of the journal that a restore has kept,
+    /// or [`Self::RESTORED`]. The boot removes all of them.
     Alert(Vec<u8>),
 }
 

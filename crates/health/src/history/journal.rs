@@ -4,14 +4,16 @@
 //! needs no handover. Start reading at [`Journal::incidents`]. See `docs/internals/journal.md`.
 
 mod entry;
+mod expiry;
 mod incident;
 mod paths;
 mod reader;
 mod retention;
+mod salvage;
 mod sighting;
 mod sightings;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod writer;
 
 pub use entry::{Acknowledgement, Entry, Fact, Notification, Observation, RecordId};
@@ -19,6 +21,7 @@ pub use incident::{Ending, Incident};
 pub use model::alerting::IncidentKind;
 pub use reader::{Cursor, Journal, Selection};
 pub use retention::{BYTES_MAX, RECORDS_PER_TARGET};
+pub use salvage::Salvage;
 pub(crate) use sighting::{Cause, Topic};
 pub use sightings::GAPS_MAX;
 pub(crate) use sightings::Observed;

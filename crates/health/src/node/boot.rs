@@ -120,14 +120,17 @@ impl Node {
     }
 
     /// Moves the alert records of an older standalone node into the replicated store. Also detects a disk
-    /// that was restored from a backup, which [`Key::RESTORED`] marks.
+    /// that was restored from a backup, which [`Key::RESTORED`] marks, and adds the journal's records that the
+    /// restore has kept.
     fn restore_alerts(&mut self, records: Vec<(Vec<u8>, Vec<u8>)>) {
         let is_from_backup = records.iter().any(|(bytes, _)| bytes.is_empty());
         for (bytes, value) in records {
-            if let Some(key) = alerts::Key::of(&bytes)
-                && self.shared.cluster.store.get(&bytes).is_none()
-            {
-                self.write_entry(key, Some(value));
+            if self.shared.cluster.store.get(&bytes).is_none() {
+                if let Some(key) = alerts::Key::of(&bytes) {
+                    self.write_entry(key, Some(value));
+                } else if let Some(Kind::Journal(id)) = kind_of(&bytes) {
+                    self.journal.add(&mut self.shared.context(), id, value);
+                }
             }
             self.remove_record(Key::Alert(bytes));
         }

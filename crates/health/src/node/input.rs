@@ -90,6 +90,9 @@ pub enum Input {
     /// The current state of a fault of this node: a description without secrets, or `None` if the fault is
     /// known to be absent.
     Fault(Fault, Option<Arc<str>>),
+    /// Delete the incidents that ended before this time from the journal. The first node does that in batches.
+    /// A restart drops the request, and repeating it is harmless.
+    Expire(Wall),
     /// This batch of writes and all earlier batches are on disk.
     Persisted(Batch),
     /// The time returned by `Node::deadline` has come.

@@ -40,6 +40,8 @@ pub(crate) struct Observed {
 pub(super) struct Sightings {
     /// Each sighting has the newest record with its start or end, and is dropped with that record.
     all: BTreeMap<SightingId, (Sighting, Option<RecordId>)>,
+    /// The newest record with the start of each sighting.
+    starts: BTreeMap<SightingId, RecordId>,
     open: BTreeSet<SightingId>,
     /// Since when each observed incident has been missing from the journal.
     missing: BTreeMap<Topic, Time>,
@@ -67,6 +69,10 @@ impl Sightings {
         let (sighting, newest) = self.all.entry(entry.id.clone()).or_default();
         sighting.add(entry.at, &entry.fact);
         *newest = record.max(*newest);
+        if let (SightingFact::Seen(..), Some(record)) = (&entry.fact, record) {
+            let start = self.starts.entry(entry.id.clone()).or_insert(record);
+            *start = record.max(*start);
+        }
         self.over.remove(&entry.id);
         match sighting.is_open() {
             true => self.open.insert(entry.id.clone()),
@@ -74,9 +80,17 @@ impl Sightings {
         };
     }
 
+    /// The records with the starts of the sightings that `record` ends.
+    pub(super) fn started_in(&self, record: &[u8]) -> impl Iterator<Item = RecordId> {
+        let entries = SightingEntry::all(record, |_, _| true);
+        let ends = entries.filter(|it| matches!(it.fact, SightingFact::Ended(_)));
+        ends.filter_map(|it| self.starts.get(&it.id).copied())
+    }
+
     /// Drops the sightings whose records have been deleted.
     pub(super) fn retain(&mut self, exists: impl Fn(RecordId) -> bool) {
         self.all.retain(|_, (_, it)| it.is_none_or(&exists));
+        self.starts.retain(|_, it| exists(*it));
         self.open.retain(|id| self.all.contains_key(id));
         self.over.retain(|id, _| self.all.contains_key(id));
     }

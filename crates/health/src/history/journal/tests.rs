@@ -6,6 +6,7 @@ use base::{Rng, Wall, hash64};
 use model::{CheckResult, Reason, State, zone_check_name};
 
 use super::retention::Retention;
+use super::sighting::{SightingEntry, SightingFact};
 use super::*;
 use crate::view::View;
 
@@ -310,32 +311,57 @@ fn the_largest_entry_leaves_room_for_a_record_of_collected_entries() {
     assert!(record.len() < store::VALUE_MAX / 2);
 }
 
+/// Adds a record as the writer does, and returns the records that it displaces.
+fn add(retention: &mut Retention, id: RecordId, record: &[u8]) -> Vec<RecordId> {
+    retention.set(id, Some(record));
+    let delete = || {
+        let (old, _) = retention.next_excess(id)?;
+        retention.set(old, None);
+        Some(old)
+    };
+    std::iter::from_fn(delete).collect()
+}
+
+const SMALL: &[u8] = &[0; 100];
+const LARGE: &[u8] = &[0; 32 << 10];
+
 #[test]
 fn a_flapping_target_displaces_only_its_own_records() {
     let mut retention = Retention::default();
-    assert_eq!(retention.add(id(0, "calm", 0), 100), []);
-    let add = |at| retention.add(id(at, "flapping", 0), 100);
-    let deleted = Vec::from_iter((1..=200_000).flat_map(add));
+    assert_eq!(add(&mut retention, id(0, "calm", 0), SMALL), []);
+    let flap = |at| add(&mut retention, id(at, "flapping", 0), SMALL);
+    let deleted = Vec::from_iter((1..=200_000).flat_map(flap));
     let expected = (1..=200_000 - RECORDS_PER_TARGET as i64).map(|at| id(at, "flapping", 0));
     assert!(deleted.into_iter().eq(expected));
+    let verbose = (0..2_000).flat_map(|at| add(&mut retention, id(at, "verbose", 0), LARGE));
+    assert!(verbose.count() > 1_930);
 }
 
 #[test]
-fn a_full_journal_deletes_its_oldest_records() {
-    let (mut retention, length) = (Retention::default(), 32 << 10);
+fn a_full_journal_deletes_the_oldest_records_of_those_that_use_the_most() {
+    let mut retention = Retention::default();
+    let calm = Vec::from_iter((0..80).map(|at| id(at, "calm", 0)));
+    assert!(
+        calm.iter()
+            .all(|id| add(&mut retention, *id, SMALL).is_empty())
+    );
     let mixed = |at: i64| RecordId {
         target: RecordId::MIXED,
         ..id(at, "", hash64(&at.to_be_bytes()))
     };
-    let deleted = Vec::from_iter((0..3_000).flat_map(|at| retention.add(mixed(at), length)));
-    let kept = (3_000 - deleted.len()) * length;
+    let deleted = Vec::from_iter((100..3_100).flat_map(|at| add(&mut retention, mixed(at), LARGE)));
+    let kept = (3_000 - deleted.len()) * LARGE.len();
     assert!((BYTES_MAX * 9 / 10..=BYTES_MAX).contains(&kept));
     assert!(
         deleted
             .iter()
             .copied()
-            .eq((0..deleted.len() as i64).map(mixed))
+            .eq((100..).map(mixed).take(deleted.len()))
     );
+
+    let flap = |at| add(&mut retention, id(at, &format!("t{}", at % 200), 0), SMALL);
+    assert!((4_000..204_000).flat_map(flap).count() > 100_000);
+    assert!(calm.iter().all(|id| retention.contains(*id)));
 }
 
 #[test]
@@ -346,10 +372,36 @@ fn a_flood_of_gaps_or_uplink_losses_displaces_only_its_own_kind() {
         ..id(at, "calm", 0)
     };
     let kept = [id(0, "calm", 0), record(0, RecordId::ABSENCES)];
-    assert!(kept.iter().all(|id| retention.add(*id, 100).is_empty()));
+    assert!(
+        kept.iter()
+            .all(|id| add(&mut retention, *id, SMALL).is_empty())
+    );
     for pool in [RecordId::GAPS, RecordId::UPLINKS] {
-        let deleted = (1..=2_000).flat_map(|at| retention.add(record(at, pool), 32 << 10));
+        let deleted = (1..=2_000).flat_map(|at| add(&mut retention, record(at, pool), LARGE));
         let deleted = Vec::from_iter(deleted);
         assert!(deleted.len() > 1_850 && deleted.iter().all(|id| id.target == pool));
     }
+}
+
+/// A record with the start or the end of a gap of each of these targets.
+pub(crate) fn gap_record(names: &[&str], began: i64, end: Option<i64>) -> (RecordId, Vec<u8>) {
+    let at = Wall(end.unwrap_or(began));
+    let entry = |name: &&str| SightingEntry {
+        id: (Topic::new(IncidentKind::Gap, &(*name).into()), Wall(began)),
+        at,
+        fact: match end {
+            Some(_) => SightingFact::Ended(Ending::Recovered),
+            None => SightingFact::Seen("n0".into(), Cause::new(&"x".repeat(500).into())),
+        },
+    };
+    let record = Vec::from_iter(names.iter().flat_map(|name| entry(name).encode()));
+    let (target, content) = (RecordId::GAPS, hash64(&record));
+    (
+        RecordId {
+            at,
+            target,
+            content,
+        },
+        record,
+    )
 }

@@ -11,6 +11,7 @@ use model::alerting::{Act, Answer, Item, Kind, Message, Quieting, Silence};
 use model::outcome::Probed;
 use model::{CheckResult, Reason, State, Status};
 
+use super::expiry::Expiry;
 use super::paths::Paths;
 use super::retention::Retention;
 use super::sighting::{SightingEntry, Topic};
@@ -30,11 +31,14 @@ const COLLECTED_MAX: usize = 32 << 10;
 const EXCERPTS_MAX: usize = 1_000;
 /// Later reminders are not recorded, because they would displace the start of a long outage.
 const REMINDERS_MAX: u16 = 10;
+/// The most records to delete per write. More than one are needed after a partition or for a large record.
+const DELETIONS_MAX: usize = 256;
 
 /// Writes entries to the journal, and keeps the journal within its bounds.
 #[derive(Debug, Default)]
 pub(crate) struct JournalWriter {
     retention: Retention,
+    expiry: Option<Expiry>,
     /// The first failing response of each target whose next status is not decided yet.
     excerpts: BTreeMap<Slot, Arc<str>>,
     /// For each notification in flight, the entries to write if it is delivered.
@@ -84,6 +88,24 @@ impl JournalWriter {
             self.sightings.begin(cx, observed);
         }
         self.write_sightings(cx);
+        self.continue_expiry(cx);
+    }
+
+    /// Requests the deletion of the incidents that ended before this time.
+    pub(crate) fn expire(&mut self, before: Wall) {
+        if self.expiry.as_ref().is_none_or(|it| it.before != before) {
+            self.expiry = Some(Expiry::new(before));
+        }
+    }
+
+    /// Deletes the next batch of expired records. Another node keeps the request until it is the first.
+    fn continue_expiry(&mut self, cx: &mut Context<'_>) {
+        let Some(expiry) = self.expiry.as_mut().filter(|_| cx.cluster.is_first()) else {
+            return;
+        };
+        let (expired, is_complete) = expiry.step(cx, &self.retention, &self.sightings);
+        expired.into_iter().for_each(|id| self.delete(cx, id));
+        self.expiry.take_if(|_| is_complete);
     }
 
     /// Writes everything that a shutdown would lose.
@@ -230,6 +252,10 @@ impl JournalWriter {
     }
 
     fn append(&mut self, cx: &mut Context<'_>, mut entry: Entry) {
+        // In a shared record, a noisy target's entries would escape its own limit.
+        if self.retention.is_noisy(RecordId::MIXED, &entry.name) {
+            return self.write(cx, RecordId::hash_of(&entry.name), entry.encode());
+        }
         if cx.now >= self.window.0 {
             self.window = (cx.now + BURST_WINDOW, 0);
         }
@@ -264,6 +290,10 @@ impl JournalWriter {
                 IncidentKind::Node | IncidentKind::Zone => RecordId::ABSENCES,
                 IncidentKind::Uplink => RecordId::UPLINKS,
             };
+            if self.retention.is_noisy(pool, &entry.id.0.name) {
+                self.write(cx, pool, entry.encode());
+                continue;
+            }
             let record = records.entry(pool).or_default();
             if record.len() >= COLLECTED_MAX {
                 self.write(cx, pool, std::mem::take(record));
@@ -281,13 +311,36 @@ impl JournalWriter {
             target,
             content: hash64(&record),
         };
-        // Each writer makes room for its own record, so no node has to be elected for the cleanup.
-        for old in self.retention.add(id, record.len()) {
-            self.has_lost_sightings |= old.has_sightings();
-            cx.cluster.write(cx.now, old.to_key(), None);
+        self.add(cx, id, record);
+    }
+
+    /// Adds a record to the store. Each writer makes room for its own record, so no node has to be elected for
+    /// the cleanup.
+    pub(crate) fn add(&mut self, cx: &mut Context<'_>, id: RecordId, record: Vec<u8>) {
+        self.retention.set(id, Some(&record));
+        for _ in 0..DELETIONS_MAX {
+            match self.retention.next_excess(id) {
+                Some((old, true)) if self.would_reopen(cx, old) => self.retention.share(old),
+                Some((old, _)) => self.delete(cx, old),
+                None => break,
+            }
         }
         self.read_sightings(id, &record);
         cx.cluster.write(cx.now, id.to_key(), Some(record));
+    }
+
+    /// Whether a record ends a sighting whose start is in another record, which would then be ongoing again.
+    fn would_reopen(&self, cx: &Context<'_>, id: RecordId) -> bool {
+        let record = cx.cluster.store.get(&id.to_key());
+        let record = record.filter(|_| id.has_sightings()).unwrap_or_default();
+        let mut starts = self.sightings.started_in(record);
+        starts.any(|start| start != id && self.retention.contains(start))
+    }
+
+    fn delete(&mut self, cx: &mut Context<'_>, id: RecordId) {
+        self.retention.set(id, None);
+        self.has_lost_sightings |= id.has_sightings();
+        cx.cluster.write(cx.now, id.to_key(), None);
     }
 
     fn read_sightings(&mut self, id: RecordId, record: &[u8]) {
@@ -305,10 +358,10 @@ impl JournalWriter {
         id: RecordId,
     ) -> Option<(Arc<[u8]>, usize)> {
         let record = cx.cluster.store.share(&id.to_key());
-        let length = record.as_ref().map(|(bytes, from)| bytes.len() - from);
-        self.retention.set(id, length);
-        match &record {
-            Some((bytes, from)) => self.read_sightings(id, &bytes[*from..]),
+        let content = record.as_ref().map(|(bytes, from)| &bytes[*from..]);
+        self.retention.set(id, content);
+        match content {
+            Some(content) => self.read_sightings(id, content),
             None => self.has_lost_sightings |= id.has_sightings(),
         }
         record

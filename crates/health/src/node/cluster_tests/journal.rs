@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::alerts::{Matcher, Quieting, Silence};
+use crate::history::journal::tests::gap_record;
 use crate::history::journal::{Ending, Incident, IncidentKind, Selection};
 
 fn new_cluster(hosts: usize, targets: usize) -> TestCluster {
@@ -180,4 +181,124 @@ fn an_incident_keeps_the_excerpt_of_the_first_failure_since_the_last_pass() {
         Vec::from_iter(incidents.iter().map(|it| Some(it.excerpt()?.for_node()))),
         [Some("first")]
     );
+}
+
+fn flap(cluster: &mut TestCluster, names: &[String]) {
+    for result in [REFUSED, CheckResult::Passed] {
+        names.iter().for_each(|name| cluster.all_see(name, result));
+        cluster.run(8);
+    }
+}
+
+#[test]
+fn a_noisy_target_gets_records_of_its_own_even_in_a_mass_outage() {
+    let mut cluster = new_cluster(1, 200);
+    let names = Vec::from_iter((0..200).map(|at| format!("t{at}")));
+    (0..60).for_each(|_| flap(&mut cluster, &names[..8]));
+    let own = |cluster: &TestCluster| {
+        let keys = cluster.node(0).shared.cluster.store.iter();
+        let hashes = Vec::from_iter(names[..8].iter().map(|it| base::hash64(it.as_bytes())));
+        let is_own = |key: &[u8]| hashes.iter().any(|it| key[9..17] == it.to_be_bytes());
+        keys.filter(|(key, _)| key[0] == b'j' && is_own(key))
+            .count()
+    };
+    let before = own(&cluster);
+    flap(&mut cluster, &names);
+    assert!(own(&cluster) >= before + 2 * 8);
+}
+
+fn all_incidents(cluster: &TestCluster, at: usize) -> Vec<Incident> {
+    let selection = Selection {
+        limit: usize::MAX,
+        ..Selection::default()
+    };
+    cluster.hosts[at]
+        .journal
+        .incidents(cluster.view(at), &selection)
+}
+
+fn add_gap(cluster: &mut TestCluster, names: &[&str], began: i64, end: Option<i64>) {
+    let ((id, record), node) = (gap_record(names, began, end), cluster.node_mut(0));
+    node.journal.add(&mut node.shared.context(), id, record);
+    cluster.handle(0, Input::Tick);
+}
+
+#[test]
+fn a_target_with_many_gaps_displaces_no_other_gap_and_reopens_none() {
+    let mut cluster = new_cluster(1, 1);
+    add_gap(&mut cluster, &["calm", "noisy"], 1, None);
+    add_gap(&mut cluster, &["calm"], 1, Some(2));
+    add_gap(&mut cluster, &["noisy"], 1, Some(3));
+    for began in (1..5_000).map(|it| it * 10) {
+        add_gap(&mut cluster, &["noisy"], began, None);
+        add_gap(&mut cluster, &["noisy"], began, Some(began + 5));
+    }
+    let gaps = all_incidents(&cluster, 0);
+    assert!((3_000..4_000).contains(&gaps.len()), "{}", gaps.len());
+    assert!(gaps.iter().any(|it| &*it.target == "calm"));
+    assert!(gaps.iter().all(|it| ending(it) == Some(Ending::Recovered)));
+}
+
+#[test]
+fn expiry_deletes_only_the_incidents_that_ended_before_its_time() {
+    for hosts in [1, 3] {
+        let mut cluster = new_cluster(hosts, 4);
+        // `t0` ends in time and fails again, `t1` ends too late, `t2` goes on, and `t3` begins too late.
+        for name in ["t0", "t1", "t2"] {
+            cluster.all_see(name, REFUSED);
+        }
+        cluster.run(15);
+        cluster.all_see("t0", CheckResult::Passed);
+        cluster.run(15);
+        let before = cluster.node_mut(0).shared.context().wall();
+        for (name, end) in [("early", before.0 - 1), ("late", before.0)] {
+            add_gap(&mut cluster, &[name], 1, None);
+            add_gap(&mut cluster, &[name], 1, Some(end));
+        }
+        cluster.all_see("t1", CheckResult::Passed);
+        flap(&mut cluster, &["t0".into(), "t3".into()]);
+        cluster.run(15);
+        let mut expected = recorded(&cluster, 0);
+        assert_eq!(expected.len(), 5);
+        expected.retain(|it| &*it.target != "t0" || it.began >= before);
+        assert_eq!(expected.len(), 4);
+
+        (1..hosts).for_each(|at| cluster.handle(at, Input::Expire(before)));
+        cluster.run(5);
+        assert_eq!(
+            recorded(&cluster, 0).len(),
+            5,
+            "only the first node deletes"
+        );
+        cluster.handle(0, Input::Expire(before));
+        cluster.run(5);
+        for at in 0..hosts {
+            assert_eq!(recorded(&cluster, at), expected);
+            let all = all_incidents(&cluster, at).into_iter();
+            let gaps = all.filter(|it| it.kind == IncidentKind::Gap);
+            assert_eq!(Vec::from_iter(gaps.map(|it| it.target)), ["late".into()]);
+        }
+
+        cluster.handle(0, Input::Expire(Wall(i64::MAX)));
+        cluster.run(5);
+        expected.retain(|it| &*it.target == "t2");
+        assert_eq!(recorded(&cluster, 0), expected);
+    }
+}
+
+#[test]
+fn a_large_expiry_is_spread_over_several_seconds() {
+    let mut cluster = new_cluster(1, 1);
+    for began in (1..=1_000).map(|it| it * 10) {
+        add_gap(&mut cluster, &["old"], began, None);
+        add_gap(&mut cluster, &["old"], began, Some(began + 5));
+    }
+    cluster.handle(0, Input::Expire(Wall(20_000)));
+    let mut left = 1_000;
+    for _ in 0..15 {
+        cluster.run(1);
+        let before = std::mem::replace(&mut left, all_incidents(&cluster, 0).len());
+        assert!(before - left < 500);
+    }
+    assert_eq!(left, 0);
 }
