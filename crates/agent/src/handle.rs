@@ -305,6 +305,12 @@ impl NodeHandle {
         self.history.recall(&self.identity.name, rows, of).await
     }
 
+    /// Like [`Self::recall`], for figures that are shown with their observed share.
+    pub async fn recall_uptime(&self, rows: (&View, &[&Row]), of: Vec<Slice>) -> HistoryResponse {
+        let me = &self.identity.name;
+        self.history.recall_uptime(me, rows, of).await
+    }
+
     /// The UI's base URL, without a trailing slash.
     #[must_use]
     pub fn page(&self) -> Arc<str> {

@@ -21,6 +21,10 @@ pub struct Uptime {
     /// Data of this window is missing: the target went unchecked, a replica did not respond, is still
     /// copying or has a damaged file, or an outage was not recorded in full.
     pub partial: bool,
+    /// The time up and down, as a percentage of the time since the target's first data, or of the whole
+    /// window if the target is older. Truncated. Null without data, and if recorded data or an outage may be
+    /// missing, as when a replica did not respond.
+    pub observed_percent: Option<f64>,
     /// Present if the figures are those of one zone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,

@@ -6,8 +6,11 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use agent::storage::backup::{FORMAT, InvalidBackup};
-use agent::storage::disk::{self, RestoreError};
+use agent::storage::disk::{self, RestoreError, Restored};
+use agent::storage::history::RestoredHistory;
+use base::Wall;
 use clap::Args;
+use config_reader::text::rfc3339;
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -35,7 +38,8 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "DIR", default_value = crate::node::DATA_DIR)]
     data_dir: PathBuf,
 
-    /// Restore even if a store file exists. The existing file is renamed and kept
+    /// Restore even if a store file exists. The existing file is renamed and kept, and its incidents and the
+    /// uptime history are merged with the backup
     #[arg(long)]
     force: bool,
 }
@@ -115,9 +119,15 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     })?;
     let (directory, records) = (arguments.data_dir.display(), thousands(restored.records));
     out::print_line(format!("{directory}: {records} records restored"));
-    if let Some(former) = restored.former {
+    out::print_line(format!("store: {}", store_line(&restored)));
+    out::print_line(format!("incidents: {}", incidents_line(&restored)));
+    for line in history_lines(&restored.history) {
+        out::print_line(format!("history: {line}"));
+    }
+    for (path, former) in &restored.set_aside {
+        let name = path.file_name().unwrap_or_default().display();
         out::print_line(format!(
-            "the previous store file was renamed to {}",
+            "the previous {name} is kept as {}",
             former.display()
         ));
     }
@@ -125,4 +135,57 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         "tokens that were revoked after the backup may be valid again; review the Access page",
     );
     Ok(())
+}
+
+const fn store_line(restored: &Restored) -> &'static str {
+    match restored.journal {
+        Some(_) => {
+            "restored; statuses, silences and changes through the API are those of the backup"
+        }
+        None => "restored; the previous store is unreadable and was skipped",
+    }
+}
+
+fn incidents_line(restored: &Restored) -> String {
+    match restored.journal {
+        None => "restored; those after the backup are lost unless other nodes have them".to_owned(),
+        Some(0) => "restored; found no others to keep".to_owned(),
+        Some(kept) => format!(
+            "restored; also kept {} records of the previous store, but no ongoing outages",
+            thousands(kept as u64)
+        ),
+    }
+}
+
+fn history_lines(history: &RestoredHistory) -> Vec<String> {
+    let (files, merged) = match history {
+        RestoredHistory::NotInBackup => {
+            return vec!["the backup has none; any existing history was kept".to_owned()];
+        }
+        RestoredHistory::Copied => return vec!["restored; there was none to keep".to_owned()],
+        RestoredHistory::Merged(files, merged) => (files, merged),
+    };
+    let except = |damaged: u64| match damaged {
+        0 => String::new(),
+        _ => format!(
+            ", but skipped {} damaged or missing blocks",
+            thousands(damaged)
+        ),
+    };
+    let mut lines = vec![format!("restored{}", except(merged.damaged_in_backup))];
+    for (file, damaged) in files.iter().zip(&merged.damaged) {
+        let file = file.display();
+        lines.push(match damaged {
+            Some(damaged) => format!("kept the data of {file}{}", except(*damaged)),
+            None => format!("skipped {file}, which is empty, unreadable or of an unknown format"),
+        });
+    }
+    lines.extend(merged.lost.map(|(from, until)| {
+        let span = match from {
+            Wall(0) => format!("before {}", rfc3339(until)),
+            _ => format!("from {} to {}", rfc3339(from), rfc3339(until)),
+        };
+        format!("data {span} may be missing; uptime is marked partial unless other nodes have it")
+    }));
+    lines
 }

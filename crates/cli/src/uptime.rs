@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use agent::storage::history::format_percent;
+use agent::storage::history::{Coverage, format_percent};
 use api::UptimeList;
 use clap::Args;
 use serde_json::{Value, json};
@@ -105,13 +105,16 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
 fn line(item: &api::Uptime) -> [String; 8] {
     let (figures, nothing) = (&item.figures, || "-".to_owned());
     let time = |ms: Option<f64>| ms.map_or_else(nothing, millis);
-    let mark = if item.partial { " (partial)" } else { "" };
+    let coverage = Coverage {
+        is_partial: item.partial,
+        percent: item.observed_percent,
+    };
     [
         match &item.zone {
             Some(zone) => format!("  {}", from_zone(zone)),
             None => plain(&item.target),
         },
-        figures.uptime_percent.map_or_else(nothing, format_percent) + mark,
+        coverage.marked(figures.uptime_percent.map_or_else(nothing, format_percent)),
         span(Duration::from_millis(figures.down_ms)),
         span(Duration::from_millis(
             figures.up_ms.saturating_add(figures.down_ms),

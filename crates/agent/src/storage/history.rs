@@ -3,9 +3,11 @@
 //! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
 //! backups, readiness and shutdown go through [`HistoryHandle`].
 
+mod coverage;
 mod export;
 mod file;
 mod inbox;
+mod restore;
 mod uptime;
 mod worker;
 
@@ -26,8 +28,11 @@ use net::clock::Clock;
 use inbox::{Command, Inbox};
 use worker::Worker;
 
+pub use coverage::Coverage;
+pub(crate) use file::FILE;
 pub use file::at_rest;
-pub(crate) use file::{FILE, MIGRATING};
+pub use restore::RestoredHistory;
+pub(crate) use restore::StagedHistory;
 pub use uptime::format_percent;
 pub use uptime::{Uptime, cell_percent};
 
@@ -74,13 +79,14 @@ pub struct HistoryResponse {
 }
 
 impl HistoryHandle {
-    /// Starts the thread over the history file of this directory; `seed` is random.
+    /// Starts the thread over the history file of this directory; `seed` is random. `has_run` says that
+    /// the store shows earlier runs, so a missing file was lost.
     ///
     /// # Errors
     /// If the thread cannot be started. An unusable file is only logged.
     pub fn start(
         &self,
-        directory: &Path,
+        (directory, has_run): (&Path, bool),
         clock: Clock,
         context: Weak<dyn NodeContext>,
         (seed, post): (u64, Post),
@@ -94,7 +100,8 @@ impl HistoryHandle {
         let thread = std::thread::Builder::new().name("history".into());
         // The thread opens the file, so that a stalled disk does not delay the start.
         thread.spawn(move || {
-            Worker::new(&directory, clock.wall(), (seed, post)).run(&inbox, &context, &progress)
+            let worker = Worker::new((&directory, has_run), clock.wall(), (seed, post));
+            worker.run(&inbox, &context, &progress)
         })?;
         Ok(())
     }

@@ -176,7 +176,16 @@ impl Boot {
         let data_dir = self.options.data_dir();
         let context: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
         let history = &handle.history;
-        let started = history.start(&data_dir, handle.clock, context, (seed, Box::new(post)));
+        // Every target's first result causes an event.
+        let has_run = records
+            .iter()
+            .any(|it| matches!(it.key, health::Key::Event(_)));
+        let started = history.start(
+            (&data_dir, has_run),
+            handle.clock,
+            context,
+            (seed, Box::new(post)),
+        );
         started.map_err(cannot_start("the history thread"))?;
         let watch = |inputs| AutoReload::start(inputs, queue.clone());
         let auto_reload = self.inputs.watched.take().map(watch).transpose();

@@ -237,5 +237,7 @@ fn a_restart_makes_the_uptime_partial_only_if_it_outlasts_a_result() {
         let before = millis(&node, "t0", "up_ms");
         node.wait("it is checked", || millis(&node, "t0", "up_ms") > before);
         assert_eq!(uptime(&node, "t0")["partial"], is_partial, "{seconds} s");
+        let table = node.cli(&["uptime"]).out;
+        assert_eq!(table.contains("% observed)"), is_partial, "{table}");
     }
 }

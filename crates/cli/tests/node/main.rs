@@ -38,6 +38,7 @@ mod proxy;
 mod push;
 mod quickstart;
 mod reads;
+mod repair;
 mod reports;
 mod secrets;
 mod sections;

@@ -24,6 +24,9 @@ pub struct Cell {
     pub is_partial: bool,
     /// An outage in this period may have been left out on purpose, as during maintenance.
     pub has_exclusion: bool,
+    /// The reader may lack data that was recorded, or an outage, so the observed time does not show how much is
+    /// missing. This implies `is_partial`. Only a read sets it, and it is neither stored nor sent.
+    pub is_uncertain: bool,
 }
 
 /// The size of a stored cell.
@@ -53,6 +56,7 @@ impl Cell {
         Self {
             up_ms,
             down_ms,
+            is_uncertain: self.is_uncertain || other.is_uncertain,
             ..longer
         }
         .with_flags(self.flags() | other.flags())
@@ -213,6 +217,7 @@ impl Sum {
             steps: self.steps(RANKS),
             is_partial: self.is_partial,
             has_exclusion: self.has_exclusion,
+            is_uncertain: false,
         }
     }
 }

@@ -12,6 +12,8 @@ use super::{Slice, TargetHistory};
 
 /// History may lack this many milliseconds of an outage, as after a restart, without being marked partial.
 const SLACK: i64 = 5_000;
+/// A reboot during an outage leaves up to this many milliseconds of it unrecorded, which is ordinary unchecked time.
+const REBOOT: i64 = 300_000;
 
 /// Compares `history` with `transitions`: marks incomplete outages as partial, and adds missing outages.
 ///
@@ -58,6 +60,7 @@ pub fn reconcile(
         for period in periods {
             let cell = history.entry((ring, period)).or_default();
             cell.is_partial = true;
+            cell.is_uncertain |= recorded == 0 || recorded + REBOOT < length;
             if is_missing && overlap(period, proven) > 0 {
                 let unseen = ring.period_ms() - i64::from(cell.up_ms);
                 cell.down_ms = overlap(period, proven).min(unseen).max(1) as u32;
@@ -66,9 +69,10 @@ pub fn reconcile(
     }
 }
 
-/// Marks the last period of each range as partial, so that any sum that includes it is partial too.
+/// Marks the last period of each range as partial and uncertain, so that any sum that includes it is too.
 pub fn mark_partial(history: &mut TargetHistory, slices: &[Slice]) {
     for (ring, _, last) in slices {
-        history.entry((*ring, *last)).or_default().is_partial = true;
+        let cell = history.entry((*ring, *last)).or_default();
+        (cell.is_partial, cell.is_uncertain) = (true, true);
     }
 }

@@ -89,7 +89,9 @@ impl History {
         }
         let cells = records.iter().map(|it| ((it.ring, it.period), it.cell));
         let mut history: TargetHistory = cells.collect();
-        mark_partial(&mut history, slices);
+        for (ring, _, last) in slices {
+            history.entry((*ring, *last)).or_default().is_partial = true;
+        }
         let record = |((ring, period), cell)| Record {
             name,
             ring,

@@ -1,6 +1,8 @@
 //! Tests of one node with its file, and of pairs of nodes. Larger clusters are in
 //! `sim_protocols::history`.
 
+mod merge;
+
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 

@@ -1,6 +1,6 @@
 //! SVG badges that show a target's state, uptime or latency.
 
-use agent::storage::history::{Uptime, format_percent};
+use agent::storage::history::{Coverage, Uptime, format_percent};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -47,7 +47,7 @@ pub(super) async fn badge(
             } else {
                 latency(&window)
             };
-            marked(figure, window.is_partial())
+            marked(figure, window.coverage)
         }
         other => {
             return Err(Problem::bad_request(format!(
@@ -67,11 +67,10 @@ pub(super) async fn badge(
 }
 
 /// Marks a figure from incomplete data, which can show an outage, but not that there was none.
-pub(crate) fn marked(figure: (String, &'static str), is_partial: bool) -> (String, &'static str) {
+pub(crate) fn marked(figure: (String, &'static str), coverage: Coverage) -> (String, &'static str) {
     match figure {
-        (text, colour) if !is_partial => (text, colour),
-        (text, GREEN) => (text + " (partial)", GREY),
-        (text, colour) => (text + " (partial)", colour),
+        (text, GREEN) if coverage.matters() => (coverage.marked(text), GREY),
+        (text, colour) => (coverage.marked(text), colour),
     }
 }
 

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
 use config_reader::text::{millis, whole_millis};
-use health::history::{Cell, Ring, Sum, TargetHistory};
+use health::history::{Cell, Ring, Slice, Sum, TargetHistory};
 use health::{Row, split_zone};
 
 use super::targets::Page;
@@ -38,7 +38,7 @@ pub(super) async fn one(
     let history = histories.into_iter().next().unwrap_or_default();
     Ok(Json(UptimeOfOne {
         uptime: with_zones(row, &history, (over_text, over), now),
-        periods: with_periods.then(|| periods(&history.periods)),
+        periods: with_periods.then(|| periods(&history.periods, slice(over, now))),
         silent: strings(&silent),
     }))
 }
@@ -101,7 +101,7 @@ fn describe(
     (over_text, over): (&str, Duration),
     now: Wall,
 ) -> api::Uptime {
-    let uptime = Uptime::of(periods, over, now);
+    let uptime = Uptime::of_target(row, periods, over, now);
     let (target, zone) = split_zone(row.name());
     api::Uptime {
         target: target.into(),
@@ -116,7 +116,8 @@ fn describe(
         },
         unseen_ms: whole_millis(uptime.unseen()),
         apdex: uptime.apdex(),
-        partial: uptime.is_partial(),
+        partial: uptime.coverage.is_partial,
+        observed_percent: uptime.coverage.percent,
         zone: zone.map(String::from),
         zones: None,
     }
@@ -128,7 +129,7 @@ fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Latencies {
 }
 
 /// The periods, oldest first, without those that have no data.
-fn periods(periods: &TargetHistory) -> Vec<UptimePeriod> {
+fn periods(periods: &TargetHistory, (ring, first, last): Slice) -> Vec<UptimePeriod> {
     let one = |((ring, period), cell): (&(Ring, u32), &Cell)| {
         let sum = Sum::of([*cell]);
         UptimePeriod {
@@ -140,7 +141,8 @@ fn periods(periods: &TargetHistory) -> Vec<UptimePeriod> {
             latency_ms: latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
         }
     };
-    let known = periods.iter().filter(|(_, cell)| !cell.is_empty());
+    let window = periods.range((ring, first)..=(ring, last));
+    let known = window.filter(|(_, cell)| !cell.is_empty());
     known.map(one).collect()
 }
 
@@ -151,5 +153,6 @@ pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> O
     let now = handle.clock.wall();
     let slices = vec![slice(over, now)];
     let (histories, _) = recall(handle, &view, &[row], slices).await;
-    Some(Uptime::of(&histories.first()?.periods, over, now))
+    let periods = &histories.first()?.periods;
+    Some(Uptime::of_target(row, periods, over, now))
 }

@@ -143,7 +143,7 @@ pub(crate) async fn recall<'a>(
         all.push(row);
         all.extend(view.zone_rows(row).map(|(_, row)| row));
     }
-    let history = handle.recall((view, &all), slices).await;
+    let history = handle.recall_uptime((view, &all), slices).await;
     let mut histories = history.histories.into_iter();
     let mut next = || histories.next().unwrap_or_default();
     let histories = rows.iter().map(|row| {

@@ -63,7 +63,7 @@ pub(super) async fn show(
     let (incidents, (), history) = tokio::join!(
         recent::show(&viewer, &cache),
         latency::refresh(handle, view, &rows, latency::TIMEOUT),
-        handle.recall((view, &rows), slices)
+        handle.recall_uptime((view, &rows), slices)
     );
     let table = html! {
         div data-live="list" {

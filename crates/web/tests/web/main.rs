@@ -11,6 +11,7 @@ mod metrics;
 mod named_pages;
 mod notices;
 mod notifications;
+mod observed;
 mod openapi;
 mod overview;
 mod page;

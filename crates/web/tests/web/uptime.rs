@@ -20,9 +20,12 @@ use crate::user::{configure, private};
 pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
     let directory = tempfile::tempdir().expect("a directory").keep();
     let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
-    let started = handle
-        .history
-        .start(&directory, handle.clock, around, (1, Box::new(|_, _| {})));
+    let started = handle.history.start(
+        (&directory, false),
+        handle.clock,
+        around,
+        (1, Box::new(|_, _| {})),
+    );
     started.expect("a thread");
     let view = handle.view.load_full();
     let now = handle.clock.wall().0;

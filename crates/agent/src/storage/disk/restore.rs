@@ -1,29 +1,38 @@
 //! Restores the store and the history of a stopped node from a backup.
+//!
+//! All new files are written and synced under other names first, so a full disk changes nothing. The renames that
+//! follow lose nothing either, and a restore that was interrupted can be repeated.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader};
-use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use base::Origin;
 use health::Key;
+use health::journal::Salvage;
+use net::clock::Clock;
 use redb::Database;
 use thiserror::Error;
 
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
 use crate::storage::backup::{self, InvalidBackup, Pair};
-use crate::storage::history;
+use crate::storage::history::{RestoredHistory, StagedHistory};
 
 /// The result of a restore.
 #[derive(Debug)]
 pub struct Restored {
-    /// How many records the backup held.
+    /// How many records of the store the backup held.
     pub records: u64,
-    /// The new path of the previous store file.
-    pub former: Option<PathBuf>,
+    /// How many records of the journal were kept from the previous store; `None` if that was unreadable.
+    pub journal: Option<usize>,
+    /// What happened to the history.
+    pub history: RestoredHistory,
+    /// The previous files, each with its new path.
+    pub set_aside: Vec<(PathBuf, PathBuf)>,
 }
 
-/// Why nothing was restored. The data directory holds what it held before.
+/// Why a restore failed. The data directory still holds all that it held before.
 #[derive(Debug, Error)]
 pub enum RestoreError {
     /// The backup is invalid.
@@ -46,18 +55,16 @@ pub enum RestoreError {
     /// The directory cannot be used.
     #[error(transparent)]
     Directory(OpenError),
-    /// The new file cannot be written.
-    #[error("cannot write {path}: {why}; nothing was changed")]
-    Unwritable {
-        /// The new file.
-        path: PathBuf,
-        /// The cause.
-        why: String,
-    },
+    /// The new files cannot be written.
+    #[error("cannot restore into {0}: {1}; nothing was changed")]
+    Unwritable(PathBuf, String),
+    /// The new files cannot be put in place.
+    #[error("cannot replace the files in {0}: {1}; nothing was lost, so repeat the restore")]
+    Unfinished(PathBuf, io::Error),
 }
 
 /// Restores the backup `from` into `directory`. An existing store is replaced only if `is_forced`,
-/// and is then kept under another name.
+/// and is then kept under another name. An existing history is merged with that of the backup.
 ///
 /// # Errors
 /// If the backup is invalid, a node uses the directory, or the directory already contains data.
@@ -75,40 +82,48 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
     let path = path_in(directory);
     let was_there = path.exists();
     // Hold the lock until the end, so that no node can start in the meantime.
-    let held = hold(directory, is_forced)?;
-    let new = path.with_extension("redb.restored");
-    let unwritable = |why: String| RestoreError::Unwritable {
-        path: new.clone(),
-        why,
-    };
-    let history = directory.join(history::FILE);
-    let new_history = history.with_extension("restored");
-    let filled = fill(&new, &new_history, read().map_err(invalid)?);
-    let records = filled.map_err(|error| {
+    let (held, salvage) = hold(directory, is_forced)?.unzip();
+    let (new, from) = (
+        path.with_extension("redb.restored"),
+        read().map_err(invalid)?,
+    );
+    let unwritable = |why: String| {
         drop(fs::remove_file(&new));
-        drop(fs::remove_file(&new_history));
-        unwritable(error.to_string())
-    })?;
-    // A backup without history leaves the existing file alone.
-    if new_history.exists() {
-        let placed = place(&new_history, &history, history.exists(), history::MIGRATING);
-        placed.map_err(|error| unwritable(error.to_string()))?;
+        RestoreError::Unwritable(directory.to_owned(), why)
+    };
+    let mut staged = StagedHistory::create(directory).map_err(|it| unwritable(it.to_string()))?;
+    let filled = fill(&new, &staged, from, salvage);
+    let mut restored = filled.map_err(|it| unwritable(it.to_string()))?;
+    let finished = staged.finish(Clock::start().wall());
+    restored.history = finished.map_err(|it| unwritable(it.to_string()))?;
+
+    // The store goes last, so that a restore that needed no `--force` can be repeated without it.
+    let unfinished = |error| {
+        drop(fs::remove_file(&new));
+        RestoreError::Unfinished(directory.to_owned(), error)
+    };
+    if !matches!(restored.history, RestoredHistory::NotInBackup) {
+        place_history(&staged, &mut restored.set_aside).map_err(unfinished)?;
     }
-    let placed = place(&new, &path, was_there, "new");
-    let former = placed.map_err(|error| unwritable(error.to_string()))?;
+    // An unfinished rewrite of the old file does not apply to the new one.
+    drop(fs::remove_file(path.with_added_extension("new")));
+    let former = place(&new, &path, was_there).map_err(unfinished)?;
+    restored.set_aside.extend(former);
     drop(held);
-    Ok(Restored { records, former })
+    Ok(restored)
 }
 
-/// Locks the directory by opening its store file.
-fn hold(directory: &Path, is_forced: bool) -> Result<Option<Store>, RestoreError> {
+/// Locks the directory by opening its store file, and reads its journal. Returns `None` if it is unreadable.
+fn hold(directory: &Path, is_forced: bool) -> Result<Option<(Store, Salvage)>, RestoreError> {
     let path = path_in(directory);
     let occupied = |what: String| RestoreError::Occupied {
         path: path.clone(),
         what,
     };
     match open(directory) {
-        Ok((store, records)) if records.is_empty() || is_forced => Ok(Some(store)),
+        Ok((store, records)) if records.is_empty() || is_forced => {
+            Ok(Some((store, Salvage::of(records))))
+        }
         Ok((_, records)) => Err(occupied(format!("{} records", records.len()))),
         Err(OpenError::InUse(path)) => Err(RestoreError::InUse(path)),
         Err(OpenError::Corrupt { .. } | OpenError::Newer { .. }) if is_forced => Ok(None),
@@ -118,21 +133,27 @@ fn hold(directory: &Path, is_forced: bool) -> Result<Option<Store>, RestoreError
     }
 }
 
-/// Writes the backup to a new store file and, if it has history, a new history file.
-fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, redb::Error> {
+/// Passes each record of the backup to its part, and writes the new store file.
+fn fill(
+    new: &Path,
+    history: &StagedHistory,
+    from: BufReader<File>,
+    mut salvage: Option<Salvage>,
+) -> Result<Restored, redb::Error> {
     remove_if_exists(new)?;
-    remove_if_exists(new_history)?;
-    let history = File::create(new_history)?;
-    history.set_permissions(fs::Permissions::from_mode(0o600))?;
     let store = Store::closed(new);
     let database = store.open_at(new)?;
     fs::set_permissions(new, fs::Permissions::from_mode(0o600))?;
     begin(&database)?;
     let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
-    let mut waiting = vec![(Key::RESTORED.to_bytes(), Vec::new())];
-    let count = backup::read(from, |pair| {
+    let (mut waiting, mut records) = (vec![(Key::RESTORED.to_bytes(), Vec::new())], 0);
+    backup::read(from, |pair| {
         if let Some(at) = backup::history_offset(&pair.0) {
-            return Ok(history.write_all_at(&pair.1, at)?);
+            return Ok(history.write(at, &pair.1)?);
+        }
+        records += 1;
+        if let Some(salvage) = &mut salvage {
+            salvage.exclude(&pair.0, &pair.1);
         }
         waiting.push(renumbered(pair, origin));
         match waiting.len() < AT_ONCE {
@@ -140,12 +161,16 @@ fn fill(new: &Path, new_history: &Path, from: BufReader<File>) -> Result<u64, re
             false => insert(&database, &mut waiting),
         }
     })?;
+    let kept = salvage.map(Salvage::into_records);
+    let journal = kept.as_ref().map(ExactSizeIterator::len);
+    waiting.extend(kept.into_iter().flatten());
     insert(&database, &mut waiting)?;
-    match history.metadata()?.len() {
-        0 => fs::remove_file(new_history)?,
-        _ => history.sync_all()?,
-    }
-    Ok(count)
+    Ok(Restored {
+        records,
+        journal,
+        history: RestoredHistory::NotInBackup,
+        set_aside: Vec::new(),
+    })
 }
 
 /// Switches to a new origin, so that versions issued since the backup are not reused.
@@ -175,13 +200,22 @@ fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), redb::Error>
     Ok(())
 }
 
-/// Replaces the old file with the new one and keeps the old one under another name.
-fn place(
-    new: &Path,
-    path: &Path,
-    was_there: bool,
-    unfinished: &str,
-) -> io::Result<Option<PathBuf>> {
+/// Replaces the history file. Its companions go afterwards, when the new file holds their data.
+fn place_history(
+    staged: &StagedHistory,
+    set_aside: &mut Vec<(PathBuf, PathBuf)>,
+) -> io::Result<()> {
+    set_aside.extend(place(&staged.new, &staged.path, staged.path.exists())?);
+    for path in staged.companions() {
+        let former = path.with_added_extension("former");
+        fs::rename(&path, &former)?;
+        set_aside.push((path, former));
+    }
+    Ok(())
+}
+
+/// Replaces the old file with the new one. Returns the old path and the one under which that file is kept.
+fn place(new: &Path, path: &Path, was_there: bool) -> io::Result<Option<(PathBuf, PathBuf)>> {
     let directory = path.parent().expect("the file has a parent directory");
     // A restore often runs as root while the node does not, so use the directory's owner.
     let owner = fs::metadata(directory)?;
@@ -194,9 +228,7 @@ fn place(
         // Link instead of renaming, so that `path` exists at all times.
         fs::hard_link(path, &former).or_else(|_| fs::copy(path, &former).map(drop))?;
     }
-    // An unfinished rewrite of the old file does not apply to the new one.
-    drop(fs::remove_file(path.with_added_extension(unfinished)));
     fs::rename(new, path)?;
     File::open(directory)?.sync_all()?;
-    Ok(was_there.then_some(former))
+    Ok(was_there.then(|| (path.to_owned(), former)))
 }

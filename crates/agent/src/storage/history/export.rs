@@ -9,6 +9,7 @@ use health::history::{Export, Replicas, Ring, STALLED, TargetHistory};
 use health::{Row, View};
 use tokio::runtime::Handle;
 
+use super::coverage::whole;
 use super::inbox::Command;
 use super::{HistoryHandle, name_of};
 use crate::storage::backup::Piece;
@@ -49,10 +50,7 @@ impl HistoryHandle {
     }
 
     fn fetch(&self, me: &Arc<str>, rows: (&View, &[&Row]), now: Wall) -> Vec<TargetHistory> {
-        let slices = Ring::ALL.map(|ring| {
-            let last = ring.period_at(now);
-            (ring, last.saturating_sub(ring.count() - 1), last)
-        });
+        let slices = Ring::ALL.map(|ring| whole(ring, now));
         let read = || Handle::current().block_on(self.recall(me, rows, slices.to_vec()));
         let mut attempts = std::iter::repeat_with(read).take(ATTEMPTS - 1);
         let result = attempts

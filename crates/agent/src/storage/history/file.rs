@@ -15,11 +15,11 @@ use crate::storage::backup::Piece;
 
 pub(crate) const FILE: &str = "history";
 /// The extension of a converted file until it is complete.
-pub(crate) const MIGRATING: &str = "new";
+pub(super) const MIGRATING: &str = "new";
 /// The extension of a complete conversion while the original is kept.
-const CONVERTED: &str = "converted";
+pub(super) const CONVERTED: &str = "converted";
 /// The extension of the file with the checksum that the original had when it was converted.
-const ORIGINAL_SUM: &str = "original-sum";
+pub(super) const ORIGINAL_SUM: &str = "original-sum";
 const KEEP_ORIGINAL_FOR: Duration = Duration::from_hours(7 * 24);
 const LOG_EVERY: Duration = Duration::from_mins(10);
 
@@ -68,7 +68,7 @@ fn checksum(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// The conversion of `path`, unless an older release or a restore has written that since.
-fn conversion_of(path: &Path) -> Option<PathBuf> {
+pub(super) fn conversion_of(path: &Path) -> Option<PathBuf> {
     let converted = Some(path.with_extension(CONVERTED)).filter(|it| it.exists())?;
     let (before, now) = (fs::read(path.with_extension(ORIGINAL_SUM)), checksum(path));
     let is_outdated = matches!((before, now), (Ok(before), Ok(now)) if before != now);

@@ -1,9 +1,10 @@
 //! Computes and formats uptime from a target's history.
 
 use base::{Duration, Wall};
+use health::Row;
 use health::history::{Cell, Ring, Sum, TargetHistory};
 
-use super::slice;
+use super::{Coverage, slice};
 
 /// A target's uptime over a window that ends now.
 #[derive(Clone, Debug)]
@@ -16,6 +17,8 @@ pub struct Uptime {
     pub ring: Ring,
     /// The first and the last of them.
     pub periods: (u32, u32),
+    /// How much of the window is known.
+    pub coverage: Coverage,
     sum: Sum,
 }
 
@@ -30,8 +33,17 @@ impl Uptime {
         ("365d", Duration::from_hours(365 * 24)),
     ];
 
-    /// Summarizes the last `over` of `past`.
+    /// Summarizes the last `over` of `periods`.
     pub fn of(periods: &TargetHistory, over: Duration, now: Wall) -> Self {
+        Self::new(None, periods, over, now)
+    }
+
+    /// Like [`Self::of`], with a more exact [`Coverage`], because the status tells the target's age.
+    pub fn of_target(row: &Row, periods: &TargetHistory, over: Duration, now: Wall) -> Self {
+        Self::new(Some(row), periods, over, now)
+    }
+
+    fn new(row: Option<&Row>, periods: &TargetHistory, over: Duration, now: Wall) -> Self {
         let (ring, first, last) = slice(over, now);
         let cells = periods.range((ring, first)..=(ring, last));
         Self {
@@ -39,6 +51,7 @@ impl Uptime {
             until: now,
             ring,
             periods: (first, last),
+            coverage: Coverage::of(row, periods, (ring, first, last), now),
             sum: Sum::of(cells.map(|(_, cell)| *cell)),
         }
     }
@@ -67,25 +80,11 @@ impl Uptime {
         percent(self.sum.up_ms, self.sum.down_ms)
     }
 
-    /// Whether data of this window is known to be missing.
-    pub const fn is_partial(&self) -> bool {
-        self.sum.is_partial
-    }
-
-    /// The percentage as pages and badges show it: "99.95 %", "99.95 % (partial)" or "–".
+    /// The percentage as pages show it: "99.95 %", "99.95 % (97 % observed)" or "–".
     pub fn label(&self) -> String {
-        self.marked(
-            self.percent()
-                .map_or_else(|| "–".to_owned(), format_percent),
-        )
-    }
-
-    /// Appends "(partial)" to a figure of this window if data is missing.
-    pub fn marked(&self, text: String) -> String {
-        match self.is_partial() {
-            true => text + " (partial)",
-            false => text,
-        }
+        let percent = self.percent().map(format_percent);
+        self.coverage
+            .marked(percent.unwrap_or_else(|| "–".to_owned()))
     }
 
     /// The slowest response time of the fastest `rank` percent.

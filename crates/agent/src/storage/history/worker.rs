@@ -49,9 +49,18 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(directory: &Path, wall: Wall, (seed, post): (u64, Post)) -> Self {
+    pub(super) fn new(
+        (directory, has_run): (&Path, bool),
+        wall: Wall,
+        (seed, post): (u64, Post),
+    ) -> Self {
         let path = directory.join(FILE);
-        let (history, is_migrating) = file::load(&path, wall, seed);
+        let is_missing = has_run && matches!(file::in_use(&path).try_exists(), Ok(false));
+        let (mut history, is_migrating) = file::load(&path, wall, seed);
+        if is_missing {
+            tracing::error!(event = "history_lost", path = %path.display(), "the history file is missing, although this node has run before; earlier uptime is lost unless other nodes have it or a backup is restored");
+            history.lost_file();
+        }
         Self {
             history,
             path,

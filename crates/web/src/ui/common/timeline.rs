@@ -32,13 +32,13 @@ pub(crate) fn bar(periods: &TargetHistory, uptime: &Uptime) -> Markup {
 /// "99.98 % up, down for 12m 5s".
 pub(crate) fn summary(uptime: &Uptime) -> String {
     let Some(percent) = uptime.percent() else {
-        return uptime.marked("no data yet".to_owned());
+        return uptime.coverage.marked("no data yet".to_owned());
     };
     let mut text = format!("{} up", format_percent(percent));
     if !uptime.down().is_zero() {
         text += &format!(", down for {}", format::span(uptime.down()));
     }
-    uptime.marked(text)
+    uptime.coverage.marked(text)
 }
 
 fn cell(periods: &TargetHistory, ring: Ring, period: u32) -> Cell {

@@ -144,10 +144,10 @@ fn line(
                 @if row.is_overall() { (zones(handle, row, now)) }
             }
             td.since { (parts::ago(row.status.since, wall)) }
-            @let uptime = Uptime::of(periods, WINDOW, wall);
+            @let uptime = Uptime::of_target(row.row(), periods, WINDOW, wall);
             td.beats {
                 (checks(if has_checks { recent(handle, row) } else { Recent::default() }))
-                @if uptime.percent().is_some() || uptime.is_partial() { span { (uptime.label()) " in 24 h" } }
+                @if uptime.percent().is_some() || uptime.coverage.matters() { span { (uptime.label()) " in 24 h" } }
             }
             td.latency { @if let Some(latency) = found::latency(handle, row).filter(|_| has_checks) { (text::latency(latency)) } }
             td.error {

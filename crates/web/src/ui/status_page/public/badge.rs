@@ -16,11 +16,8 @@ pub(super) fn respond(name: &str, service: &Summary, query: &Query) -> Result<Re
             colour(service.condition),
         ),
         "uptime" => {
-            let Figure {
-                percent,
-                is_partial,
-            } = service.uptime;
-            marked(uptime(percent), is_partial)
+            let Figure { percent, coverage } = service.uptime;
+            marked(uptime(percent), coverage)
         }
         other => {
             let detail = format!("'show' must be state or uptime, not '{other}'");

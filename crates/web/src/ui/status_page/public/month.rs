@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use agent::handle::NodeHandle;
-use agent::storage::history::{Uptime, slice};
+use agent::storage::history::{Coverage, Uptime, slice};
 use base::{Duration, Time, Wall, hash64};
-use health::history::TargetHistory;
+use health::history::{Slice, TargetHistory};
 use health::{Row, View};
 use maud::{Markup, html};
 
@@ -31,7 +31,7 @@ pub(super) struct Months {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Figure {
     pub(super) percent: Option<f64>,
-    pub(super) is_partial: bool,
+    pub(super) coverage: Coverage,
 }
 
 /// Changes with a service's targets and their transitions, so that the cache hides no outage.
@@ -72,28 +72,29 @@ impl Months {
         }
         // A service can span several batches.
         let (mut merged, mut count) = (TargetHistory::new(), 0);
+        let (window, mut coverage) = (slice(span, wall), Coverage::default());
         for batch in due.chunks(BATCH) {
             if handle.clock.now().since(now) > TIMEOUT {
                 return;
             }
             let rows: Vec<&Row> = batch.iter().map(|(_, row)| *row).collect();
-            let (me, slices) = (&handle.identity.name, vec![slice(span, wall)]);
-            let history = handle.history.recall(me, (view, &rows), slices).await;
-            for ((service, _), periods) in batch.iter().zip(&history.histories) {
-                merge(&mut merged, periods);
+            let history = handle.recall_uptime((view, &rows), vec![window]).await;
+            for ((service, row), periods) in batch.iter().zip(&history.histories) {
+                merge(&mut merged, periods, window);
+                // The service's outages are those of all its targets, so the least observed one counts.
+                coverage = coverage.worse(Coverage::of(Some(row), periods, window, wall));
                 count += 1;
                 if count == service.rows.len() {
                     // The start of an outage takes a moment to reach history.
                     let is_behind = service.condition == Condition::Down
                         && merged.values().all(|cell| cell.down_ms == 0);
-                    let (markup, figure) = render(
-                        &merged,
-                        is_behind || merged.is_empty() && !history.silent.is_empty(),
-                        (span, wall),
-                    );
+                    if is_behind || merged.is_empty() && !history.silent.is_empty() {
+                        coverage = Coverage::UNKNOWN;
+                    }
+                    let (markup, figure) = render(&merged, coverage, (span, wall));
                     self.rows
                         .insert(fingerprint(service), (now, markup, figure));
-                    (merged, count) = (TargetHistory::new(), 0);
+                    (merged, count, coverage) = Default::default();
                 }
             }
         }
@@ -103,14 +104,14 @@ impl Months {
     pub(super) fn show(&self, service: &Service<'_>, wall: Wall) -> Markup {
         match self.rows.get(&fingerprint(service)) {
             Some((_, markup, _)) => markup.clone(),
-            None => render(&TargetHistory::new(), true, (self.span, wall)).0,
+            None => render(&TargetHistory::new(), Coverage::UNKNOWN, (self.span, wall)).0,
         }
     }
 
     pub(super) fn figure(&self, service: &Service<'_>) -> Figure {
         let unread = Figure {
             percent: None,
-            is_partial: true,
+            coverage: Coverage::UNKNOWN,
         };
         self.rows
             .get(&fingerprint(service))
@@ -119,32 +120,29 @@ impl Months {
 }
 
 /// Keeps the longest downtime of each period. History does not record whether outages overlapped.
-fn merge(merged: &mut TargetHistory, periods: &TargetHistory) {
-    for (period, cell) in periods {
+fn merge(merged: &mut TargetHistory, periods: &TargetHistory, (ring, first, last): Slice) {
+    for (period, cell) in periods.range((ring, first)..=(ring, last)) {
         let worst = merged.entry(*period).or_default();
         let seen = worst.seen_ms().max(cell.seen_ms()) as u32;
         worst.down_ms = worst.down_ms.max(cell.down_ms);
-        worst.is_partial |= cell.is_partial;
         worst.up_ms = seen.saturating_sub(worst.down_ms);
     }
 }
 
 fn render(
     periods: &TargetHistory,
-    is_partial: bool,
+    coverage: Coverage,
     (span, wall): (Duration, Wall),
 ) -> (Markup, Figure) {
-    let uptime = Uptime::of(periods, span, wall);
+    let mut uptime = Uptime::of(periods, span, wall);
+    uptime.coverage = coverage;
     let figure = Figure {
         percent: uptime.percent(),
-        is_partial: is_partial || uptime.is_partial(),
+        coverage,
     };
     let markup = html! {
         (timeline::bar(periods, &uptime))
-        span.quiet {
-            (uptime.label())
-            @if is_partial && !uptime.is_partial() { " (partial)" }
-        }
+        span.quiet { (uptime.label()) }
     };
     (markup, figure)
 }

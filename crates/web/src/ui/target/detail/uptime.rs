@@ -38,7 +38,8 @@ impl Window {
 }
 
 fn all(shown: &Source<'_>) -> [Uptime; 6] {
-    Uptime::WINDOWS.map(|(_, over)| Uptime::of(shown.periods, over, shown.details.wall))
+    let (row, now) = (shown.details.row.row(), shown.details.wall);
+    Uptime::WINDOWS.map(|(_, over)| Uptime::of_target(row, shown.periods, over, now))
 }
 
 pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {

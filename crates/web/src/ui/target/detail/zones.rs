@@ -41,7 +41,7 @@ pub(super) fn card(
                     th.error scope="col" { "Error" }
                 } }
                 tbody { @for (zone, row, periods) in zones {
-                    @let uptime = Uptime::of(periods, window, wall);
+                    @let uptime = Uptime::of_target(row, periods, window, wall);
                     tr data-key={ "z" (zone) } {
                         td {
                             (parts::status(&handle.status(row, now)))
