@@ -39,6 +39,7 @@ mod push;
 mod quickstart;
 mod reads;
 mod renames;
+mod repair;
 mod reports;
 mod secrets;
 mod sections;

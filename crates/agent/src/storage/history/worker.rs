@@ -52,15 +52,19 @@ pub(super) struct Worker {
 
 impl Worker {
     pub(super) fn new(
-        directory: &Path,
+        (directory, has_run): (&Path, bool),
         wall: Wall,
         me: Arc<str>,
         (seed, post): (u64, Post),
     ) -> Self {
         let path = directory.join(FILE);
+        let is_missing = has_run && matches!(file::in_use(&path).try_exists(), Ok(false));
         let (mut history, is_migrating) = file::load(&path, wall, seed);
-        let files = Box::new(Files::in_directory(directory));
-        let mut ledger = Ledger::new(me, files);
+        if is_missing {
+            tracing::error!(event = "history_lost", path = %path.display(), "the history file is missing, although this node has run before; earlier uptime is lost unless other nodes have it or a backup is restored");
+            history.lost_file();
+        }
+        let mut ledger = Ledger::new(me, Box::new(Files::in_directory(directory)));
         for month in ledger.archive().damaged() {
             tracing::error!(event = "ledger_damaged", %month, "records of this month are missing; reports mark the affected targets until a peer or a backup replaces them");
         }
