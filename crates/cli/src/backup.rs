@@ -126,6 +126,10 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     for line in history_lines(&restored.history) {
         out::print_line(format!("history: {line}"));
     }
+    let chunks = thousands(restored.chunks as u64);
+    out::print_line(format!(
+        "reports: added {chunks} missing chunks to the ledger, and kept all existing ones"
+    ));
     for (path, former) in &restored.set_aside {
         let name = path.file_name().unwrap_or_default().display();
         out::print_line(format!(

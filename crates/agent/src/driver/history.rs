@@ -20,6 +20,8 @@ pub(super) struct HistoryBuffer {
     /// When the shutdown began, while it waits for the history.
     leaving_since: Option<Time>,
     has_left: bool,
+    /// The time before which the journal was last asked to delete incidents.
+    expired_before: Option<Wall>,
 }
 
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
@@ -113,6 +115,13 @@ impl Driver {
         }
         (self.history.at, self.history.is_due) = (now, false);
         self.find_next_window();
+        // Incidents expire with the ledger's months, which a wrong clock cannot erase.
+        let expired = self.handle.history.totals().expired_before;
+        if std::mem::replace(&mut self.history.expired_before, expired) != expired {
+            expired
+                .into_iter()
+                .for_each(|it| self.feed(Input::Expire(it)));
+        }
         if let Err(refused) = self.handle.history.note(self.history.recorder.take()) {
             self.handle.meters.history_dropped.add(1);
             self.history.recorder.put_back(refused);

@@ -163,7 +163,7 @@ impl History {
         if let Some(mut run) = LastRun::read(source, self.wall).filter(|_| first <= known_until) {
             // The restored statuses may be older than this record.
             run.was_current = false;
-            run.write(&mut self.cell_store);
+            run.write(&mut self.cell_store, last_run::marker(source, self.wall));
         }
         Ok(Some((first, covered_until(source, self.wall))))
     }

@@ -1,4 +1,4 @@
-//! Restores the store and the history of a stopped node from a backup.
+//! Restores the store, the history and the ledger of a stopped node from a backup.
 //!
 //! All new files are written and synced under other names first, so a full disk changes nothing. The renames that
 //! follow lose nothing either, and a restore that was interrupted can be repeated.
@@ -17,7 +17,7 @@ use thiserror::Error;
 
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
 use crate::storage::backup::{self, InvalidBackup, Pair};
-use crate::storage::history::{RestoredHistory, StagedHistory};
+use crate::storage::history::{RestoredHistory, StagedHistory, ledger};
 
 /// The result of a restore.
 #[derive(Debug)]
@@ -28,6 +28,8 @@ pub struct Restored {
     pub journal: Option<usize>,
     /// What happened to the history.
     pub history: RestoredHistory,
+    /// How many of the backup's chunks the ledger lacked.
+    pub chunks: usize,
     /// The previous files, each with its new path.
     pub set_aside: Vec<(PathBuf, PathBuf)>,
 }
@@ -83,7 +85,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
     let was_there = path.exists();
     // Hold the lock until the end, so that no node can start in the meantime.
     let (held, salvage) = hold(directory, is_forced)?.unzip();
-    let (new, from) = (
+    let (new, backup) = (
         path.with_extension("redb.restored"),
         read().map_err(invalid)?,
     );
@@ -92,7 +94,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
         RestoreError::Unwritable(directory.to_owned(), why)
     };
     let mut staged = StagedHistory::create(directory).map_err(|it| unwritable(it.to_string()))?;
-    let filled = fill(&new, &staged, from, salvage);
+    let filled = fill(&new, &staged, backup, salvage);
     let mut restored = filled.map_err(|it| unwritable(it.to_string()))?;
     let finished = staged.finish(Clock::start().wall());
     restored.history = finished.map_err(|it| unwritable(it.to_string()))?;
@@ -102,6 +104,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
         drop(fs::remove_file(&new));
         RestoreError::Unfinished(directory.to_owned(), error)
     };
+    restored.chunks = ledger::restore(directory, read().map_err(invalid)?).map_err(unfinished)?;
     if !matches!(restored.history, RestoredHistory::NotInBackup) {
         place_history(&staged, &mut restored.set_aside).map_err(unfinished)?;
     }
@@ -151,6 +154,9 @@ fn fill(
         if let Some(at) = backup::history_offset(&pair.0) {
             return Ok(history.write(at, &pair.1)?);
         }
+        if pair.0 == backup::LEDGER {
+            return Ok(());
+        }
         records += 1;
         if let Some(salvage) = &mut salvage {
             salvage.exclude(&pair.0, &pair.1);
@@ -169,6 +175,7 @@ fn fill(
         records,
         journal,
         history: RestoredHistory::NotInBackup,
+        chunks: 0,
         set_aside: Vec::new(),
     })
 }

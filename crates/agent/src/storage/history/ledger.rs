@@ -1,8 +1,8 @@
 //! The ledger's files, and the access of reports and backups to them.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::DirBuilderExt;
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::sync_channel;
 
@@ -12,26 +12,27 @@ use health::history::{Pages, STALLED};
 use super::HistoryHandle;
 use super::file::HistoryFile;
 use super::inbox::{Command, Job};
+use crate::storage::backup::{self, InvalidBackup, LEDGER};
 
 /// The folder in the data directory that has one file per month.
-pub(crate) const FOLDER: &str = "ledger";
+const FOLDER: &str = "ledger";
 
-#[derive(Debug)]
-pub(crate) struct Files(PathBuf);
+#[derive(Clone, Debug)]
+pub(super) struct Files(PathBuf);
 
 impl Files {
-    pub(crate) fn in_directory(directory: &Path) -> Self {
+    pub(super) fn in_directory(directory: &Path) -> Self {
         Self(directory.join(FOLDER))
     }
 
     /// The folder and the files in it.
-    pub(crate) fn paths(&self) -> Vec<PathBuf> {
+    fn paths(&self) -> Vec<PathBuf> {
         let files = self.months().into_iter().map(|it| self.path(it));
         files.chain([self.0.clone()]).collect()
     }
 
     /// Syncs all files. One that has not changed costs no write.
-    pub(crate) fn sync(&self) -> io::Result<()> {
+    pub(super) fn sync(&self) -> io::Result<()> {
         let sync = |path: PathBuf| match File::open(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             opened => opened?.sync_data(),
@@ -73,6 +74,31 @@ pub fn at_rest(directory: &Path) -> impl Iterator<Item = io::Result<Vec<u8>>> + 
     let mut archive = Archive::open(Box::new(Files::in_directory(directory)));
     let months = Vec::from_iter(archive.months());
     pieces(months, move |month, at| Ok(archive.read(month, at)))
+}
+
+/// Adds the chunks of a verified backup to a stopped node's ledger, and returns how many were missing.
+pub(crate) fn restore(directory: &Path, backup: impl Read) -> io::Result<usize> {
+    let files = Files::in_directory(directory);
+    let (mut archive, mut added) = (Archive::open(Box::new(files.clone())), 0);
+    let read = backup::read(backup, |(key, chunks)| {
+        if key == LEDGER {
+            added += archive.merge(&chunks);
+        }
+        Ok::<_, InvalidBackup>(())
+    });
+    read.map_err(io::Error::other)?;
+    let is_written = archive.flush();
+    // A restore often runs as root while the node does not.
+    let owner = fs::metadata(directory)?;
+    for path in files.paths() {
+        if fs::metadata(&path).is_ok_and(|it| it.uid() != owner.uid()) {
+            chown(path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+    }
+    match is_written {
+        true => files.sync().map(|()| added),
+        false => Err(io::Error::other("the ledger cannot be written")),
+    }
 }
 
 /// Returns the chunks of some months in pieces of about a megabyte. It ends after an error.
