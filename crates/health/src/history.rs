@@ -37,6 +37,7 @@ use base::{Duration, Slot, Time, Wall};
 
 pub use crate::view::LastRun;
 pub use accumulator::{Seen, Terms};
+pub use block::BLOCK;
 pub use cell::{Cell, RANKS, Sum};
 pub use layout::Layout;
 pub use message::{Message, Record, Slice};
@@ -285,6 +286,7 @@ impl History {
                 // hour's data. Write at most 64 blocks, to keep a shutdown short.
                 self.cell_store.roll_up_all(64);
                 self.flush_at = now;
+                self.cell_store.pager.is_urgent = true;
             }
         }
         self.close_ended_periods(self.wall);
@@ -373,6 +375,7 @@ impl History {
                 self.flush_at = now + RETRY_EVERY;
             }
         }
+        self.cell_store.pager.commit_if_urgent();
         self.expire_queries();
     }
 

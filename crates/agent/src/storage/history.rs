@@ -3,6 +3,7 @@
 //! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
 //! backups, readiness and shutdown go through [`HistoryHandle`].
 
+mod deferred;
 mod export;
 mod file;
 mod inbox;

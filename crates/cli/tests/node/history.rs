@@ -230,3 +230,22 @@ fn a_restart_makes_the_uptime_partial_only_if_it_outlasts_a_result() {
         assert_eq!(uptime(&node, "t0")["partial"], is_partial, "{seconds} s");
     }
 }
+
+#[test]
+fn healthy_checks_do_not_change_the_history_file_every_second() {
+    let targets = Targets::start();
+    let mut node = Node::start(&config(&targets, 1));
+    node.wait_state("t0", "up");
+    let path = node.data().join("history");
+    let read = || std::fs::read(&path).unwrap_or_default();
+    let (mut bytes, mut checks) = (read(), 0);
+    node.wait("the file stays the same during ten checks", || {
+        let count = targets.requests(0).len();
+        if std::mem::replace(&mut bytes, read()) != bytes || bytes.is_empty() {
+            checks = count;
+        }
+        count >= checks + 10
+    });
+    node.stop();
+    assert_ne!(read(), bytes);
+}

@@ -10,7 +10,8 @@ use super::ring::Ring;
 
 pub(super) const MAGIC: &[u8; 16] = b"roundsman hist 2";
 pub(super) const HEADER: usize = 64;
-pub(super) const BLOCK: usize = 1_024;
+/// The size of every read and write of the file, except those of its header.
+pub const BLOCK: usize = 1_024;
 /// The number of targets in a *group*, which is a set of targets that share their blocks.
 pub(super) const GROUP: usize = 83;
 

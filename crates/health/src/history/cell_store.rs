@@ -218,6 +218,8 @@ impl CellStore {
                 joined.pack(ring),
             );
         if is_changed {
+            self.pager.is_urgent |=
+                (joined.down_ms, joined.is_partial) != (stored.down_ms, stored.is_partial);
             self.stale.extend(ancestors(location.0, ring, period));
         }
         is_changed

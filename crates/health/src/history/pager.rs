@@ -19,6 +19,8 @@ pub trait Pages: std::fmt::Debug + Send {
     fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), Broken>;
     /// The length in bytes.
     fn size(&self) -> u64;
+    /// Makes the writes that the implementation has deferred.
+    fn commit(&mut self) {}
 }
 
 /// A read or write failed. The implementation of [`Pages`] logs the cause.
@@ -51,6 +53,8 @@ pub(super) struct Pager {
     pub(super) damaged: u64,
     /// The number of changes that were lost because both disk and memory were full.
     pub(super) refused: u64,
+    /// The changes must not be deferred, because they include downtime or a gap, or the node is stopping.
+    pub(super) is_urgent: bool,
     defect: Option<Defect>,
 }
 
@@ -78,6 +82,7 @@ impl Pager {
             failures: 0,
             damaged: 0,
             refused: 0,
+            is_urgent: false,
             defect,
         };
         if size > 0 {
@@ -292,6 +297,12 @@ impl Pager {
         }
         if self.header_on_disk != Some(self.header) && self.write(0, &self.header.encode()) {
             self.header_on_disk = Some(self.header);
+        }
+    }
+
+    pub(super) fn commit_if_urgent(&mut self) {
+        if std::mem::take(&mut self.is_urgent) {
+            self.pages.commit();
         }
     }
 

@@ -20,6 +20,8 @@ struct Content {
     /// Writes beyond this offset fail.
     limit: Option<usize>,
     dirty_pages: BTreeSet<u64>,
+    /// The bytes at the last [`Pages::commit`].
+    committed: Vec<u8>,
 }
 
 impl File {
@@ -59,6 +61,11 @@ impl Pages for File {
 
     fn size(&self) -> u64 {
         self.content().bytes.len() as u64
+    }
+
+    fn commit(&mut self) {
+        let content = &mut *self.content();
+        content.committed.clone_from(&content.bytes);
     }
 }
 
@@ -486,6 +493,22 @@ fn history_that_a_full_disk_rejects_is_saved_once_there_is_space() {
         node.advance(2_000);
         assert_eq!(node.restarted(0).sum(0, Ring::Hours), (0, 10_800, false));
     }
+}
+
+#[test]
+fn downtime_and_checkpoints_are_committed_at_once_but_healthy_time_is_not() {
+    let mut node = Keeper::new();
+    (0..240).for_each(|_| node.check(0..50, State::Up, 30));
+    assert!(node.file.content().committed.is_empty());
+    let committed = |node: &Keeper| {
+        let file = File::of(node.file.content().committed.clone());
+        Keeper::open(file, node.wall).sum(0, Ring::Hours)
+    };
+    node.check(0..1, State::Down, 10);
+    node.check(0..1, State::Up, 30);
+    assert_eq!(committed(&node).1, 10);
+    node.handle(Input::Checkpoint);
+    assert_eq!(committed(&node).0, node.sum(0, Ring::Hours).0);
 }
 
 #[test]

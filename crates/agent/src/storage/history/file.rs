@@ -11,6 +11,7 @@ use std::time::Instant;
 use base::{Duration, Wall};
 use health::history::{Broken, Format, History, Pages};
 
+use super::deferred::{Deferred, SHARED_MEMORY};
 use crate::storage::backup::Piece;
 
 pub(crate) const FILE: &str = "history";
@@ -32,7 +33,10 @@ pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
     let replacement = match Format::of(&mut pages) {
         // The first write follows the creation at once, so an empty file was truncated.
         Ok(Format::Current) if pages.file.is_some() && pages.size() == 0 => pages,
-        Ok(Format::Current) => return (open(pages), false),
+        Ok(Format::Current) => {
+            let pages = Deferred::open(pages, path, Path::new(SHARED_MEMORY));
+            return (History::new(Box::new(pages), wall, seed), false);
+        }
         Ok(Format::One) => {
             let mut history = open(beside());
             let is_whole = history.import(&mut pages).is_ok();
@@ -147,7 +151,7 @@ pub fn at_rest(directory: &Path) -> io::Result<impl Iterator<Item = io::Result<P
 
 /// A file that is opened for writing by the first write that succeeds in doing so.
 #[derive(Debug, Default)]
-struct HistoryFile {
+pub(super) struct HistoryFile {
     path: PathBuf,
     file: Option<File>,
     is_writable: bool,
@@ -155,7 +159,7 @@ struct HistoryFile {
 }
 
 impl HistoryFile {
-    fn open(path: &Path) -> Self {
+    pub(super) fn open(path: &Path) -> Self {
         Self {
             path: path.to_owned(),
             ..Self::default()

@@ -14,7 +14,7 @@ use health::history::{History, HistoryTotals, Input, Output, Question, Replicas}
 use super::inbox::{Command, Inbox, Readers};
 use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file};
 
-/// How often the file is synced. Only a power failure can lose what was written since.
+/// How often the file is synced. This writes nothing while all changes are deferred.
 const SYNC_EVERY: Duration = Duration::from_mins(1);
 /// How often the next part of the file is checked for damage.
 const VERIFY_EVERY: Duration = Duration::from_secs(10);
