@@ -12,7 +12,8 @@ mod config;
 mod effects;
 pub(crate) mod input;
 mod keys;
-pub(crate) mod lifecycle;
+pub(crate) mod leftovers;
+mod lifecycle;
 pub(crate) mod log_limiter;
 pub(crate) mod orphans;
 pub(crate) mod recorder;
@@ -49,6 +50,7 @@ use crate::view::View;
 use crate::view::notice::Ledger;
 pub use config::{Config, ConfigError};
 use input::{Input, Output};
+use leftovers::Leftovers;
 use lifecycle::Lifecycle;
 use log_limiter::LogLimiter;
 use orphans::Orphans;
@@ -73,6 +75,7 @@ pub struct Node {
     stats: StatsRequests,
     origins: Origins,
     orphans: Orphans,
+    leftovers: Leftovers,
     commits: Commits,
     snapshot: Snapshot,
     log_limiter: LogLimiter,
@@ -116,6 +119,7 @@ impl Node {
             stats: StatsRequests::default(),
             origins: Origins::default(),
             orphans: Orphans::default(),
+            leftovers: Leftovers::default(),
             commits: Commits::default(),
             snapshot: Snapshot::new(config.view_every),
             log_limiter: LogLimiter::default(),

@@ -47,6 +47,10 @@ pub(crate) const PARTITION_MAX: Duration = Duration::from_mins(10);
 /// The longest wait for news from a connected peer, whatever the size of the cluster. State that is kept
 /// for such news is dropped afterwards.
 pub(crate) const NEWS_MAX: Duration = Duration::from_mins(1);
+/// How long the entries about a removed sink or node are kept, so that undoing a mistake loses nothing. Each
+/// node waits `LEFTOVERS_TURN` longer than the previous one, so that usually only one deletes them.
+pub(crate) const LEFTOVERS_KEPT: Duration = Duration::from_mins(15);
+pub(crate) const LEFTOVERS_TURN: Duration = Duration::from_secs(30);
 /// After a node has failed to check a target or to reach a sink, other nodes are preferred for this long.
 pub(crate) const PASSED_OVER_FOR: Duration = Duration::from_mins(10);
 /// After a lost zone returns, its nodes have this long to read when it was lost.

@@ -19,6 +19,8 @@ pub(super) struct Delivery {
     pub(super) sink: Option<Arc<Sink>>,
     /// Since when this node has been able to send to the sink.
     pub(super) usable_since: Option<Time>,
+    /// Since when no node has had the sink.
+    pub(super) removed_since: Option<Time>,
     /// The sink is configured, but only other nodes have the secrets or files that it needs.
     pub(super) is_elsewhere: bool,
     /// The error to show while no live node can send to the sink.

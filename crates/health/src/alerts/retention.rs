@@ -1,4 +1,4 @@
-//! Ends and deletes old silences.
+//! Ends and deletes old silences, and deletes the records of removed sinks.
 //!
 //! A deletion reaches all nodes and cannot be undone. This node's wall clock may be wrong, so a silence is
 //! deleted only if the monotonic clock or the timestamps of other silences confirm its age.
@@ -16,8 +16,37 @@ const KEPT: Duration = Duration::from_hours(5 * 24);
 /// A node that restarts often cannot measure [`KEPT`] on its monotonic clock. It accepts a silence as old
 /// enough to delete once this many other silences were written more than [`KEPT`] after that silence ended.
 const LATER_SILENCES: usize = 100;
+/// The most records of removed sinks that are deleted at once.
+const DELETIONS_MAX: usize = 1_000;
 
 impl Alerts {
+    /// Returns store keys of the sinks that no node has had for `kept`, and drops the sinks that have none left.
+    pub(super) fn expire_sinks(
+        &mut self,
+        now: Time,
+        kept: Option<Duration>,
+        is_announced: impl Fn(&str) -> bool,
+    ) -> Vec<Key> {
+        let mut expired = Vec::new();
+        self.deliveries.retain(|name, it| {
+            let is_removed = it.sink.is_none() && !it.is_elsewhere && !is_announced(name);
+            let since = it.removed_since.unwrap_or(now);
+            it.removed_since = is_removed.then_some(since);
+            if !is_removed || kept.is_none_or(|kept| now.since(since) < kept) {
+                return true;
+            }
+            let sink = || Arc::clone(name);
+            let records = (it.records.keys()).map(|id| Key::Delivery(sink(), Arc::clone(id)));
+            let groups = (it.left_open.keys()).map(|group| Key::OpenGroup(sink(), *group));
+            let failures = (it.failures.nodes()).map(|node| Key::Failure(sink(), Arc::clone(node)));
+            let mut keys = records.chain(groups).chain(failures).peekable();
+            let has_keys = keys.peek().is_some();
+            expired.extend(keys.take(DELETIONS_MAX - expired.len()));
+            has_keys
+        });
+        expired
+    }
+
     /// Updates the active silences. A silence also ends when its duration has passed on the
     /// monotonic clock, so a wall clock that is behind cannot suppress a later outage.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
@@ -50,7 +79,14 @@ impl Alerts {
         let expiry = |silence: &Silence| after(silence.until, KEPT);
         let mut old: Vec<Arc<Silence>> =
             all.clone().filter(|s| expiry(s) < wall).cloned().collect();
-        if old.is_empty() || self.order("silences", |_| true).first() != Some(&self.me) {
+        // The order is empty in a cluster that has never had a sink.
+        let is_left_to = |first: &Arc<str>| *first != self.me;
+        if old.is_empty()
+            || self
+                .order("silences", |_| true)
+                .first()
+                .is_some_and(is_left_to)
+        {
             return;
         }
         let mut written: Vec<Wall> = all.map(|silence| silence.updated).collect();

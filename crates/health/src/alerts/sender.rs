@@ -98,6 +98,10 @@ impl Failures {
         self.0.get(node).map(|(failure, _)| failure)
     }
 
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.0.keys()
+    }
+
     /// Replaces or removes a record, and returns whether that changed it.
     pub(super) fn set(&mut self, node: &Arc<str>, failure: Option<Failure>, now: Time) -> bool {
         if self.get(node) == failure.as_ref() {

@@ -115,7 +115,13 @@ impl Cluster {
     /// Whether this node may delete the store entries of targets that no longer exist. Only the live member
     /// whose name sorts first may do so, and only while it knows all targets.
     pub(crate) fn may_sweep(&self) -> bool {
-        self.is_first() && !self.is_store_partial() && !self.revision.is_pending
+        self.is_informed() && self.rank() == 0
+    }
+
+    /// Whether this node has the whole store, and has applied the config in it.
+    pub(crate) fn is_informed(&self) -> bool {
+        let is_synced = self.members.is_ready && !self.is_syncing() && !self.is_store_partial();
+        is_synced && !self.revision.is_pending
     }
 
     fn set_first_sync(&mut self, next: FirstSync) {

@@ -61,6 +61,13 @@ impl Members {
         self.peers.knows(name)
     }
 
+    /// Whether a member has this id, or had it before its name or address changed.
+    pub(crate) fn knows_id(&self, id: NodeId) -> bool {
+        self.membership.member(id).is_some()
+            || self.peers.remembered_as(id).is_some()
+            || self.peers.is_former_id(id)
+    }
+
     /// When the last packet arrived from any member with this name, alive or dead.
     pub(crate) fn last_packet_at(&self, name: &str) -> Option<Time> {
         self.peers.last_packet_at(name)

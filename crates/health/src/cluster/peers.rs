@@ -387,7 +387,10 @@ impl Peers {
         for id in &former {
             self.remembered.remove(id);
         }
-        self.former_ids_by_node.insert(node, former);
+        match former.is_empty() {
+            true => self.former_ids_by_node.remove(&node),
+            false => self.former_ids_by_node.insert(node, former),
+        };
     }
 
     /// Whether this id's data directory is now used under another id.

@@ -10,6 +10,7 @@ mod events;
 mod faults;
 mod first_sync;
 mod forgotten;
+mod growth;
 mod handovers;
 mod hostile_peers;
 mod items;

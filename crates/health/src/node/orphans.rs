@@ -15,6 +15,7 @@ use crate::alerts::incidents::Incidents;
 use crate::cluster::{definition_key, status_key};
 use crate::context::Context;
 use crate::heartbeats::Heartbeats;
+use crate::timing::LEFTOVERS_KEPT;
 
 /// How long the store entries of an undefined target are kept, in case a peer sends its definition later.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
@@ -24,6 +25,8 @@ const ORPHAN_TTL: Duration = Duration::from_secs(60);
 pub(crate) struct Orphans {
     /// For each status whose target is undefined, the time since which the definition has been missing.
     statuses: BTreeMap<Arc<str>, Time>,
+    /// When each target was removed whose status this node has left to the owner, which may have just died.
+    left_to_owner: BTreeMap<Arc<str>, Time>,
     /// Since when each target name has had heartbeat or warning entries that no definition needs.
     entries: BTreeMap<Arc<str>, Time>,
     /// Statuses in an older release's format, kept during the boot until their targets are defined.
@@ -65,8 +68,15 @@ impl Orphans {
     /// Handles a change to the status of an undefined target. Returns whether the status still exists.
     pub(crate) fn status_stored(&mut self, cx: &Context<'_>, name: &Arc<str>) -> bool {
         let exists = cx.cluster.held_status(name).0.is_some();
+        self.left_to_owner.remove(name);
         track(&mut self.statuses, cx.now, name, exists);
         exists
+    }
+
+    /// Notes that a target was removed, and that another node should delete its status.
+    pub(crate) fn leave_to_owner(&mut self, cx: &Context<'_>, name: &Arc<str>) {
+        let exists = cx.cluster.store.get(&status_key(name)).is_some();
+        track(&mut self.left_to_owner, cx.now, name, exists);
     }
 
     /// Cancels the expiry of a status whose definition has now arrived.
@@ -103,6 +113,12 @@ impl Orphans {
     /// them, each with the time at which its definition was first missing.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
         let (now, mut deleted) = (cx.now, Vec::new());
+        let is_overdue = |_: &Arc<str>, since: &mut Time| now.since(*since) > LEFTOVERS_KEPT;
+        for (name, _) in Vec::from_iter(self.left_to_owner.extract_if(.., is_overdue)) {
+            if cx.known(&name).is_none() {
+                self.status_stored(cx, &name);
+            }
+        }
         if self.statuses.is_empty() || !cx.cluster.may_sweep() {
             return deleted;
         }

@@ -215,6 +215,8 @@ impl Node {
         } else if status.is_outage() {
             // The target may have no owner, for example while the only node of its zone restarts.
             self.orphans.status_stored(&self.shared.context(), &name);
+        } else {
+            self.orphans.leave_to_owner(&self.shared.context(), &name);
         }
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));

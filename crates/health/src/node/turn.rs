@@ -131,6 +131,7 @@ impl Node {
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
         }
+        self.sweep_leftovers();
         self.heartbeats(Heartbeats::add_timestamps);
         self.pauses
             .expire(&mut self.shared.cluster, (now, self.shared.clock.wall(now)));
@@ -300,6 +301,7 @@ impl Node {
         let Some(kind) = kind_of(key) else {
             return;
         };
+        self.leftovers.stored(&kind);
         let cx = &mut self.shared.context();
         match kind {
             Kind::Definition(source, name) => {

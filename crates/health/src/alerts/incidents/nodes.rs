@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::NodeId;
+use base::{Duration, NodeId};
 
 use super::Incidents;
 use super::absences::Why;
@@ -150,6 +150,28 @@ impl Incidents {
     /// Whether a node has an incident, or a sink may have been notified of one.
     pub(crate) fn is_node_out(&self, name: &str) -> bool {
         self.core.is_out(&alerts::node_id(name))
+    }
+
+    /// Whether any node or zone has an incident, or a sink may have been notified of one.
+    pub(crate) fn has_node_incidents(&self) -> bool {
+        !self.core.nodes_with_incidents().is_empty()
+    }
+
+    /// Deletes what [`Self::publish_sinks`] has written on a node that is no longer a member.
+    pub(crate) fn delete_announcements_of(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
+        for key in [Key::Able, Key::Isolation].map(|key| key(Arc::clone(name))) {
+            if cx.cluster.store.get(&key.to_bytes()).is_some() {
+                self.write_entry(cx, key, None);
+            }
+        }
+    }
+
+    /// Deletes the records of the sinks that no node has had for `kept`. With `None`, only the time is counted.
+    pub(crate) fn sweep_sinks(&mut self, cx: &mut Context<'_>, kept: Option<Duration>) {
+        let is_announced = |sink: &str| self.able.values().any(|it| it.knows(sink));
+        for key in self.core.expire_sinks(cx.now, kept, is_announced) {
+            self.write_entry(cx, key, None);
+        }
     }
 
     /// Records in the store a dead member that `membership` has forgotten, so that its incident stays open.

@@ -192,6 +192,16 @@ fn a_forward_jump_of_the_wall_clock_deletes_no_stored_entry() {
     assert!(!harness.entries.contains_key(&Key::Silence("s1".into())));
 }
 
+#[test]
+fn old_silences_are_deleted_in_a_cluster_in_which_no_node_announces_sinks() {
+    let mut harness = Harness::new();
+    harness.silence("web", 60, Quieting::Silence);
+    harness.now += Duration::from_hours(6 * 24);
+    harness.handle(Input::Members(Vec::new()));
+    harness.turn();
+    assert!(!harness.entries.contains_key(&Key::Silence("s1".into())));
+}
+
 /// Marks `targets` targets as down while 1,000 regex silences that match nothing are active. Returns the
 /// number of regex evaluations, in total and in the busiest turn.
 fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize) {

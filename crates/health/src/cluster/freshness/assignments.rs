@@ -37,6 +37,8 @@ type Class = (u16, u16);
 pub(crate) struct Assignments {
     names: Arc<Vec<Arc<str>>>,
     member_indexes: BTreeMap<Arc<str>, u16>,
+    /// The indexes in `names` that can be reused.
+    released: Vec<u16>,
     intervals: BTreeMap<Duration, u16>,
     assignments: BTreeMap<Class, Assignment>,
     counted: Vec<Class>,
@@ -54,6 +56,11 @@ impl Assignments {
         if let Some(&member_index) = self.member_indexes.get(name) {
             return member_index;
         }
+        if let Some(member_index) = self.released.pop() {
+            Arc::make_mut(&mut self.names)[usize::from(member_index)] = Arc::clone(name);
+            self.member_indexes.insert(Arc::clone(name), member_index);
+            return member_index;
+        }
         let Some(member_index) = u16::try_from(self.names.len()).ok().filter(|p| *p < NOBODY)
         else {
             return NOBODY;
@@ -61,6 +68,24 @@ impl Assignments {
         Arc::make_mut(&mut self.names).push(Arc::clone(name));
         self.member_indexes.insert(Arc::clone(name), member_index);
         member_index
+    }
+
+    /// The names that have an index.
+    pub(crate) fn placed(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.member_indexes.keys()
+    }
+
+    /// Frees the index and the checksums of a name that has long ceased to be an owner or a standby.
+    pub(crate) fn release(&mut self, name: &str) {
+        let Some(&index) = self.member_indexes.get(name) else {
+            return;
+        };
+        let mut own = self.assignments.range((index, 0)..=(index, u16::MAX));
+        if own.all(|(_, assignment)| assignment.count == 0) {
+            self.assignments.retain(|(of, _), _| *of != index);
+            self.member_indexes.remove(name);
+            self.released.push(index);
+        }
     }
 
     /// The interned member names, by index.
