@@ -1,7 +1,10 @@
 //! The regular expressions of matchers, compiled once for all threads.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+use std::time::{Duration, Instant};
 
 use regex::{Regex, RegexBuilder};
 
@@ -11,9 +14,38 @@ pub const PATTERNS_MAX: usize = 10_000;
 const CACHED_MAX: usize = 2 * PATTERNS_MAX;
 /// The largest compiled expression in a new silence, in bytes.
 const SIZE_MAX: usize = 256 << 10;
+/// How often new expressions displace those that have not been used since the previous time.
+const SWEEP_EVERY: Duration = Duration::from_mins(15);
 
-type Cache = HashMap<String, Option<Arc<Regex>>>;
 static CACHE: LazyLock<RwLock<Cache>> = LazyLock::new(RwLock::default);
+
+#[derive(Default)]
+struct Cache {
+    /// Each expression has a flag that is set when it is used.
+    all: HashMap<String, (Option<Arc<Regex>>, AtomicBool)>,
+    swept_at: Option<Instant>,
+}
+
+impl Cache {
+    fn get(&self, pattern: &str) -> Option<&Option<Arc<Regex>>> {
+        let (regex, is_used) = self.all.get(pattern)?;
+        is_used.store(true, Relaxed);
+        Some(regex)
+    }
+
+    fn insert(&mut self, pattern: &str, regex: Option<Arc<Regex>>, now: Instant) {
+        if now - *self.swept_at.get_or_insert(now) >= SWEEP_EVERY {
+            self.swept_at = Some(now);
+            self.all.retain(|_, (_, used)| used.swap(false, Relaxed));
+        }
+        if self.all.len() >= CACHED_MAX {
+            // Evict only some entries, so that those in use are not all recompiled at once.
+            let mut counter = 0..;
+            (self.all).retain(|_, _| counter.next().is_some_and(|n| n % 16 != 0));
+        }
+        self.all.insert(pattern.to_owned(), (regex, true.into()));
+    }
+}
 
 /// Whether a regular expression matches a whole text. An invalid one matches nothing.
 pub fn pattern_matches(pattern: &str, text: &str) -> bool {
@@ -44,12 +76,7 @@ fn compiled(pattern: &str) -> Option<Arc<Regex>> {
     }
     let regex = anchored(pattern).ok().map(Arc::new);
     let mut cache = CACHE.write().unwrap_or_else(PoisonError::into_inner);
-    if cache.len() >= CACHED_MAX {
-        // Evict only some entries, so that those in use are not all recompiled at once.
-        let mut counter = 0..;
-        cache.retain(|_, _| counter.next().is_some_and(|n| n % 16 != 0));
-    }
-    cache.insert(pattern.to_owned(), regex.clone());
+    cache.insert(pattern, regex.clone(), Instant::now());
     regex
 }
 
@@ -86,6 +113,17 @@ mod tests {
     use model::alerting::Matcher;
 
     use super::*;
+
+    #[test]
+    fn expressions_that_are_no_longer_used_are_dropped() {
+        let (mut cache, start) = (Cache::default(), Instant::now());
+        cache.insert("in use", None, start);
+        for minute in 0..600 {
+            let now = start + Duration::from_mins(minute);
+            cache.insert(&minute.to_string(), None, now);
+            assert!(cache.get("in use").is_some() && cache.all.len() <= 31);
+        }
+    }
 
     #[test]
     fn patterns_are_anchored_bounded_and_use_re2_syntax() {

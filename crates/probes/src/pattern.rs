@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fmt;
+use std::time::{Duration, Instant};
 
 use config_reader::regexes;
 use net::ProbeError;
@@ -12,12 +13,15 @@ use crate::capacity::INLINE_MAX;
 
 /// The estimated size at which the cache of compiled patterns is cleared.
 const CACHE_MAX: usize = 128 << 20;
+/// The age at which a new pattern clears the cache. Targets keep their patterns, so this frees only unused ones.
+const AGE_MAX: Duration = Duration::from_mins(15);
 
 /// A cache of compiled patterns, so that targets with the same pattern share it.
 #[derive(Default)]
 pub(crate) struct Patterns {
     compiled: HashMap<(Box<str>, bool), Regex>,
     size: usize,
+    since: Option<Instant>,
 }
 
 /// Expands the variables in a string.
@@ -100,23 +104,39 @@ impl Patterns {
     fn get(&mut self, written: &str, lines: bool, expand: Expand<'_>) -> Result<Pattern, String> {
         let expanded = expand(written)?;
         let regex = self
-            .compiled(&expanded, lines)
+            .compiled(&expanded, lines, Instant::now())
             .map_err(|reason| format!("pattern {written:?}: {reason}"))?;
         let written = (expanded != written).then(|| written.into());
         Ok(Pattern { regex, written })
     }
 
-    fn compiled(&mut self, pattern: &str, lines: bool) -> Result<Regex, String> {
+    fn compiled(&mut self, pattern: &str, lines: bool, now: Instant) -> Result<Regex, String> {
         let key = (pattern.into(), lines);
         if let Some(made) = self.compiled.get(&key) {
             return Ok(made.clone());
         }
         let (made, size) = regexes::compile(pattern, lines)?;
-        if self.size + size > CACHE_MAX {
+        if self.size + size > CACHE_MAX || self.since.is_some_and(|at| now - at >= AGE_MAX) {
             *self = Self::default();
         }
+        self.since.get_or_insert(now);
         self.size += size;
         self.compiled.insert(key, made.clone());
         Ok(made)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_patterns_of_removed_targets_do_not_accumulate() {
+        let (mut patterns, start) = (Patterns::default(), Instant::now());
+        for minute in 0..100 {
+            let now = start + Duration::from_mins(minute);
+            patterns.compiled(&minute.to_string(), false, now).unwrap();
+            assert!(patterns.compiled.len() <= 15);
+        }
     }
 }

@@ -109,20 +109,20 @@ impl Meters {
         }
     }
 
-    /// Registers sinks, so that their counters are exported before the first notification.
+    /// Sets the sinks whose counters are exported, even before their first notification.
     pub(crate) fn has_sinks<'a>(&self, names: impl Iterator<Item = &'a str>) {
         let mut alerts = self.alerts();
-        for name in names {
-            alerts.entry(name.into()).or_default();
-        }
+        let counts = |name: &str| (name.into(), alerts.get(name).copied().unwrap_or_default());
+        *alerts = names.map(counts).collect();
     }
 
     /// Counts a notification. `result` is one of [`ALERTED`].
     pub(crate) fn alerted(&self, sink: &str, result: &str) {
-        let mut alerts = self.alerts();
-        let counts = alerts.entry(sink.into()).or_default();
         let at = ALERTED.iter().position(|name| *name == result);
-        counts[at.expect("it is one of them")] += 1;
+        // The sink may have been removed during the request.
+        if let Some(counts) = self.alerts().get_mut(sink) {
+            counts[at.expect("it is one of them")] += 1;
+        }
     }
 
     /// Alerts by sink, each with its counts in the order of [`ALERTED`].

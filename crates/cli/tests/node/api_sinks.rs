@@ -64,6 +64,19 @@ fn another_node_delivers_after_the_one_that_took_the_sink_is_killed() {
 }
 
 #[test]
+fn the_metric_series_of_a_deleted_sink_disappear() {
+    let (server, node) = (Server::start(|_| empty(200)), start(""));
+    for name in ["kept", "deleted"] {
+        create(&node, name, &json!({ "webhook": server.url }));
+        assert_eq!(test(&node, name).status, 200);
+    }
+    node.send("DELETE", "/v1/sinks/deleted", "");
+    let metrics = || node.send("GET", "/metrics", "").text;
+    node.wait("the series are gone", || !metrics().contains("\"deleted\""));
+    assert!(metrics().contains("{sink=\"kept\",result=\"heard\"} 1"));
+}
+
+#[test]
 fn a_sink_works_at_once_and_after_a_restart_and_a_restore() {
     let (server, mut node) = (Server::start(|_| empty(200)), start(""));
     create(

@@ -24,13 +24,33 @@ const TICKETS: usize = 4;
 /// The longest time without a full handshake, and the most resumed ones between two.
 const FULL_EVERY: Duration = Duration::from_mins(2);
 const RESUMED_MAX: u32 = 9;
+/// A server without a full handshake for this long is no longer checked, or only rarely.
+const UNUSED_AFTER: Duration = Duration::from_mins(15);
 
 /// A server: two machines behind one name may present different certificates.
 type Key = (ServerName<'static>, SocketAddr);
 
 /// Sessions by server; shared by all targets with equal TLS settings.
 #[derive(Debug, Default)]
-pub(crate) struct Tickets(Mutex<HashMap<Key, Server>>);
+pub(crate) struct Tickets(Mutex<Servers>);
+
+#[derive(Debug, Default)]
+struct Servers {
+    all: HashMap<Key, Server>,
+    swept_at: Option<Instant>,
+}
+
+impl Servers {
+    /// The entry for `key`, which is created unless the cache is full.
+    fn entry(&mut self, key: Key, now: Instant) -> Option<&mut Server> {
+        if now - *self.swept_at.get_or_insert(now) >= UNUSED_AFTER {
+            self.swept_at = Some(now);
+            self.all.retain(|_, it| now - it.since < UNUSED_AFTER);
+        }
+        let has_room = self.all.len() < SERVERS || self.all.contains_key(&key);
+        has_room.then(|| self.all.entry(key).or_insert_with(|| Server::new(now)))
+    }
+}
 
 /// The sessions for one address, keyed by name as rustls requires.
 #[derive(Debug)]
@@ -91,24 +111,23 @@ impl TicketsAt {
         with_entry: impl FnOnce(&mut Server) -> T,
     ) -> Option<T> {
         lock(&self.tickets.0)
+            .all
             .get_mut(&self.key(name))
             .map(with_entry)
     }
 
     /// Updates the entry for `name`, creating it if the cache is not full.
     fn change(&self, name: &ServerName<'_>, change: impl FnOnce(&mut Server)) {
-        let key = self.key(name);
-        let mut servers = lock(&self.tickets.0);
-        if servers.len() < SERVERS || servers.contains_key(&key) {
-            change(servers.entry(key).or_insert_with(Server::new));
+        if let Some(server) = lock(&self.tickets.0).entry(self.key(name), Instant::now()) {
+            change(server);
         }
     }
 }
 
 impl Server {
-    fn new() -> Self {
+    const fn new(since: Instant) -> Self {
         Self {
-            since: Instant::now(),
+            since,
             resumed: 0,
             end: None,
             group: None,
@@ -167,5 +186,22 @@ impl ClientSessionStore for TicketsAt {
             server.drop_stale();
             server.tls13.pop_back()
         })?
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_that_are_no_longer_checked_are_dropped() {
+        let (mut servers, start) = (Servers::default(), Instant::now());
+        for minute in 0..600 {
+            let name = ServerName::try_from("pod.test").unwrap();
+            let key = (name, SocketAddr::from(([127, 0, 0, 1], minute)));
+            servers.entry(key, start + Duration::from_mins(minute.into()));
+            assert!(servers.all.len() <= 30);
+        }
+        assert!(servers.all.len() >= 15);
     }
 }
