@@ -76,6 +76,7 @@ fn fleet(rest: &[String]) -> Result<()> {
     command
         .args(["--test", "faults", "--", "--ignored", "--nocapture"])
         .args(["--test-threads=1", "--skip", "sites::"])
+        .args(["--skip", "soak::", "--skip", "wear::"])
         .args(rest);
     process::run(&mut command)
 }

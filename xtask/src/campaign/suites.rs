@@ -22,7 +22,7 @@ const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
 const UPGRADE_REBALANSER: &str = "binary_id(=rebalanser-cli::faults) & test(/^upgrade::/)";
 const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
 /// Ignored tests that have a row of their own, or that only take screenshots.
-const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^upgrade::/)) \
+const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^(upgrade|soak)::/)) \
     | binary_id(=rebalanser-cli::faults) | package(=rebalanser-rabbitmq) \
     | (binary_id(=rebalanser::group) & test(/^churn::/)) \
     | (binary_id(=roundsman-web::web) & test(screenshots_of))";
@@ -57,6 +57,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("faults", ignored(FAULTS)),
         ("ignored", others),
         ("specs", task(specs)),
+        ("soak", task(soak)),
     ]
 }
 
@@ -281,6 +282,14 @@ fn labs() -> Result<Outcome> {
 fn churn() -> Result<Outcome> {
     let mut command = cargo(&["test", "--release", "--package", "rebalanser"]);
     command.args(["--test", "group", "--", "--ignored", "churn::"]);
+    run_tests(command)
+}
+
+/// This takes longer than nextest's profile allows.
+fn soak() -> Result<Outcome> {
+    let mut command = on_workspace(&["test", "--test", "faults"]);
+    command.args(["--", "--ignored", "soak::"]);
+    packaged::use_programs(&mut command, &dist::build()?);
     run_tests(command)
 }
 

@@ -5,6 +5,7 @@
 //! measurements, and are extended by the machine's own stalls (`stalls.rs`). Start reading at
 //! `scenario.rs`; the faults are in `loopback.rs`, `partitions.rs` and `versions.rs`. `sites.rs`
 //! spreads the nodes over three sites, and `upgrade.rs` starts from the programs of earlier releases.
+//! `soak.rs` and `wear.rs` measure what nodes use in the long run.
 
 mod chaos;
 mod fleet;
@@ -18,10 +19,12 @@ mod report;
 mod responses;
 mod scenario;
 mod sites;
+mod soak;
 mod stalls;
 #[path = "../support/mod.rs"]
 mod support;
 mod upgrade;
 mod uplink;
 mod versions;
+mod wear;
 mod writer;
