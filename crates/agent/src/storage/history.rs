@@ -4,6 +4,7 @@
 //! backups, readiness and shutdown go through [`HistoryHandle`].
 
 mod coverage;
+mod deferred;
 mod export;
 mod file;
 mod inbox;
