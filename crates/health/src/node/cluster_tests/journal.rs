@@ -233,6 +233,7 @@ fn a_target_with_many_gaps_displaces_no_other_gap_and_reopens_none() {
         add_gap(&mut cluster, &["noisy"], began, None);
         add_gap(&mut cluster, &["noisy"], began, Some(began + 5));
     }
+    cluster.run(2);
     let gaps = all_incidents(&cluster, 0);
     assert!((3_000..4_000).contains(&gaps.len()), "{}", gaps.len());
     assert!(gaps.iter().any(|it| &*it.target == "calm"));
