@@ -68,8 +68,12 @@ impl Expiry {
                 self.is_second_pass = true;
                 continue;
             };
-            let record = cx.cluster.store.get(&id.to_key()).unwrap_or_default();
-            bytes += record.len() + OVERHEAD;
+            bytes += OVERHEAD;
+            // The store does not show a record until it is on disk.
+            let Some(record) = cx.cluster.store.get(&id.to_key()) else {
+                continue;
+            };
+            bytes += record.len();
             if !self.is_second_pass {
                 self.read(id, record);
             } else if self.is_expired(cx, sightings, id, record) {

@@ -331,10 +331,12 @@ impl JournalWriter {
 
     /// Whether a record ends a sighting whose start is in another record, which would then be ongoing again.
     fn would_reopen(&self, cx: &Context<'_>, id: RecordId) -> bool {
-        let record = cx.cluster.store.get(&id.to_key());
-        let record = record.filter(|_| id.has_sightings()).unwrap_or_default();
-        let mut starts = self.sightings.started_in(record);
-        starts.any(|start| start != id && self.retention.contains(start))
+        // The store does not show a record until it is on disk. Such a record may end anything.
+        id.has_sightings()
+            && cx.cluster.store.get(&id.to_key()).is_none_or(|record| {
+                let mut starts = self.sightings.started_in(record);
+                starts.any(|start| start != id && self.retention.contains(start))
+            })
     }
 
     fn delete(&mut self, cx: &mut Context<'_>, id: RecordId) {

@@ -230,6 +230,9 @@ fn a_target_with_many_gaps_displaces_no_other_gap_and_reopens_none() {
     add_gap(&mut cluster, &["calm"], 1, Some(2));
     add_gap(&mut cluster, &["noisy"], 1, Some(3));
     for began in (1..5_000).map(|it| it * 10) {
+        if began % 1_000 == 10 {
+            cluster.run(1);
+        }
         add_gap(&mut cluster, &["noisy"], began, None);
         add_gap(&mut cluster, &["noisy"], began, Some(began + 5));
     }
