@@ -25,8 +25,8 @@ pub struct Uptime {
     /// copying or has a damaged file, or an outage was not recorded in full.
     pub partial: bool,
     /// The time up and down, as a percentage of the time since the target's first data, or of the whole
-    /// window if the target is older. Truncated. Null without data, and if recorded data or an outage may be
-    /// missing, as when a replica did not respond.
+    /// window if the target is older. Pauses and maintenance are left out, except near a gap. Truncated. Null
+    /// without data, and if recorded data or an outage may be missing, as when a replica did not respond.
     pub observed_percent: Option<f64>,
     /// Present if the figures are those of one zone.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -180,11 +180,14 @@ fn item_of(
     )
 }
 
+/// A name with its position.
+type Located = (Arc<str>, Position);
+
 /// The permanent name with its position, and the title. `previous_name` makes `name` the title.
 fn names(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,
-) -> (Option<(Arc<str>, Position)>, Option<Arc<str>>) {
+) -> (Option<Located>, Option<Arc<str>>) {
     let current = fields
         .require(decoder, "name")
         .read_at(decoder, "name", name);

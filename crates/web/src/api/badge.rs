@@ -8,7 +8,7 @@ use base::Duration;
 use config_reader::text;
 use maud::{Markup, html};
 
-use super::published::is_degraded;
+use super::published::{is_degraded, public_name};
 use super::uptime::{of_one, over};
 use super::{App, Problem, Query, TargetName};
 
@@ -55,11 +55,15 @@ pub(super) async fn badge(
             )));
         }
     };
+    // Visitors may know a public target only by another name, and its title may be internal.
+    let page = handle.status_page.load();
+    let is_internal = public_name(&page, &row).is_some_and(|it| it != row.title());
+    let title = if is_internal { row.name() } else { row.title() };
     let window = query.get("over").filter(|_| what != "state");
     let label = query.get("label").map_or_else(
         || match window {
-            Some(window) => format!("{} {window}", truncate(row.title())),
-            None => truncate(row.title()),
+            Some(window) => format!("{} {window}", truncate(title)),
+            None => truncate(title),
         },
         truncate,
     );

@@ -44,6 +44,15 @@ fn remark(history: &TargetHistory, days: u64, now: Wall) -> String {
 }
 
 #[test]
+fn an_earlier_pause_does_not_make_a_reboot_worth_mentioning() {
+    let now = Wall(1_760_000_123_456);
+    let mut history = history(now.0 - 500 * DAY, now.0 - HOUR - 45_000..now.0 - HOUR, now);
+    let paused = now.0 - 25 * DAY..now.0 - 16 * DAY;
+    history.retain(|(ring, period), _| !paused.contains(&ring.start(*period).0));
+    assert_eq!([30, 365].map(|days| remark(&history, days, now)), ["", ""]);
+}
+
+#[test]
 fn a_reboot_is_not_mentioned_and_a_long_gap_is_at_any_age_and_time_of_the_week() {
     for now in (0..40).map(|it| Wall(1_760_000_123_456 + it * 4 * HOUR + it * 77_000)) {
         let end = now.0 - HOUR;

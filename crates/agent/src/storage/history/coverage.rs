@@ -44,7 +44,8 @@ impl Coverage {
             began = began.and(known.flatten().min());
         }
         let share = |began: Wall| {
-            let elapsed = now.0 - began.max(window.0.start(window.1)).0;
+            let from = began.max(window.0.start(window.1));
+            let elapsed = now.0 - from.0 - left_out(history, window, (from, now));
             (seen * 10_000 / elapsed.unsigned_abs().max(seen)) as f64 / 100.0
         };
         let is_certain = all().all(|cell| !cell.is_uncertain);
@@ -79,6 +80,25 @@ impl Coverage {
             Some(percent) => format!("{text} ({} % observed)", percent.floor()),
         }
     }
+}
+
+/// The unobserved time that no gap can account for, as in pauses and maintenance. Only the end of a gap is
+/// marked, and the gap may reach back to the last period with observations.
+fn left_out(
+    history: &TargetHistory,
+    (ring, first, last): Slice,
+    (from, until): (Wall, Wall),
+) -> i64 {
+    let (mut sum, mut is_gap_open) = (0, false);
+    for period in (first..=last).rev() {
+        let cell = history.get(&(ring, period)).copied().unwrap_or_default();
+        if !is_gap_open && !cell.is_partial {
+            let length = ring.start(period + 1).min(until).0 - ring.start(period).max(from).0;
+            sum += (length - cell.seen_ms().cast_signed()).max(0);
+        }
+        is_gap_open = cell.is_partial || is_gap_open && cell.is_empty();
+    }
+    sum
 }
 
 fn cells(

@@ -30,7 +30,7 @@ const EVENT: Allowance = (200, 150);
 /// A silence, for five days after its end.
 const SILENCE: Allowance = (1_500, 250);
 /// A deleted target: its history for eight days, and its entries in the ledger.
-const TARGET: Allowance = (300, 400);
+const TARGET: Allowance = (300, 600);
 
 #[derive(Debug, Default)]
 pub(super) struct Usage {

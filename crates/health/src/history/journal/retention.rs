@@ -174,7 +174,11 @@ impl Pool {
         {
             return self.oldest_of(new.target, new);
         }
-        let mut owners = self.largest().take_while(|_| self.bytes > BYTES_MAX);
+        // Shared records stand for many targets, so their sum is no sign of noise below half of the journal.
+        let shared = self.owners.get(&RecordId::MIXED).map_or(0, |it| it.bytes);
+        let pays = |owner: &u64| *owner != RecordId::MIXED || shared > BYTES_MAX / 2;
+        let owners = self.largest().take_while(|_| self.bytes > BYTES_MAX);
+        let mut owners = owners.filter(pays);
         owners.find_map(|owner| self.oldest_of(owner, new))
     }
 

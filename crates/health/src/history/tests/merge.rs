@@ -10,7 +10,7 @@ fn copy(file: &File) -> File {
 fn record(node: &mut Keeper, targets: std::ops::Range<u32>, state: State, seconds: u64) {
     node.check(targets, state, seconds);
     let (until, was_current) = (node.wall, true);
-    LastRun { until, was_current }.write(&mut node.history.cell_store);
+    LastRun { until, was_current }.write(&mut node.history.cell_store, [0; 5]);
     node.handle(Input::Checkpoint);
 }
 

@@ -19,6 +19,9 @@ const LISTED_MAX: usize = 1_000;
 const CAUSE_MAX: usize = 200;
 const NO_CAUSE: &str = "the cause is no longer stored";
 
+/// The figures of a row, with its title if it is one target.
+type Sum = (Tally, Option<Arc<str>>);
+
 #[derive(Debug)]
 pub(super) struct Draft<'a> {
     request: &'a Request,
@@ -26,8 +29,7 @@ pub(super) struct Draft<'a> {
     /// The journal's outages by target, which add the causes to those of the ledger.
     incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
     listed: Vec<Listed<'a>>,
-    /// The figures of each row, with the title of a row that is one target.
-    rows: BTreeMap<Option<Arc<str>>, (Tally, Option<Arc<str>>)>,
+    rows: BTreeMap<Option<Arc<str>>, Sum>,
     total: Tally,
 }
 
@@ -156,7 +158,7 @@ impl<'a> Draft<'a> {
         self.keep_longest();
         self.listed.sort_by_key(Listed::order);
         let (request, mut reasons) = (self.request, BTreeMap::new());
-        let mut row = |name: Option<Arc<str>>, (mut sum, title): (Tally, Option<Arc<str>>)| {
+        let mut row = |name: Option<Arc<str>>, (mut sum, title): Sum| {
             common.iter().for_each(|it| sum.caveats.mark(it, true));
             // A paused target is a row without data, but does not make its group incomplete.
             let is_blank = sum.with.observed == 0 && sum.caveats == Caveats::default();

@@ -69,9 +69,7 @@ impl Request {
             range,
             by: by.unwrap_or_else(|| "target".to_owned()),
             objective: query.parse("objective", expected, objective)?,
-            targets: BTreeSet::from_iter(
-                query.all("target").map(|it| view.name_of(it).to_string()),
-            ),
+            targets: BTreeSet::from_iter(query.all("target").map(|it| view.name_of(it).to_owned())),
             filter: Filter::read(query)?,
             audience: query.audience(),
         })

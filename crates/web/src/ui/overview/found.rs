@@ -195,7 +195,8 @@ impl<'a> Found<'a> {
                     .map(|row| (row, overview.flags(row)));
                 let others = overview
                     .rows(None, &admits)
-                    .filter(|it| it.0.own_title().is_none());
+                    .filter(|it| it.0.own_title().is_none())
+                    .take(overview.view.len() - overview.view.titled_rows().len());
                 Box::new(merge(titled.filter(move |it| admits(it.1)), others))
             }
             Some(rows) => Box::new(rows.iter().copied().filter(move |it| has_rank(it.1))),
