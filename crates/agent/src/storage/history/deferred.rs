@@ -102,7 +102,11 @@ impl<P: Pages> Deferred<P> {
     }
 
     fn create_log(&mut self) -> io::Result<File> {
-        let (path, _) = self.locate_log()?;
+        let (path, owner) = self.locate_log()?;
+        // A crashed node's file may have been deleted, and its inode reused for this one.
+        if fs::symlink_metadata(&path).is_ok_and(|it| it.is_file() && it.uid() == owner) {
+            fs::remove_file(&path)?;
+        }
         let mut options = OpenOptions::new();
         let log = options
             .write(true)

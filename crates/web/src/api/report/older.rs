@@ -14,7 +14,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use base::{Duration, Time, Wall};
 use health::history::ledger::{Month, Profile, Record, Span, Spans, Status};
-use health::history::{Cell, name_of};
+use health::history::{Ring, TargetHistory, name_of};
 use health::journal::Incident;
 use health::{Row, State, View};
 use tokio::runtime::Handle;
@@ -22,6 +22,7 @@ use tokio::runtime::Handle;
 use super::{Problem, outages, unreadable};
 use maintenance::Maintenance;
 use periods::SLACK;
+use plan::span_of;
 
 pub use periods::Evidence;
 pub use plan::Plan;
@@ -38,6 +39,7 @@ const WAIT_FOR_ABSENT: Duration = Duration::from_hours(1);
 #[derive(Debug)]
 pub(super) struct Conversion<'a> {
     handle: &'a NodeHandle,
+    view: &'a View,
     plan: Plan,
     maintenance: Maintenance,
     incidents: BTreeMap<Arc<str>, Vec<Incident>>,
@@ -47,7 +49,7 @@ pub(super) struct Conversion<'a> {
 impl<'a> Conversion<'a> {
     /// Converts the periods of `span` that overlap `range`. Returns `None` if there are none.
     pub(super) fn new(
-        (handle, view): (&'a NodeHandle, &View),
+        (handle, view): (&'a NodeHandle, &'a View),
         span: Span,
         range: Span,
     ) -> Result<Option<Self>, Problem> {
@@ -65,6 +67,7 @@ impl<'a> Conversion<'a> {
         let windows = handle.applied.windows.load_full();
         Ok(Some(Self {
             handle,
+            view,
             plan,
             maintenance: Maintenance::new(&windows, extent.within(kept))?,
             incidents: outages(handle, view, extent),
@@ -79,12 +82,22 @@ impl<'a> Conversion<'a> {
         rows: &[&Row],
         mut take: impl FnMut(Record),
     ) -> Result<(Vec<Arc<str>>, bool), Problem> {
-        let (view, mut silent, mut is_lacking) = (self.handle.view.load_full(), Vec::new(), false);
+        let (latest, mut silent, mut is_lacking) =
+            (self.handle.view.load_full(), Vec::new(), false);
         for rows in rows.chunks(BATCH) {
-            let response = self.handle.recall((&view, rows), self.plan.slices());
+            // The latest view knows the nodes that have started since, but not a target that was deleted.
+            let is_current =
+                |row: &&Row| latest.get(row.name()).is_some_and(|it| it.slot == row.slot);
+            let view = if rows.iter().all(is_current) {
+                &latest
+            } else {
+                self.view
+            };
+            let response = self.handle.recall((view, rows), self.plan.slices());
             let response = Handle::current().block_on(response);
             silent.extend(response.silent);
             for (row, history) in rows.iter().zip(&response.histories) {
+                is_lacking |= self.lacks_history(row, history);
                 // An incident whose end was not recorded may have no length.
                 let incidents = self.incidents.get(row.name()).into_iter().flatten();
                 let incidents = Vec::from_iter(incidents.map(|it| {
@@ -104,10 +117,6 @@ impl<'a> Conversion<'a> {
                     checked_at: row.status().recent.first().map(|it| it.at),
                     lag_ms: 2 * row.pace().0.as_millis() as i64,
                 };
-                is_lacking |= matches!(row.state(), State::Up | State::Down)
-                    && !row.awaits_first_heartbeat()
-                    && row.since().0 < self.plan.range.until
-                    && history.values().all(Cell::is_empty);
                 let summaries = summaries(&self.plan, &evidence, self.now);
                 if let Some((first, _)) = summaries.first() {
                     take(Record::Assume(Wall(first.from), Arc::new(Profile::of(row))));
@@ -122,6 +131,18 @@ impl<'a> Conversion<'a> {
             }
         }
         Ok((silent, is_lacking))
+    }
+
+    /// Whether a target was up for the last hour of the span, but has no uptime in it.
+    fn lacks_history(&self, row: &Row, history: &TargetHistory) -> bool {
+        let range = self.plan.range;
+        let mut periods = history
+            .iter()
+            .filter(|it| span_of(*it.0).until <= range.until);
+        row.state() == State::Up
+            && !row.awaits_first_heartbeat()
+            && row.since().0.max(range.from) + Ring::Hours.period_ms() < range.until
+            && periods.all(|(_, cell)| cell.up_ms == 0)
     }
 }
 
@@ -192,14 +213,15 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Problem> {
 }
 
 /// Returns the records of some targets. Each month gets all that it needs, because it is read by itself.
-/// Returns `None` if the node is stopping.
+/// Returns `None` if the node is stopping, or is no longer the first.
 fn by_month(
     conversion: &mut Conversion<'_>,
     rows: &[&Row],
     deadline: Time,
 ) -> Result<Option<BTreeMap<Month, Vec<Record>>>, Problem> {
     let (handle, end) = (conversion.handle, conversion.plan.range.until);
-    while handle.is_ready() {
+    let is_first = || handle.history.with_ledger(|it| it.status().is_first);
+    while handle.is_ready() && is_first().map_err(unreadable)? {
         let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
         let (silent, is_lacking) = conversion.convert(rows, |record| {
             let (from, until) = match &record {
