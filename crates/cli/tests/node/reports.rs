@@ -301,9 +301,12 @@ fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted()
     // An older release leaves the same files, except for the ledger.
     std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
     boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
+    assert_down(&lasting(&node, "--month 2025-10")[1], duration, 1);
+    node.wait_log("ledger_converted");
     let first = lasting(&node, "--month 2025-10");
     assert_down(&first[1], duration, 1);
-    node.wait_log("ledger_converted");
+    let observed = first[1]["without_maintenance"]["observed_ms"].as_i64();
+    assert!(observed > Some(duration + 400), "{first}");
     node.stop();
     node.write_config("targets: []");
     boot_at(&mut node, &faketime, "2027-06-02 12:00:00");

@@ -90,7 +90,7 @@ const RULES: &[(&str, &str)] = &[
     ("exec", "node: { exec: <true~false> }\ntargets: [{ name: a, exec: a }]"),
     ("confirm", "{ tcp: 'a:1', <fall~confirm>: 1 }"),
     ("ignore_uplink", "{ push: { every: 1h }, ignore_uplink: <false~true> }"),
-    ("retention_months", "node: { retention_months: <1~2> }"),
+    ("retention_months", "node: { retention_months: <1~0> }"),
     ("weight", "node: { weight: <1~2> }"),
     ("interval grace", "{ push: { every: 1d, grace: 10m }, interval: <1m~24h> }"),
     ("each down_if", "{ tcp: 'a:1', from: { each: [<eu, us~eu>], down_if: any } }"),

@@ -321,7 +321,9 @@ async fn text_in_a_report_never_becomes_a_formula() {
         ("läden, \"☕\" -1", "läden, \"☕\" -1"),
     ];
     let rows = (0..).zip(cases).map(|(n, (name, _))| fake::row(n, name));
-    let router = web::router(fake::handle(rows.collect()));
+    let handle = fake::handle(rows.collect());
+    record_history(&handle, 10);
+    let router = web::router(handle);
     let names = async |format: &str, column: usize| {
         let path = format!("/v1/report?from=2020-01-01&format={format}");
         let reply = call(&router, "GET", &path, "").await;
@@ -333,7 +335,11 @@ async fn text_in_a_report_never_becomes_a_formula() {
     for (_, cell) in cases {
         assert!(found.iter().any(|it| it == cell), "{cell:?} in {found:?}");
     }
-    assert!(names("incidents-csv", 0).await.contains(&"'+1".to_owned()));
+    assert!(
+        names("incidents-csv", 0)
+            .await
+            .contains(&"'=1+1".to_owned())
+    );
 }
 
 #[tokio::test]

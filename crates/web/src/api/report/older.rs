@@ -58,8 +58,11 @@ impl<'a> Conversion<'a> {
             from: plan::kept_from(now),
             until: now.0,
         };
+        // A process records some more after it has last noted that it runs.
+        let (is_empty, until) = (span.is_empty(), span.until + SLACK);
+        let span = Span { until, ..span };
         let needed = span.within(kept).within(range);
-        if needed.is_empty() {
+        if is_empty || needed.is_empty() {
             return Ok(None);
         }
         let plan = Plan::new(Plan::new(needed, now).extent().within(span), now);

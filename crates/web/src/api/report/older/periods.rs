@@ -140,8 +140,9 @@ impl Period {
             (planned.max(excluded), planned_inside.max(excluded_inside));
         let rest = (span.length() - skipped - down).max(0);
         let rest_inside = (inside.length() - skipped_inside - down_inside).max(0);
-        let up_inside = match self.borders_unchecked_time() {
-            true => (seen - down - (rest - rest_inside)).clamp(0, rest_inside),
+        // If the range ends in this period, the older release has stopped, and the node may have stayed off.
+        let up_inside = match inside.from == span.from {
+            true => (seen - down).clamp(0, rest_inside),
             false => share(seen - down, rest_inside, rest),
         };
         let seen_inside = up_inside + down_inside;
@@ -163,13 +164,6 @@ impl Period {
             has_exclusion: cell.has_exclusion,
             borders_unchecked: self.unchecked.map(|it| it.is_some_and(|it| !it.is_empty())),
         }
-    }
-
-    /// Whether the range cuts this period, and nothing was checked in the range's adjacent period. The
-    /// unobserved time then lies on that side, so prorating would add uptime to a range without checks.
-    fn borders_unchecked_time(&self) -> bool {
-        let [earlier, later] = self.unchecked.map(|it| it.is_some_and(|it| !it.is_empty()));
-        earlier && self.inside.until < self.span.until || later && self.inside.from > self.span.from
     }
 
     /// Returns the downtime that the history has left out, and the time of incidents in windows for which no
