@@ -103,12 +103,17 @@ impl Worker {
             let Some(context) = context.upgrade() else {
                 return;
             };
+            // Notes arrive every second, and at once after a pause or another change of state.
+            let has_notes = matches!(command, Some(Command::Notes(_)));
             match command {
                 Some(command) => self.execute(command),
                 None => self.feed(Input::Tick),
             }
             let is_current = self.lay_out(&*context);
             self.report_running(&*context);
+            if has_notes && context.is_checking() {
+                self.feed(Input::Targets(context.view()));
+            }
             self.maintain_file();
             let totals = self.history.totals();
             let before = progress.swap(Arc::new(Progress {
@@ -214,7 +219,6 @@ impl Worker {
         if let Some(ledger) = self.history.ledger() {
             ledger.set_retention(context.retention_months());
         }
-        self.feed(Input::Targets(context.view()));
         if targets > 0 {
             self.feed(Input::Running(self.is_current.0));
         }
