@@ -113,11 +113,11 @@ fn node_with_a_gap(directory: &Path, gap_ms: i64) -> Router {
     let mut export = Export::START;
     let (at, blocks) = export.append([(name_of("shop"), periods)].into_iter());
     let file = [vec![0; at as usize], blocks].concat();
-    std::fs::write(directory.join("history"), file).unwrap();
+    std::fs::write(directory.join("history"), file).expect("a history file");
     let around: Weak<NodeHandle> = Arc::downgrade(&handle);
     let (history, post) = (&handle.history, Box::new(|_, _| {}));
     let started = history.start((directory, true), handle.clock, around, (1, post));
-    started.unwrap();
+    started.expect("a thread");
     web::router(handle)
 }
 

@@ -35,11 +35,11 @@ fn expected(truth: &Truth, range: Span) -> BTreeMap<(String, String), [Figures; 
             let key = (target.group.clone(), title.clone());
             let row = rows.entry(key.clone()).or_default();
             let observed = millis * i64::from(*is_running && target.state != State::Paused);
-            for with in usize::from(target.is_maintained)..2 {
-                row[with].observed += observed;
-                row[with].down += observed * i64::from(is_down);
+            for (with, figures) in row.iter_mut().enumerate().skip(target.is_maintained.into()) {
+                figures.observed += observed;
+                figures.down += observed * i64::from(is_down);
                 let is_new = is_down && outages.insert((key.clone(), slot, outage, with));
-                row[with].incidents += u64::from(is_new);
+                figures.incidents += u64::from(is_new);
             }
         }
     }
