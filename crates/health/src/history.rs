@@ -293,6 +293,8 @@ impl History {
                 let (until, marker) = (self.wall, self.ledger.as_mut().map(Ledger::marker));
                 let last_run = LastRun { until, was_current };
                 last_run.write(&mut self.cell_store, marker.unwrap_or_default());
+                let peers = self.ledger.iter().flat_map(Ledger::peer_markers);
+                last_run::write_peers(&mut self.cell_store, peers);
             }
             Input::Targets(view) => self.ledger.iter_mut().for_each(|it| it.list_targets(&view)),
             Input::Verify => self.cell_store.pager.verify(),
@@ -344,7 +346,7 @@ impl History {
         let (pager, ledger) = (&self.cell_store.pager, self.ledger.as_ref());
         HistoryTotals {
             targets: self.cell_store.locations.len()
-                - usize::from(self.cell_store.find(last_run::NAME).is_some()),
+                - self.cell_store.locations.range(last_run::RESERVED).count(),
             failures: pager.failures + pager.refused + ledger.map_or(0, Ledger::failures),
             damaged: pager.damaged,
             has_gap: pager.header.gap.is_some(),

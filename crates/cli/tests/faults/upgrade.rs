@@ -48,6 +48,12 @@ fn from_f063056() {
     upgrade_with_alerts("f063056");
 }
 
+#[test]
+#[ignore = "builds the released program"]
+fn from_ce347832() {
+    upgrade_with_alerts("ce347832");
+}
+
 fn upgrade_with_alerts(commit: &str) {
     let mut upgrade = Upgrade::start(commit, true);
     upgrade.expect_alerts();
@@ -248,6 +254,14 @@ impl Upgrade {
             });
             let what = format!("downtimes other than {before} ms");
             self.scenario.report.none(&what, &lost);
+            let report = format!("/v1/report?from=2020-01-01&target=t{}", recorded.target);
+            let lost = self.on_each_node(&report, |report| {
+                let after = report["total"]["without_maintenance"]["down_ms"].as_i64();
+                after.is_some_and(|after| (after - before).abs() <= 200)
+            });
+            self.scenario
+                .report
+                .none(&format!("reported {what}"), &lost);
         }
         // A notification can be held back for this long, to be grouped with others.
         self.scenario.sleep(Duration::from_secs(15));

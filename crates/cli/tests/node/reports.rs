@@ -1,5 +1,8 @@
 //! Reports from real history and incidents, through the command line.
 
+mod older;
+
+use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
 
@@ -14,10 +17,15 @@ use crate::support::targets::{Mode, Targets};
 
 /// Starts the node with its wall clock at this time in UTC.
 fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
+    boot_program_at(node, testkit::roundsman!().as_ref(), faketime, time);
+}
+
+fn boot_program_at(node: &mut Node, program: &OsStr, faketime: &Path, time: &str) {
     // `faketime` would run the node as its child, where signals do not reach it.
     let library = run(Command::new(faketime).args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
-    let mut command = node.command();
+    let mut command = Command::new(program);
     command
+        .args(node.command().get_args())
         .env("LD_PRELOAD", library.success().trim())
         .env("FAKETIME", format!("@{time}"))
         .envs([("FAKETIME_DONT_FAKE_MONOTONIC", "1"), ("TZ", "UTC")]);
@@ -27,6 +35,12 @@ fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
 
 /// Has `t0` fail and recover, and returns the duration of the incident in milliseconds.
 fn outage(targets: &Targets, node: &Node, at_least: i64) -> i64 {
+    fail_and_recover(targets, node, at_least);
+    let incident = &node.get("/v1/incidents?target=t0")["items"][0];
+    incident["duration_ms"].as_i64().expect("a duration")
+}
+
+fn fail_and_recover(targets: &Targets, node: &Node, at_least: i64) {
     let grows = |key: &str, by: i64| {
         let before = millis(node, "t0", key);
         node.wait("it is recorded", || millis(node, "t0", key) > before + by);
@@ -37,8 +51,6 @@ fn outage(targets: &Targets, node: &Node, at_least: i64) -> i64 {
     targets.set(0, Mode::Up);
     node.wait_state("t0", "up");
     grows("up_ms", 300);
-    let incident = &node.get("/v1/incidents?target=t0")["items"][0];
-    incident["duration_ms"].as_i64().expect("a duration")
 }
 
 fn print(node: &Node, arguments: &str) -> String {
@@ -288,27 +300,20 @@ fn a_finished_month_outlasts_its_targets_windows_labels_and_node() {
 }
 
 #[test]
-fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted() {
+fn incidents_expire_with_the_months_of_the_reports() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;
     };
     let targets = Targets::start();
-    let mut node = Node::prepare(&[], &[], "");
-    node.write_config(&config(&targets, 1));
+    let mut node = Node::prepare(&[], &[], &config(&targets, 1));
+    node.set_identity("name: test, retention_months: 1");
+    for month in ["07", "08", "09"] {
+        boot_at(&mut node, &faketime, &format!("2025-{month}-15 12:00:00"));
+        fail_and_recover(&targets, &node, 100);
+        node.stop();
+    }
     boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
-    let duration = outage(&targets, &node, 500);
-    node.stop();
-    // An older release leaves the same files, except for the ledger.
-    std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
-    boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
-    assert_down(&lasting(&node, "--month 2025-10")[1], duration, 1);
-    node.wait_log("ledger_converted");
-    let first = lasting(&node, "--month 2025-10");
-    assert_down(&first[1], duration, 1);
-    let observed = first[1]["without_maintenance"]["observed_ms"].as_i64();
-    assert!(observed > Some(duration + 400), "{first}");
-    node.stop();
-    node.write_config("targets: []");
-    boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
-    assert_eq!(lasting(&node, "--month 2025-10"), first);
+    let incidents = || node.text("/v1/incidents?target=t0&kind=outage");
+    node.wait("July expires", || !incidents().contains("2025-07-15"));
+    assert!(incidents().contains("2025-09-15"), "{}", incidents());
 }

@@ -2,50 +2,74 @@
 //!
 //! The time is stored like the history of a target, under a reserved name: the latest period's start plus
 //! that period's "uptime" gives the time. This way it shares a disk page with cells that are saved anyway, is
-//! part of backups, and is ignored by older releases. It is not replicated.
+//! part of backups, and is ignored by older releases. It is not replicated. The times of some peers are stored
+//! in the same way, for the ledger.
+
+use std::ops::{Range, RangeInclusive};
 
 use base::Wall;
 
 use super::block::Key;
 use super::cell_store::CellStore;
+use super::ledger::{Marker, PEERS_KEPT};
 use super::{Cell, Ring, Step};
 use crate::view::LastRun;
 
-/// The reserved name hash under which the time is stored.
-pub(super) const NAME: u64 = u64::MAX;
+/// The name hash under which this node's time is stored.
+const NAME: u64 = u64::MAX;
+const PEERS: Range<u64> = NAME - PEERS_KEPT as u64..NAME;
+/// The name hashes that belong to no target.
+pub(super) const RESERVED: RangeInclusive<u64> = PEERS.start..=NAME;
 
 impl LastRun {
     pub(super) fn read(cell_store: &mut CellStore, now: Wall) -> Option<Self> {
-        let (location, ring) = (cell_store.find(NAME)?, Ring::Minutes);
-        let cells = cell_store.cells(location, (ring, 0, ring.period_at(now)), None);
-        cells.last().map(|(period, cell)| Self {
-            until: Wall(ring.start(*period).0 + i64::from(cell.up_ms)).min(now),
-            was_current: cell.score > 0,
-        })
+        read(cell_store, NAME, now).map(|(run, _)| run)
     }
 
-    pub(super) fn write(self, cell_store: &mut CellStore, marker: [u8; 5]) {
-        let period = Ring::Minutes.period_at(self.until);
-        let cell = Cell {
-            up_ms: (self.until.0 - Ring::Minutes.start(period).0).max(1) as u32,
-            score: self.was_current.into(),
-            steps: marker.map(Step),
-            ..Cell::default()
-        };
-        if let Some(location) = cell_store.location(NAME) {
-            cell_store.put(location, Ring::Minutes, period, cell);
-        }
+    pub(super) fn write(self, cell_store: &mut CellStore, marker: Marker) {
+        write(cell_store, NAME, self, marker);
+    }
+}
+
+fn read(cell_store: &mut CellStore, name: u64, now: Wall) -> Option<(LastRun, Marker)> {
+    let (location, ring) = (cell_store.find(name)?, Ring::Minutes);
+    let mut cells = cell_store.cells(location, (ring, 0, ring.period_at(now)), None);
+    let (period, cell) = cells.pop()?;
+    let run = LastRun {
+        until: Wall(ring.start(period).0 + i64::from(cell.up_ms)).min(now),
+        was_current: cell.score > 0,
+    };
+    Some((run, cell.steps.map(|it| it.0)))
+}
+
+fn write(cell_store: &mut CellStore, name: u64, run: LastRun, marker: Marker) {
+    let period = Ring::Minutes.period_at(run.until);
+    let cell = Cell {
+        up_ms: (run.until.0 - Ring::Minutes.start(period).0).max(1) as u32,
+        score: run.was_current.into(),
+        steps: marker.map(Step),
+        ..Cell::default()
+    };
+    if let Some(location) = cell_store.location(name) {
+        cell_store.put(location, Ring::Minutes, period, cell);
     }
 }
 
 /// The ledger's marker that was stored with the time, in place of response times.
-pub(super) fn marker(cell_store: &mut CellStore, now: Wall) -> [u8; 5] {
-    let slice = (Ring::Minutes, 0, Ring::Minutes.period_at(now));
-    let cells = cell_store
-        .find(NAME)
-        .map(|it| cell_store.cells(it, slice, None));
-    let last = cells.unwrap_or_default().pop();
-    last.map_or([0; 5], |(_, cell)| cell.steps.map(|it| it.0))
+pub(super) fn marker(cell_store: &mut CellStore, now: Wall) -> Marker {
+    read(cell_store, NAME, now).map_or([0; 5], |(_, marker)| marker)
+}
+
+pub(super) fn read_peers(cell_store: &mut CellStore, now: Wall) -> Vec<(Wall, Marker)> {
+    let peers = PEERS.filter_map(|name| read(cell_store, name, now));
+    peers.map(|(run, marker)| (run.until, marker)).collect()
+}
+
+pub(super) fn write_peers(cell_store: &mut CellStore, peers: impl Iterator<Item = (Wall, Marker)>) {
+    for (name, (until, marker)) in PEERS.zip(peers) {
+        let was_current = false;
+        write(cell_store, name, LastRun { until, was_current }, marker);
+    }
 }
 
 /// Returns the time at which the previous process stopped. A file from an older release has no `last_run`, so

@@ -9,6 +9,8 @@ pub struct Layout {
     pub(super) is_joined: bool,
     /// Whether some member is unresponsive. Such a member may be checking targets without this node knowing.
     pub(super) lacks_members: bool,
+    /// Whether at most half of the members respond, including this node.
+    pub(super) is_cut_off: bool,
     /// The names of the other live nodes, sorted.
     pub(super) peers: Vec<Arc<str>>,
     /// Each target's name hash with its replicas as indexes into `peers`, sorted by the hash.
@@ -50,6 +52,7 @@ impl Layout {
         Self {
             is_joined,
             lacks_members: false,
+            is_cut_off: false,
             peers,
             targets,
         }

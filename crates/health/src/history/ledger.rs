@@ -12,6 +12,7 @@ mod gossip;
 mod log;
 mod month;
 mod record;
+mod recovery;
 mod span;
 mod tally;
 #[cfg(test)]
@@ -21,11 +22,12 @@ mod timelines;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::{Duration, Time, Wall, hash64};
+use base::{Duration, Time, Wall};
 
 pub use archive::{Archive, Folder};
 pub use month::Month;
 pub use record::{Activity, Mark, Phase, Profile, Record, Summary};
+pub(super) use recovery::{Marker, PEERS_KEPT};
 pub use span::{Span, Spans};
 pub use tally::{Account, Caveat, Caveats, Figures, Outage, Tally};
 pub use timelines::{Timeline, Timelines};
@@ -45,6 +47,10 @@ const HOURLY: Duration = Duration::from_hours(1);
 const REVIEW_EVERY: Duration = Duration::from_secs(1);
 /// The longest time that a starting node waits for its peers' chunks.
 const READY_WITHIN: Duration = Duration::from_mins(5);
+
+/// A node counts as cut off for this much longer at both ends, because it notices a partition late, and then
+/// needs time to catch up.
+const CUT_OFF_MARGIN: Duration = Duration::from_secs(30);
 
 /// What a reader needs besides the chunks.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +102,10 @@ pub struct Ledger {
     verified: Month,
     joined_at: Option<Time>,
     is_ready: bool,
+    /// When this node last had no majority; the end of time while it has none.
+    cut_off_until: Option<Time>,
+    /// What the log's part of this month says about that.
+    is_logged_as_cut_off: bool,
 }
 
 impl Ledger {
@@ -118,6 +128,8 @@ impl Ledger {
             verified: Month::UNDATED,
             joined_at: None,
             is_ready: false,
+            cut_off_until: None,
+            is_logged_as_cut_off: false,
         }
     }
 
@@ -138,12 +150,14 @@ impl Ledger {
         let marks = marks.filter(|mark| !self.archive.covers(mark));
         let marks = Vec::from_iter(marks.chain([self.log.mark(self.wall)]));
         let months = self.archive.months().filter(|it| *it != Month::UNDATED);
+        let reached = marks.iter().map(|it| it.until).min().unwrap_or_default();
         // A month in a time zone east of UTC begins earlier.
         let kept_from = Wall(self.oldest_month().start().0 - 14 * 3_600_000);
         Status {
             months: months.collect(),
             kept_from,
-            settled_until: marks.iter().map(|it| it.until).min().unwrap_or_default(),
+            // Changes are noted late, and folds are closed at the review after that.
+            settled_until: Wall(reached.0 - NOTES_LAG - REVIEW_EVERY.as_millis() as i64),
             marks,
             silent: self.gossip.silent(self.now),
             older: self.older(),
@@ -163,37 +177,6 @@ impl Ledger {
         self.first_month().map(Month::start)
     }
 
-    /// Completes the log of the previous process, which last ran at `stopped` and left this [`Self::marker`].
-    pub(super) fn recover(&mut self, stopped: Wall, marker: [u8; 5]) {
-        let month = Month::of(stopped);
-        let logs = self
-            .archive
-            .index(month)
-            .into_iter()
-            .flat_map(|it| &it.logs);
-        let marks = logs.map(|(log, segment)| Mark {
-            log: *log,
-            month,
-            chunks: segment.end(),
-            until: stopped,
-        });
-        match marks.into_iter().find(|mark| marker_of(*mark) == marker) {
-            Some(mark) if self.archive.covers(&mark) => {}
-            Some(mark) => self.append(month, [Record::Mark(mark)]),
-            // An older release has written the history, or the ledger has been lost.
-            None if self.unrecorded_since(stopped) < stopped => {
-                self.append(Month::UNDATED, [Record::Older(stopped, Some(stopped))]);
-            }
-            None => {}
-        }
-    }
-
-    /// Writes the pending changes, and returns a value that identifies the log and its length.
-    pub(super) fn marker(&mut self) -> [u8; 5] {
-        self.write_changes(false);
-        marker_of(self.log.mark(self.wall))
-    }
-
     /// Continues as a new log. [`Self::begin`] must follow.
     pub(super) fn restart(&mut self, id: u64) {
         self.log.restart(id);
@@ -202,8 +185,9 @@ impl Ledger {
 
     /// Begins the log's part of a month at the time `at`, with the phases that have been restated.
     pub(super) fn begin(&mut self, at: Wall) {
-        self.log.month = Month::of(at);
+        (self.log.month, self.is_logged_as_cut_off) = (Month::of(at), false);
         self.write(at);
+        self.log_cut_off(at);
     }
 
     /// Writes all changes until `at`, including those in open folds.
@@ -241,6 +225,11 @@ impl Ledger {
 
     pub(super) fn set_layout(&mut self, layout: &Layout) {
         self.gossip.set_peers(&layout.peers);
+        self.cut_off_until = match layout.is_cut_off {
+            true => Some(Time(u64::MAX)),
+            false => self.cut_off_until.map(|at| at.min(self.now)),
+        };
+        self.log_cut_off(self.wall);
         if layout.is_joined && self.joined_at.is_none() {
             (self.joined_at, self.gossip.progress_at) = (Some(self.now), self.now);
         }
@@ -267,7 +256,12 @@ impl Ledger {
             .clone()
             .filter(|it| it.1 != self.log.id)
             .map(|it| it.0.0);
-        let latest = (all.map(|it| it.0).max(), foreign.max().unwrap_or_default());
+        let previous = self.past_months().find(|it| *it < self.log.month);
+        let previous = previous.and_then(|it| self.archive.index(it));
+        let previous = previous.into_iter().flat_map(|it| it.logs.values());
+        let basis = previous.filter_map(|it| Some(it.checksum?.0)).max();
+        let [foreign, basis] = [foreign.max(), basis].map(Option::unwrap_or_default);
+        let latest = (all.map(|it| it.0).max(), foreign, basis);
         if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
             self.append(self.log.month, records);
         }
@@ -285,6 +279,7 @@ impl Ledger {
             self.log.end_folds(Wall(self.wall.0 - NOTES_LAG), false);
             self.save_marks(self.gossip.timeout());
             self.review_releases();
+            self.log_cut_off(self.wall);
             self.archive.flush();
             if let Some(first) = self.first_month() {
                 self.archive.expire(first);
@@ -340,6 +335,16 @@ impl Ledger {
 
     fn is_first(&self) -> bool {
         self.is_ready && self.gossip.is_first(&self.me)
+    }
+
+    /// Records a change in whether this node has a majority. One without may not know of windows and pauses.
+    fn log_cut_off(&mut self, at: Wall) {
+        let is_recent = |until| self.now.since(until) < CUT_OFF_MARGIN;
+        let is_cut_off = self.cut_off_until.is_some_and(is_recent);
+        if std::mem::replace(&mut self.is_logged_as_cut_off, is_cut_off) != is_cut_off {
+            let at = Wall(at.0 - CUT_OFF_MARGIN.as_millis() as i64 * i64::from(is_cut_off));
+            self.append(self.log.month, [Record::CutOff(at, is_cut_off)]);
+        }
     }
 
     fn write_changes(&mut self, even_if_none: bool) {
@@ -447,11 +452,4 @@ impl Ledger {
         }
         pending
     }
-}
-
-fn marker_of(mark: Mark) -> [u8; 5] {
-    let numbers = [mark.log, mark.month.0.into(), mark.chunks.into()];
-    let hash = hash64(numbers.map(u64::to_le_bytes).as_flattened()).to_le_bytes();
-    // An older release leaves zeros.
-    [hash[0] | 1, hash[1], hash[2], hash[3], hash[4]]
 }

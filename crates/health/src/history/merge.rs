@@ -140,7 +140,7 @@ impl History {
     fn copy(&mut self, source: &mut CellStore, known_until: Wall) -> Result<Option<Span>, Broken> {
         // In the order of the file, so that each block is read once.
         let mut targets = Vec::from_iter(source.locations.iter().map(|(name, at)| (*at, *name)));
-        targets.retain(|(_, name)| *name != last_run::NAME);
+        targets.retain(|(_, name)| !last_run::RESERVED.contains(name));
         targets.sort_unstable();
         let (mut first, last) = (self.wall, stopped_at(source, self.wall));
         for (from, name) in targets {

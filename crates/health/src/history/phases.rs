@@ -13,6 +13,9 @@ impl History {
         let marker = last_run::marker(&mut self.cell_store, self.wall);
         ledger.restart(self.next_number());
         ledger.recover(stopped, marker);
+        for (until, marker) in last_run::read_peers(&mut self.cell_store, self.wall) {
+            ledger.complete(until, marker);
+        }
         // The first release recorded periods, but not when it last ran.
         let recorded = last_run::stopped_at(None, &self.cell_store, self.wall);
         if recorded.0 > stopped.0 + 2 * Ring::Minutes.period_ms() {

@@ -70,18 +70,18 @@ pub(super) struct Catalog {
     token: (Placement, usize, usize),
     compared_at: Time,
     overruled_at: Option<Time>,
-    /// The time of this node's last whole list, or of another node's that equalled its own.
+    /// The time of the latest list of another node that this node has overruled, or that equalled its own.
     agreed_at: Wall,
 }
 
 impl Catalog {
     /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum, and
-    /// `foreign` the time of the latest one from another log.
+    /// `foreign` the time of the latest one from another log. `basis` is the time of the previous month's latest.
     pub(super) fn update<'a>(
         &mut self,
         (now, wall): (Time, Wall),
         view: &'a View,
-        (latest, foreign): (Option<(Wall, u64)>, Wall),
+        (latest, foreign, basis): (Option<(Wall, u64)>, Wall, Wall),
     ) -> Option<impl Iterator<Item = Record> + use<'a>> {
         let (counts, waited) = (view.counts(), now.since(self.compared_at));
         let own = self.list.as_ref().map(|(sum, _)| *sum);
@@ -122,12 +122,13 @@ impl Catalog {
         // The previous writer's clock may be ahead.
         let at = latest.map_or(wall, |(at, _)| wall.max(Wall(at.0 + 1)));
         if !is_mine {
-            self.agreed_at = at;
+            self.agreed_at = foreign;
         }
         let rows = view.rows(None);
         let changed = rows.filter(move |row| before.binary_search(&hashes(row)).is_err());
         let first = [Record::Checksum(at, sum)].into_iter();
         let records = first
+            .chain(latest.is_none().then_some(Record::Basis(at, basis)))
             .chain((!is_mine).then_some(Record::Reset(at)))
             .chain(deleted.into_iter().map(move |it| Record::Delete(it, at)))
             .chain(changed.map(move |row| Record::Define(at, Arc::new(Profile::of(row)))));

@@ -124,6 +124,10 @@ pub enum Record {
     Older(Wall, Option<Wall>),
     /// The history of the [`Self::Older`] record with this first time has been converted.
     Converted(Wall),
+    /// From now on, the log's node does or does not lack a majority of its cluster.
+    CutOff(Wall, bool),
+    /// The month's first list of targets, dated with the first time, continues the list of the second time.
+    Basis(Wall, Wall),
     /// A target is in this phase from now on, for as long as the log runs.
     Phase(u64, Wall, Option<Phase>),
     /// A target's totals in a span.
@@ -139,7 +143,7 @@ pub enum Record {
 }
 
 /// The last tag of the records that the index reads. They precede the others in a chunk.
-const INDEXED: u64 = 4;
+const INDEXED: u64 = 6;
 /// Times are limited to this, which is past the year 10,000, so that no calculation overflows.
 const WALL_MAX: i64 = 1 << 48;
 
@@ -167,12 +171,20 @@ impl Encoder {
                 until.iter().for_each(|it| w.signed(it.0 - base.0));
             }),
             Record::Converted(at) => w.field(4, |w| w.signed(at.0 - base.0)),
+            Record::CutOff(at, is_cut_off) => w.field(5, |w| {
+                w.signed(at.0 - base.0);
+                w.number((*is_cut_off).into());
+            }),
+            Record::Basis(at, basis) => w.field(6, |w| {
+                w.signed(at.0 - base.0);
+                w.signed(basis.0 - base.0);
+            }),
             Record::Phase(name, at, phase) => {
-                w.field(phase.map_or(9, |it| 5 + it as u64), |w| {
+                w.field(phase.map_or(11, |it| 7 + it as u64), |w| {
                     of_target(w, *name, at.0)
                 });
             }
-            Record::Summary(name, span, it) => w.field(10, |w| {
+            Record::Summary(name, span, it) => w.field(12, |w| {
                 of_target(w, *name, span.from);
                 w.signed(span.length());
                 it.millis.iter().for_each(|millis| w.signed(*millis));
@@ -182,10 +194,10 @@ impl Encoder {
                 w.number(it.unplanned.into());
                 w.number(it.caveats.0.into());
             }),
-            Record::Define(at, it) => w.field(11, |w| self.profile(w, at.0 - base.0, it)),
-            Record::Assume(at, it) => w.field(12, |w| self.profile(w, at.0 - base.0, it)),
-            Record::Delete(name, at) => w.field(13, |w| of_target(w, *name, at.0)),
-            Record::Reset(at) => w.field(14, |w| w.signed(at.0 - base.0)),
+            Record::Define(at, it) => w.field(13, |w| self.profile(w, at.0 - base.0, it)),
+            Record::Assume(at, it) => w.field(14, |w| self.profile(w, at.0 - base.0, it)),
+            Record::Delete(name, at) => w.field(15, |w| of_target(w, *name, at.0)),
+            Record::Reset(at) => w.field(16, |w| w.signed(at.0 - base.0)),
         }
     }
 
@@ -252,15 +264,17 @@ impl<'a> Decoder<'a> {
             }
             3 => Record::Older(time(r, base)?, time(r, base).ok()),
             4 => Record::Converted(time(r, base)?),
-            5..=9 => {
-                let phase = Phase::ALL.get(tag as usize - 5).copied();
+            5 => Record::CutOff(time(r, base)?, r.number()? != 0),
+            6 => Record::Basis(time(r, base)?, time(r, base)?),
+            7..=11 => {
+                let phase = Phase::ALL.get(tag as usize - 7).copied();
                 Record::Phase(fixed(r)?, time(r, base)?, phase)
             }
-            10 => summary(r, base)?,
-            11 => Record::Define(time(r, base)?, self.profile(r)?),
-            12 => Record::Assume(time(r, base)?, self.profile(r)?),
-            13 => Record::Delete(fixed(r)?, time(r, base)?),
-            14 => Record::Reset(time(r, base)?),
+            12 => summary(r, base)?,
+            13 => Record::Define(time(r, base)?, self.profile(r)?),
+            14 => Record::Assume(time(r, base)?, self.profile(r)?),
+            15 => Record::Delete(fixed(r)?, time(r, base)?),
+            16 => Record::Reset(time(r, base)?),
             _ => return Ok(None),
         }))
     }

@@ -27,7 +27,7 @@ pub enum Caveat {
     MissingIncidents,
     /// An older release left out an outage that no window covers.
     MissingWindow,
-    /// The downtime of a summary was prorated.
+    /// The downtime of a summary was prorated, or equal sides of a partition disagree about an outage.
     Estimated,
     /// Nothing was observed, and no other caveat says why.
     NoData,
@@ -303,6 +303,17 @@ const fn is_one_state(summary: &Summary) -> bool {
     summary.outages == 0 || summary.outages == 1 && summary.begins_down && summary.ends_down
 }
 
+/// Whether this downtime was recorded in a partition without a majority, and another side recorded none.
+fn is_disputed(piece: &Piece, all: &[&Piece]) -> bool {
+    let is_down = |it: &Piece| match it.content {
+        Content::Phase(phase, _) => Some(phase == Phase::Down),
+        Content::Summary(_) => None,
+    };
+    piece.is_cut_off
+        && is_down(piece) == Some(true)
+        && all.iter().any(|it| is_down(it) == Some(false))
+}
+
 fn is_fold(piece: Option<&Piece>) -> bool {
     matches!(piece.map(|it| &it.content), Some(Content::Summary(it)) if !is_one_state(it))
 }
@@ -365,13 +376,20 @@ impl Timeline {
             let is_excused =
                 |it: &Piece| matches!(it.content, Content::Phase(Phase::MaintenanceUp, _));
             let piece = active.iter().copied().max_by_key(|it| it.rank());
-            let piece = piece.filter(|it| !(is_new && is_excused(it)));
+            // A node that is cut off may not have learned of a pause or a deletion.
+            let is_stopped =
+                profile.activity == Activity::Paused || !exists && era.0 > i64::MIN / 2;
+            let piece =
+                piece.filter(|it| !(is_new && is_excused(it) || is_stopped && it.is_cut_off));
             let mut inside = span.within(range);
             if piece.is_none() {
                 inside.until = inside.until.min(now.0);
             }
             let activity = exists.then_some(profile.activity);
-            let addend = walk.pass((span, inside), piece, (profile, activity));
+            let mut addend = walk.pass((span, inside), piece, (profile, activity));
+            let is_disputed = piece.is_some_and(|it| is_disputed(it, &active));
+            let caveats = &mut addend.tally.caveats;
+            caveats.mark(Caveat::Estimated, is_disputed && span.length() > SLACK);
             let is_reported = !inside.is_empty() && (*exists || piece.is_some());
             let Some(key) = is_reported.then(|| row_of(profile)).flatten() else {
                 continue;

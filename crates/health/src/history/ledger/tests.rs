@@ -6,7 +6,7 @@ mod years;
 use base::{Duration, Wall};
 use model::State;
 
-use super::{Caveat, Month, Span};
+use super::{Caveat, Month, Span, Tally};
 use crate::history::Input;
 use fleet::{Fleet, INTERVAL, month};
 
@@ -174,6 +174,100 @@ fn the_outdated_list_of_a_node_that_was_cut_off_is_overruled() {
     let until = fleet.wall.0;
     let groups = fleet.report(1, Span { from, until }).into_keys();
     assert_eq!(Vec::from_iter(groups.map(|it| it.0)), ["new", "new"]);
+}
+
+#[test]
+fn an_open_outage_survives_a_crash_of_all_nodes_that_destroys_its_owners_disk() {
+    let mut fleet = Fleet::start(1, 3, 1);
+    fleet.stay(State::Down, Duration::ZERO);
+    (0..20).for_each(|_| fleet.settle());
+    let range = fleet.so_far();
+    fleet.nodes.iter_mut().for_each(|it| it.history = None);
+    fleet.nodes[0] = fleet::Node::default();
+    (0..3).for_each(|at| fleet.boot(at));
+    fleet.settle();
+    for at in 0..3 {
+        let lost = 20 * 60_000 - fleet.total(at, range).without.down;
+        assert!((0..=7_000).contains(&lost), "{lost} ms");
+    }
+}
+
+/// Takes three targets down while `node` is cut off and does not know that one is in maintenance, one is paused and
+/// one is deleted. Returns the figures of the other side before and after the partition ends.
+fn unannounced_maintenance(nodes: usize, node: usize) -> [Tally; 2] {
+    let mut fleet = Fleet::start(1, nodes, 3);
+    fleet.cut_off(node);
+    fleet.check();
+    fleet.settle();
+    let all = fleet
+        .targets
+        .iter_mut()
+        .chain(fleet.nodes[node].outdated.iter_mut().flatten());
+    all.flatten().for_each(|it| it.state = State::Down);
+    fleet.targets[0].as_mut().unwrap().is_maintained = true;
+    fleet.targets[1].as_mut().unwrap().state = State::Paused;
+    fleet.targets[2] = None;
+    fleet.check();
+    fleet.settle();
+    let (range, other) = (fleet.so_far(), (node + 1) % nodes);
+    fleet.settle();
+    let before = fleet.total(other, range);
+    fleet.heal();
+    fleet.settle();
+    [before, fleet.total(other, range)]
+}
+
+#[test]
+fn the_windows_pauses_and_deletions_of_the_majority_count_after_a_partition() {
+    for node in 0..3 {
+        let [before, after] = unannounced_maintenance(3, node);
+        assert_eq!((after.without.down, after.with.down), (0, 60_000));
+        assert_eq!(before, after);
+    }
+}
+
+#[test]
+fn downtime_that_equal_sides_of_a_partition_dispute_counts_and_is_marked() {
+    let [_, after] = unannounced_maintenance(2, 1);
+    assert_eq!(after.without.down, 60_000);
+    assert!(after.caveats.contains(Caveat::Estimated));
+}
+
+#[test]
+fn a_month_that_begins_in_a_partition_has_the_newer_groups() {
+    for (nodes, node) in [(2, 0), (2, 1), (3, 0), (3, 2)] {
+        let mut fleet = Fleet::start(1, nodes, 1);
+        fleet.settle();
+        fleet.cut_off(node);
+        fleet.settle();
+        fleet.targets[0].as_mut().unwrap().group = "new".to_owned();
+        fleet.run_until(month("2026-01").from + 24 * HOUR);
+        fleet.heal();
+        fleet.check();
+        fleet.settle();
+        let groups = fleet.report(node, month("2026-01")).into_keys();
+        assert_eq!(Vec::from_iter(groups.map(|it| it.0)), ["new"], "{node}");
+    }
+}
+
+#[test]
+fn a_period_is_not_settled_while_a_fold_in_it_is_open() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    let (from, mut answers) = (fleet.wall.0, Vec::new());
+    for second in 0..400 {
+        fleet.stay([State::Down, State::Up][second % 2], Duration::from_secs(1));
+        // Every time zone's days end at a quarter of an hour, and so do folds.
+        let until = fleet.ledger(0).status().settled_until.0 / (HOUR / 4) * (HOUR / 4);
+        answers.push((Span { from, until }, fleet.total(0, Span { from, until })));
+        if second == 200 {
+            let rest = HOUR / 4 - fleet.wall.0 % (HOUR / 4) - 100_000;
+            fleet.pass(Duration::from_millis(rest as u64));
+        }
+    }
+    assert!(answers.iter().any(|it| it.1.without.down > 0));
+    for (range, answer) in answers {
+        assert_eq!(fleet.total(0, range).without, answer.without);
+    }
 }
 
 #[test]

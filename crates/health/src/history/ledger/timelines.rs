@@ -6,8 +6,11 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::chunk::Chunk;
-use super::{Mark, Phase, Profile, Record, Span, Summary};
+use super::{Mark, Phase, Profile, Record, Span, Spans, Summary};
 use crate::history::name_of;
+
+/// The milliseconds after the start of a month in which the first node lists the targets.
+const LISTED_WITHIN: i64 = 60_000;
 
 /// What one log says about a span.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,17 +24,40 @@ pub(super) enum Content {
 pub(super) struct Piece {
     pub(super) span: Span,
     pub(super) content: Content,
+    /// Its node had no majority.
+    pub(super) is_cut_off: bool,
 }
 
 impl Piece {
-    /// Of overlapping pieces, the greatest counts: an outage that any node recorded is downtime.
-    pub(super) fn rank(&self) -> (u8, bool, &Self) {
+    /// Of overlapping pieces, the greatest counts: that of a node with a majority, and then an outage.
+    pub(super) fn rank(&self) -> (bool, u8, bool, &Self) {
+        let has_majority = !self.is_cut_off;
         match &self.content {
-            Content::Summary(it) if it.is_converted => (0, false, self),
-            Content::Phase(Phase::Down, is_doubtful) => (5, !is_doubtful, self),
-            Content::Summary(_) => (4, true, self),
-            Content::Phase(phase, is_doubtful) => (1 + *phase as u8, !is_doubtful, self),
+            Content::Summary(it) if it.is_converted => (false, 0, false, self),
+            Content::Phase(Phase::Down, is_doubtful) => (has_majority, 5, !is_doubtful, self),
+            Content::Summary(_) => (has_majority, 4, true, self),
+            Content::Phase(it, is_doubtful) => (has_majority, 1 + *it as u8, !is_doubtful, self),
         }
+    }
+}
+
+/// What one log consists of in one month.
+#[derive(Debug, Default)]
+struct Part<'a> {
+    chunks: BTreeMap<u32, Chunk<'a>>,
+    marks: Vec<Mark>,
+    /// Its [`Record::CutOff`]s, by the number of their chunk.
+    cut_offs: BTreeMap<u32, (Wall, bool)>,
+    /// Its [`Record::Basis`].
+    basis: Option<(Wall, Wall)>,
+}
+
+impl Part<'_> {
+    fn cut_off(&self) -> Spans {
+        let starts = self.cut_offs.values();
+        let ends = starts.clone().skip(1).map(|it| it.0.0).chain([i64::MAX]);
+        let spans = starts.zip(ends).filter(|((_, is_cut_off), _)| *is_cut_off);
+        Spans::from_iter(spans.map(|((Wall(from), _), until)| Span { from: *from, until }))
     }
 }
 
@@ -143,44 +169,61 @@ impl Timelines {
 
     /// Reads all chunks of one month. `marks` are those of [`super::Status`].
     pub fn add_month(&mut self, bytes: &[u8], marks: &[Mark]) {
-        let mut logs: BTreeMap<u64, BTreeMap<u32, Chunk<'_>>> = BTreeMap::new();
-        let mut by_log: BTreeMap<u64, Vec<Mark>> = BTreeMap::new();
-        let mut add_mark = |mark: Mark| by_log.entry(mark.log).or_default().push(mark);
-        marks.iter().copied().for_each(&mut add_mark);
+        let mut logs: BTreeMap<u64, Part<'_>> = BTreeMap::new();
+        let mut marks = marks.to_vec();
         for (_, chunk) in Chunk::all(bytes) {
-            let chunks = logs.entry(chunk.head.log).or_default();
-            chunks.insert(chunk.head.number, chunk);
+            let (part, number) = (logs.entry(chunk.head.log).or_default(), chunk.head.number);
+            part.chunks.insert(number, chunk);
             for record in chunk.records().indexed() {
-                if let Record::Mark(mark) = record {
-                    add_mark(mark);
+                match record {
+                    Record::Mark(mark) => marks.push(mark),
+                    Record::CutOff(at, it) => drop(part.cut_offs.insert(number, (at, it))),
+                    Record::Basis(at, basis) => drop(part.basis.get_or_insert((at, basis))),
+                    _ => {}
                 }
             }
         }
-        for (log, chunks) in logs {
-            self.add_log(
-                chunks.into_values(),
-                by_log.remove(&log).unwrap_or_default(),
-            );
+        for mark in marks {
+            logs.entry(mark.log).or_default().marks.push(mark);
+        }
+        // Each side of a partition begins the month with its own list. The one with the latest change counts.
+        let bases = Vec::from_iter(logs.values().filter_map(|it| it.basis));
+        let is_outdated = |(at, basis): &(Wall, Wall)| {
+            let mut others = bases.iter().filter(|it| it.0.0 < at.0 + LISTED_WITHIN);
+            others.any(|it| it.1 > *basis)
+        };
+        for part in logs.into_values() {
+            let outdated = part.basis.filter(is_outdated).map(|(at, _)| at);
+            self.add_log(part, outdated);
         }
     }
 
-    fn add_log<'a>(&mut self, chunks: impl Iterator<Item = Chunk<'a>>, marks: Vec<Mark>) {
+    /// Leaves out the list of targets with the time `outdated`.
+    fn add_log(&mut self, part: Part<'_>, outdated: Option<Wall>) {
+        let cut_off = part.cut_off();
         // Each target's phase, since when it has it, and the number of holes before that.
         let mut open: BTreeMap<u64, (Phase, Wall, usize)> = BTreeMap::new();
         // The time before each run of lost chunks.
         let mut holes: Vec<Wall> = Vec::new();
         let (mut next, mut until, mut month) = (0, Wall(0), None);
-        for chunk in chunks {
+        for chunk in part.chunks.into_values() {
             holes.extend((chunk.head.number != next).then_some(until));
             (next, month) = (chunk.head.number + 1, Some(chunk.head.month));
             for record in chunk.records() {
                 let Record::Phase(name, mut at, phase) = record else {
-                    self.add(record);
+                    match record {
+                        Record::Reset(at) | Record::Define(at, _) if Some(at) == outdated => {}
+                        Record::Summary(name, span, it) => {
+                            let is_cut_off = cut_off.within(span).next().is_some();
+                            self.add_piece(name, span, Content::Summary(it), is_cut_off);
+                        }
+                        _ => self.add(record),
+                    }
                     continue;
                 };
                 if let Some((last, since, known)) = open.remove(&name) {
                     at = at.max(since);
-                    self.add_phase(name, last, (since, at), holes.get(known));
+                    self.add_phase(name, last, (since, at), (holes.get(known), &cut_off));
                 }
                 if let Some(phase) = phase.filter(|_| self.is_selected(name)) {
                     open.insert(name, (phase, at, holes.len()));
@@ -191,11 +234,11 @@ impl Timelines {
             }
         }
         // A mark says nothing unless the chunks before it are known.
-        let marks = marks.iter().filter(|it| Some(it.month) == month);
+        let marks = part.marks.iter().filter(|it| Some(it.month) == month);
         let marks = marks.filter(|it| it.chunks <= next).map(|it| it.until);
         let until = marks.fold(until, Wall::max);
         for (name, (phase, since, known)) in open {
-            self.add_phase(name, phase, (since, until), holes.get(known));
+            self.add_phase(name, phase, (since, until), (holes.get(known), &cut_off));
         }
     }
 
@@ -204,24 +247,31 @@ impl Timelines {
         name: u64,
         phase: Phase,
         (from, until): (Wall, Wall),
-        hole: Option<&Wall>,
+        (hole, cut_off): (Option<&Wall>, &Spans),
     ) {
         let certain = hole.map_or(until, |at| until.min(*at).max(from));
         for (from, until, is_doubtful) in [(from, certain, false), (certain, until, true)] {
-            let (from, until) = (from.0, until.0);
-            self.add_piece(
-                name,
-                Span { from, until },
-                Content::Phase(phase, is_doubtful),
-            );
+            let (mut from, until) = (from.0, until.0);
+            let content = Content::Phase(phase, is_doubtful);
+            for inside in cut_off.within(Span { from, until }) {
+                let until = inside.from;
+                self.add_piece(name, Span { from, until }, content.clone(), false);
+                self.add_piece(name, inside, content.clone(), true);
+                from = inside.until;
+            }
+            self.add_piece(name, Span { from, until }, content, false);
         }
     }
 
-    fn add_piece(&mut self, name: u64, span: Span, content: Content) {
+    fn add_piece(&mut self, name: u64, span: Span, content: Content, is_cut_off: bool) {
         if !span.is_empty()
             && let Some(timeline) = self.timeline(name)
         {
-            timeline.pieces.push(Piece { span, content });
+            timeline.pieces.push(Piece {
+                span,
+                content,
+                is_cut_off,
+            });
         }
     }
 
@@ -229,7 +279,7 @@ impl Timelines {
     pub fn add(&mut self, record: Record) {
         let (name, at, change) = match record {
             Record::Summary(name, span, it) => {
-                return self.add_piece(name, span, Content::Summary(it));
+                return self.add_piece(name, span, Content::Summary(it), false);
             }
             Record::Reset(at) => return self.resets.extend([at]),
             Record::Define(at, it) => (name_of(&it.name), at, Change::Define(it)),

@@ -80,11 +80,15 @@ impl<'a> Draft<'a> {
             let rest = incidents[incidents.partition_point(is_over)..].iter();
             rest.take_while(move |it| it.began.0 < span.until)
         };
+        // An outage that begins in a fold and outlasts it is found in both.
+        let mut matched = BTreeSet::new();
+        let fold_ends = BTreeSet::from_iter(account.folds.iter().map(|(span, _)| span.until));
         for mut outage in account.outages {
             let incident = overlapping(self.span_of(&outage)).next();
             // The journal knows the ends that lie beyond the months that were read.
             if let Some(incident) = incident {
-                if outage.began.0 <= request.range.from {
+                matched.insert(incident.began);
+                if outage.began.0 <= request.range.from || fold_ends.contains(&outage.began.0) {
                     outage.began = outage.began.min(incident.began);
                 }
                 let end = incident.ended.map(|(at, _)| at);
@@ -95,7 +99,9 @@ impl<'a> Draft<'a> {
             self.list(outage, incident);
         }
         for (span, profile) in account.folds {
-            for incident in overlapping(span).filter(|it| it.began.0 >= span.from) {
+            let is_unlisted =
+                |it: &&Incident| it.began.0 >= span.from && !matched.contains(&it.began);
+            for incident in overlapping(span).filter(is_unlisted) {
                 let outage = Outage {
                     began: incident.began,
                     ended: incident.ended.map(|(at, _)| at),
@@ -255,7 +261,7 @@ const fn text(caveat: Caveat) -> (&'static str, &'static str) {
         ),
         Caveat::Estimated => (
             "estimated",
-            "Some downtime was prorated, because its exact time is not known.",
+            "Some downtime is uncertain: its exact time is not known, or nodes that could not reach each other disagree about it.",
         ),
         Caveat::NoData => (
             "no_data",

@@ -82,6 +82,8 @@ pub(super) struct Node {
     pub(super) disk: Disk,
     /// Only nodes on the same side reach each other.
     pub(super) side: u8,
+    /// The targets as the node knew them when it was cut off.
+    pub(super) outdated: Option<Vec<Option<Target>>>,
     /// The node runs a release without a ledger.
     pub(super) is_older: bool,
 }
@@ -139,6 +141,12 @@ pub(super) struct Fleet {
     pub(super) retention: u32,
 }
 
+fn view_of(targets: &[Option<Target>]) -> Arc<View> {
+    let targets = (0..).map(Slot).zip(targets);
+    let rows = targets.filter_map(|(slot, it)| Some(it.as_ref()?.row(slot)));
+    Arc::new(View::of(Version::default(), rows.collect()))
+}
+
 fn node_name(node: usize) -> Arc<str> {
     format!("n{node:03}").into()
 }
@@ -188,6 +196,19 @@ impl Fleet {
         self.connect();
     }
 
+    /// Cuts a node off. It does not learn of any change of the targets until [`Self::heal`].
+    pub(super) fn cut_off(&mut self, at: usize) {
+        (self.nodes[at].side, self.nodes[at].outdated) = (1, Some(self.targets.clone()));
+        self.connect();
+    }
+
+    pub(super) fn heal(&mut self) {
+        for node in &mut self.nodes {
+            (node.side, node.outdated) = (0, None);
+        }
+        self.connect();
+    }
+
     pub(super) fn live(&self) -> Vec<usize> {
         Vec::from_iter((0..self.nodes.len()).filter(|at| self.nodes[*at].history.is_some()))
     }
@@ -204,7 +225,8 @@ impl Fleet {
             let names = Vec::from_iter(self.beside(at).into_iter().map(node_name));
             let targets = self.targets.iter().flatten();
             let targets = targets.map(|it| (name_of(&it.name), names.iter()));
-            let layout = Layout::new(&node_name(at), names.clone(), true, targets);
+            let mut layout = Layout::new(&node_name(at), names.clone(), true, targets);
+            layout.is_cut_off = 2 * names.len() <= self.live().len();
             self.feed(at, Input::Layout(layout));
         }
     }
@@ -242,9 +264,7 @@ impl Fleet {
     }
 
     pub(super) fn view(&self) -> Arc<View> {
-        let targets = (0..).map(Slot).zip(&self.targets);
-        let rows = targets.filter_map(|(slot, it)| Some(it.as_ref()?.row(slot)));
-        Arc::new(View::of(Version::default(), rows.collect()))
+        view_of(&self.targets)
     }
 
     /// Checks every target on each side, and shows the targets to every node.
@@ -254,9 +274,10 @@ impl Fleet {
 
     /// The same, but the node `silent` gets no targets, and is not told that it has lost its own.
     pub(super) fn check_without(&mut self, silent: usize) {
-        let view = self.view();
-        let targets = Vec::from_iter((0..).map(Slot).zip(self.targets.clone()));
         for at in self.live() {
+            let known = self.nodes[at].outdated.as_ref().unwrap_or(&self.targets);
+            let view = view_of(known);
+            let targets = Vec::from_iter((0..).map(Slot).zip(known.clone()));
             let mut owners = self.beside(at);
             owners.retain(|it| *it != silent);
             let mut notes = Vec::new();
@@ -270,7 +291,7 @@ impl Fleet {
                 }
             }
             self.feed(at, Input::Notes(notes));
-            self.feed(at, Input::Targets(Arc::clone(&view)));
+            self.feed(at, Input::Targets(view));
         }
     }
 

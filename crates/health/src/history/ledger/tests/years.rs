@@ -72,8 +72,8 @@ fn change_the_nodes(fleet: &mut Fleet, truth: &mut Truth) {
     let node = live[fleet.rng.below(live.len() as u64) as usize];
     let is_whole = live.iter().all(|it| fleet.nodes[*it].side == 0);
     match fleet.rng.below(3) {
-        _ if !is_whole => fleet.nodes.iter_mut().for_each(|it| it.side = 0),
-        0 => fleet.nodes[node].side = 1,
+        _ if !is_whole => fleet.heal(),
+        0 => fleet.cut_off(node),
         1 => {
             fleet.add_node();
             fleet.settle();
@@ -116,8 +116,7 @@ fn every_closed_month_equals_the_truth_and_its_first_answer_for_26_months() {
                 change_the_nodes(&mut fleet, &mut truth);
             }
         }
-        fleet.nodes.iter_mut().for_each(|it| it.side = 0);
-        fleet.connect();
+        fleet.heal();
         fleet.check();
         fleet.settle();
         truth.push((fleet.wall.0, fleet.targets.clone(), true));

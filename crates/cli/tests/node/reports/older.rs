@@ -1,0 +1,81 @@
+//! Reports for the time in which an older release ran.
+
+use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage};
+use crate::cluster::config;
+use crate::history::millis;
+use crate::support::node::Node;
+use crate::support::process::released;
+use crate::support::targets::Targets;
+
+#[test]
+fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    let targets = Targets::start();
+    let mut node = Node::prepare(&[], &[], "");
+    node.write_config(&config(&targets, 1));
+    boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
+    let duration = outage(&targets, &node, 500);
+    node.stop();
+    // An older release leaves the same files, except for the ledger.
+    std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
+    boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
+    assert_down(&lasting(&node, "--month 2025-10")[1], duration, 1);
+    node.wait_log("ledger_converted");
+    let first = lasting(&node, "--month 2025-10");
+    assert_down(&first[1], duration, 1);
+    let observed = first[1]["without_maintenance"]["observed_ms"].as_i64();
+    assert!(observed > Some(duration + 400), "{first}");
+    node.stop();
+    node.write_config("targets: []");
+    boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
+    assert_eq!(lasting(&node, "--month 2025-10"), first);
+}
+
+#[test]
+#[ignore = "builds the released programs"]
+fn downtime_survives_an_upgrade_a_rollback_and_another_upgrade() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    for commit in ["bc4e453", "f063056", "ce347832"] {
+        let (old, targets) = (released(commit), Targets::start());
+        let mut node = Node::prepare(&[], &[], &config(&targets, 1));
+        let new_outage = |node: &Node| {
+            let before = millis(node, "t0", "down_ms");
+            fail_and_recover(&targets, node, 1_500);
+            millis(node, "t0", "down_ms") - before
+        };
+        // The history rounds each outage to tenths of a second.
+        let is_near =
+            |found: Option<i64>, expected| found.is_some_and(|it| it.abs_diff(expected) <= 300);
+        let reported = |node: &Node| {
+            lasting(node, "--month 2025-10")[1]["without_maintenance"]["down_ms"].as_i64()
+        };
+
+        boot_program_at(&mut node, old.as_ref(), &faketime, "2025-10-15 10:00:00");
+        let first = new_outage(&node);
+        node.stop();
+
+        boot_at(&mut node, &faketime, "2025-10-15 11:00:00");
+        node.wait_log("ledger_converted");
+        assert!(is_near(reported(&node), first), "{commit}: {first} ms");
+        let second = new_outage(&node);
+        node.stop();
+
+        boot_program_at(&mut node, old.as_ref(), &faketime, "2025-10-15 12:00:00");
+        let kept = millis(&node, "t0", "down_ms");
+        assert!(kept >= first - 300, "{commit}: {kept} of {first} ms");
+        let all = first + second + new_outage(&node);
+        node.stop();
+
+        boot_at(&mut node, &faketime, "2025-10-15 13:00:00");
+        node.wait_log("ledger_converted");
+        node.stop();
+        node.write_config("targets: []");
+        boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
+        let found = reported(&node);
+        assert!(is_near(found, all), "{commit}: {found:?} of {all} ms");
+    }
+}
