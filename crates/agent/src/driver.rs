@@ -7,6 +7,7 @@
 mod alerts;
 mod auto_reload;
 mod by_slot;
+mod changes;
 mod dispatcher;
 mod faults;
 mod heartbeats;
@@ -153,8 +154,10 @@ pub struct Driver {
     shortage: Shortage,
     /// The clients that wait for the file to be read.
     reloading: Vec<ReloadReply>,
+    /// The author of the latest of those requests.
+    reloaded_by: String,
     /// The clients of each load that the node has not reported yet.
-    loads: VecDeque<Vec<ReloadReply>>,
+    loads: VecDeque<(Vec<ReloadReply>, Option<changes::Load>)>,
     is_reading: bool,
     /// The latest reload was rejected.
     has_reload_failed: bool,
@@ -283,6 +286,7 @@ impl Driver {
             fixed: parts.fixed,
             shortage: Shortage::new(parts.capacity),
             reloading: Vec::new(),
+            reloaded_by: String::new(),
             loads: VecDeque::new(),
             is_reading: false,
             has_reload_failed: false,
@@ -318,7 +322,7 @@ impl Driver {
         }
         driver.take_urgent();
         driver.load_sections(parts.local);
-        driver.load(file, Vec::new());
+        driver.load(file, Vec::new(), Some(changes::Load::Start));
         driver.loaded = driver.last_batch;
         driver.apply_sections();
         driver.report_load(&[]);

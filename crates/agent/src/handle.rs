@@ -4,6 +4,7 @@
 //! and return their result on a one-shot channel.
 
 pub(crate) mod applied;
+pub mod changes;
 pub mod deleted_pages;
 pub(crate) mod deliveries;
 pub mod events;
@@ -381,12 +382,16 @@ impl NodeHandle {
 
     /// Reloads the config file. On any error, the previous config stays in effect. With
     /// `is_forced`, the file takes effect on all nodes even if it has not changed.
-    pub async fn reload(&self, is_forced: bool) -> Response<Result<Diff, Vec<ConfigError>>> {
+    pub async fn reload(
+        &self,
+        is_forced: bool,
+        by: String,
+    ) -> Response<Result<Diff, Vec<ConfigError>>> {
         let cause = match is_forced {
             true => Cause::Forced,
             false => Cause::Requested,
         };
-        self.call_within(RELOAD_TIMEOUT, |tx| NodeRequest::Reload(cause, tx))
+        self.call_within(RELOAD_TIMEOUT, |tx| NodeRequest::Reload(cause, by, tx))
             .await
     }
 

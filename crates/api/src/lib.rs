@@ -12,6 +12,7 @@
 )]
 
 mod alerts;
+mod changes;
 mod checks;
 mod config;
 mod incidents;
@@ -28,6 +29,7 @@ mod tokens;
 mod uptime;
 
 pub use alerts::*;
+pub use changes::*;
 pub use checks::*;
 pub use config::*;
 pub use incidents::*;

@@ -160,6 +160,12 @@ pub(crate) enum Command {
     ///
     /// Example: roundsman incidents shop --since 12h
     Incidents(crate::incidents::Incidents),
+    /// Show who changed what, or restore an earlier version
+    ///
+    /// Requires an API token with the role `operate` or `admin`.
+    ///
+    /// Example: roundsman changes shop
+    Changes(crate::changes::Changes),
     /// Show why a target is in its current state
     Explain {
         /// Name of the target

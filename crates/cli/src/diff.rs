@@ -122,7 +122,7 @@ fn print(report: &ConfigDiff, status: u8) {
     }
 }
 
-fn change_lines(change: &Change) -> Vec<String> {
+pub(crate) fn change_lines(change: &Change) -> Vec<String> {
     let sign = match &*change.change {
         "added" => '+',
         "removed" => '-',

@@ -5,6 +5,7 @@
 
 mod arguments;
 mod backup;
+mod changes;
 mod check;
 mod client;
 mod diff;
@@ -84,6 +85,7 @@ fn execute(
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),
         Command::Report(report) => report::report(&node()?, report),
         Command::Incidents(options) => incidents::incidents(&node()?, options),
+        Command::Changes(options) => changes::changes(&node()?, options),
         Command::Owners(owners) => owners::owners(owners),
         Command::Health => {
             (arguments.node.api.iter()).try_for_each(|api| liveness::check(&client::base(api)?))

@@ -72,6 +72,26 @@ pub fn target(old: &Definition, new: &Definition) -> Vec<KeyChange> {
     changes
 }
 
+/// The changes between two versions of an item from the API. It compares the `actual` values, and reports them
+/// as they are in `shown`, where secrets are hidden.
+#[must_use]
+pub fn settings(actual: [&Value; 2], shown: [&Value; 2]) -> Vec<KeyChange> {
+    let ([before, after], [old, new]) = (actual.map(leaves), shown.map(leaves));
+    let is_shown = |key: &str| {
+        [&old, &new]
+            .iter()
+            .any(|it| it.get(key).is_some_and(|it| !it.is_null()))
+    };
+    // A hidden mapping or list is one value, whose keys may be secret too.
+    let keys = differing(&before, &after).filter_map(|key| {
+        let ends = key.match_indices(['.', '[']).map(|(at, _)| at);
+        let mut prefixes = ends.chain([key.len()]).map(|end| &key[..end]);
+        prefixes.rfind(|it| !it.is_empty() && is_shown(it))
+    });
+    let keys = BTreeSet::from_iter(keys).into_iter();
+    keys.map(|key| change(key, &old, &new)).collect()
+}
+
 /// The changes of a sink, maintenance window or discovery source.
 #[must_use]
 pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {

@@ -7,6 +7,7 @@ pub(crate) mod access;
 pub(crate) mod alerts;
 mod backup;
 pub(crate) mod badge;
+pub(crate) mod changes;
 mod detail;
 mod diff;
 mod events;

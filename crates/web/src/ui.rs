@@ -7,6 +7,7 @@
 //! which allows a strict content security policy.
 
 mod access;
+mod changes;
 mod common;
 mod incidents;
 mod maintenance;
@@ -76,6 +77,9 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/page"                         ADMIN   page_settings::save,
         POST   "/page/delete"                  ADMIN   page_settings::delete,
         GET    "/incidents"                    READ    incidents::index,
+        GET    "/changes"                      OPERATE changes::show,
+        POST   "/changes/restore"              OPERATE changes::restore,
+        POST   "/changes/undo"                 OPERATE changes::undo,
         GET    "/reports"                      READ    reports::show,
         GET    "/notices"                      OPERATE notices::index,
         POST   "/notices"                      OPERATE notices::create,

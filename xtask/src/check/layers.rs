@@ -71,7 +71,7 @@ const ALLOWED: [(&str, &[&str]); 32] = [
     (
         AGENT,
         &[
-            CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+            API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
         ],
     ),
     (

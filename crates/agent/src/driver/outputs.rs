@@ -108,9 +108,11 @@ impl Driver {
             Output::ReadFile => self.reload(Cause::Wanted),
             Output::Section(name, section) => self.sections.set(name, section),
             Output::Item(id, item) => {
+                if !crate::handle::changes::is_log(&id.section) {
+                    self.sections.invalidate();
+                }
                 let items = self.handle.items.load().with(id, item.as_deref());
                 self.handle.items.store(items.into());
-                self.sections.invalidate();
             }
             Output::Journal(id, record) => self.handle.set_journal(id, record),
         }

@@ -15,6 +15,7 @@ use health::{Cause, Diff, File, Input, View};
 use tokio::sync::oneshot;
 use transport::Keyring;
 
+use super::changes::Load;
 use super::{Driver, LocalFile, Message, guard, renames};
 use crate::handle::Settings;
 use crate::handle::running::too_new;
@@ -124,14 +125,16 @@ impl Driver {
             if let Ok(read) = outcome {
                 // No reload was requested, so the node applies only content that it has read
                 // before.
-                self.load(File { cause, ..read.1 }, Vec::new());
+                self.load(File { cause, ..read.1 }, Vec::new(), None);
             }
             return;
         }
         self.has_reload_failed = outcome.is_err();
+        let by = std::mem::take(&mut self.reloaded_by);
         match outcome {
             Ok(read) => {
                 let (config, file) = *read;
+                let logged = Load::reload(&self.handle, by);
                 self.faults.secret_files = secret_files;
                 self.report_load(&[]);
                 self.warn_about_restart_settings(&config);
@@ -145,7 +148,7 @@ impl Driver {
                 }
                 self.refresh_outside();
                 let clients = std::mem::take(&mut self.reloading);
-                self.load(File { cause, ..file }, clients);
+                self.load(File { cause, ..file }, clients, Some(logged));
                 self.apply_sections();
             }
             Err(errors) => {
@@ -169,12 +172,12 @@ impl Driver {
     }
 
     /// Passes a file to the node. `clients` get its diff once it is in effect.
-    pub(super) fn load(&mut self, file: File, clients: Vec<ReloadReply>) {
+    pub(super) fn load(&mut self, file: File, clients: Vec<ReloadReply>, logged: Option<Load>) {
         let count = file.targets.as_ref().map_or(0, health::Targets::count);
         self.handle
             .liveness
             .extend_deadline(self.handle.clock.now(), count);
-        self.loads.push_back(clients);
+        self.loads.push_back((clients, logged));
         self.feed(Input::Load(file));
     }
 
@@ -212,7 +215,7 @@ impl Driver {
     }
 
     pub(super) fn loaded(&mut self, mut diff: Diff) {
-        let clients = self.loads.pop_front().unwrap_or_default();
+        let (clients, logged) = self.loads.pop_front().unwrap_or_default();
         if let count @ 1.. = self.node.targets_missing() {
             tracing::warn!(
                 event = "targets_missing",
@@ -247,11 +250,12 @@ impl Driver {
             unchanged = diff.unchanged,
             "config loaded"
         );
-        self.respond(diff, clients);
+        self.respond(diff, clients, logged);
     }
 
     /// Finishes a load with the steps whose cost grows with the number of targets.
-    fn respond(&self, diff: Diff, clients: Vec<ReloadReply>) {
+    fn respond(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
+        let (handle, sections) = (Arc::clone(&self.handle), self.sections.current());
         let view = Arc::clone(self.node.view());
         let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
         let zone = self
@@ -261,6 +265,9 @@ impl Driver {
         let respond = move || {
             if let Some(zone) = zone {
                 warn_about_other_zones(&view, &zone);
+            }
+            if let Some(load) = logged {
+                load.log(&handle, &diff, (&view, &sections));
             }
             for client in clients {
                 let _ = client.send(Ok(diff.clone()));

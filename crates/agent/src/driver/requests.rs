@@ -75,7 +75,8 @@ impl Driver {
             NodeRequest::Test(sink, reply) => self.test_sink(&sink, reply),
             NodeRequest::Backup(reply) => self.disk.snapshot(reply),
             NodeRequest::Post(to, bytes) => self.feed(Input::Post(to, bytes)),
-            NodeRequest::Reload(cause, reply) => {
+            NodeRequest::Reload(cause, by, reply) => {
+                self.reloaded_by = by;
                 self.reloading.push(reply);
                 self.reload(cause);
             }

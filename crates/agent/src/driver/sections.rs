@@ -133,6 +133,10 @@ impl Sections {
         self.is_changed = true;
     }
 
+    pub(super) fn current(&self) -> BTreeMap<Arc<str>, Arc<Section>> {
+        self.current.clone()
+    }
+
     /// Notes that an item from the API has changed.
     pub(super) const fn invalidate(&mut self) {
         self.is_changed = true;

@@ -52,14 +52,17 @@ impl ApiItems {
     pub fn section(
         &self,
         section: &str,
-    ) -> impl Iterator<Item = (&Arc<str>, &Arc<StoredItem>)> + use<'_> {
+    ) -> impl DoubleEndedIterator<Item = (&Arc<str>, &Arc<StoredItem>)> + use<'_> {
         self.0.get(section).into_iter().flat_map(|it| it.iter())
     }
 }
 
 impl StoredItem {
     fn parse(id: &ItemId, item: &ApiItem) -> Self {
-        let settings = serde_json::from_slice(&item.content).unwrap_or_default();
+        let settings = match super::changes::is_log(&id.section) {
+            true => String::from_utf8_lossy(&item.content).into(),
+            false => serde_json::from_slice(&item.content).unwrap_or_default(),
+        };
         let parse = || {
             let node = config::items::node_of(&settings);
             config::items::parse(&id.section, &id.name, node).map_err(|errors| {

@@ -55,8 +55,12 @@ pub enum NodeRequest {
     Backup(oneshot::Sender<Snapshot>),
     /// Send a message to the node with this name.
     Post(Arc<str>, Vec<u8>),
-    /// Read the config file again.
-    Reload(Cause, oneshot::Sender<Result<Diff, Vec<ConfigError>>>),
+    /// Read the config file again, on behalf of this author.
+    Reload(
+        Cause,
+        String,
+        oneshot::Sender<Result<Diff, Vec<ConfigError>>>,
+    ),
 }
 
 /// A target's details from its owner, or the reason why they are unavailable.

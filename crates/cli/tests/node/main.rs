@@ -10,6 +10,7 @@ mod alerts;
 mod api_sinks;
 mod auto_reload;
 mod backup;
+mod changes;
 mod cluster;
 mod crash;
 mod diff;

@@ -312,6 +312,9 @@ fn incidents_expire_with_the_months_of_the_reports() {
         fail_and_recover(&targets, &node, 100);
         node.stop();
     }
+    // A target's status implies its last few incidents for as long as it exists.
+    node.write_config("targets: []");
+    node.set_identity("name: test, retention_months: 1");
     boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
     let incidents = || node.text("/v1/incidents?target=t0&kind=outage");
     node.wait("July expires", || !incidents().contains("2025-07-15"));

@@ -19,6 +19,7 @@ use health::{Answer, ApiItem, Audience, ItemId, Private};
 use serde_json::Value;
 
 use super::access::Caller;
+use super::changes::record;
 use super::extract::read_json;
 use super::{App, AppState, Authorized, JsonResult, Name, NoQuery, Problem, pages, time, windows};
 
@@ -57,6 +58,13 @@ pub(crate) const NAMED_PAGES: Section = Section {
 pub(crate) const PAGE: &str = "page";
 
 impl Section {
+    /// The section with this key.
+    pub(crate) fn named(key: &str) -> Option<Self> {
+        [SINKS, WINDOWS, PAGES, NAMED_PAGES]
+            .into_iter()
+            .find(|it| it.key == key)
+    }
+
     /// The items in effect, by name, without their secrets and the text of their errors.
     pub(crate) fn list(self, handle: &NodeHandle) -> Vec<api::Item> {
         self.list_for(handle, Audience::Visitor)
@@ -167,6 +175,8 @@ impl Section {
             by,
             "config item defined through the API"
         );
+        let old = stored.get(self.key, name).map(|it| &it.settings);
+        record::item(handle, (self.key, name), [old, Some(&settings)], by).await;
         Ok(matches!(answer, Answer::Created(_)))
     }
 
@@ -177,6 +187,7 @@ impl Section {
         name: &str,
         by: &str,
     ) -> Result<(), Problem> {
+        let stored = handle.items.load_full();
         if store(handle, self.key, name, None).await? == Answer::NotFound {
             self.reject_from_file(handle, name)?;
             return Err(self.not_found(name));
@@ -188,6 +199,8 @@ impl Section {
             by,
             "config item removed through the API"
         );
+        let old = stored.get(self.key, name).map(|it| &it.settings);
+        record::item(handle, (self.key, name), [old, None], by).await;
         Ok(())
     }
 

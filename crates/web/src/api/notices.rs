@@ -18,6 +18,7 @@ use health::Answer;
 use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 
 use super::access::Caller;
+use super::changes::record;
 use super::extract::read_json;
 use super::published::{former_name, public_name};
 use super::silences::fresh_id;
@@ -212,6 +213,7 @@ pub(crate) async fn post(
                 by = &*by,
                 "notice posted"
             );
+            log(handle, [notice, find(handle, &id).ok().as_ref()], &by).await;
             Ok(id)
         }
     }
@@ -219,12 +221,25 @@ pub(crate) async fn post(
 
 /// Deletes a notice on this node and one other.
 pub(crate) async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Problem> {
+    let old = find(handle, id).ok();
     let request = |reply| NodeRequest::ChangeNotice(Change::Delete(id.into()), reply);
     if handle.call(request).await? == Answer::NotFound {
         return Err(not_found(id));
     }
     tracing::info!(target: "roundsman_agent::web::api::notices", event = "notice_deleted", id, by, "notice deleted");
+    log(handle, [old.as_ref(), None], by).await;
     Ok(())
+}
+
+async fn log(handle: &NodeHandle, [old, new]: [Option<&Notice>; 2], by: &str) {
+    let values = |it: &Notice| {
+        let (state, text) = (it.latest().progress.name(), &*it.latest().text);
+        serde_json::json!({ "title": it.title(), "state": state, "text": text, "services": strings(it.services()) })
+    };
+    if let Some(shown) = new.or(old) {
+        let subject = (record::NOTICES, &*shown.id, Some(shown.title()));
+        record::event(handle, subject, [old.map(values), new.map(values)], by).await;
+    }
 }
 
 fn describe(notice: &Notice, shows_authors: bool) -> api::Notice {

@@ -12,7 +12,9 @@ use axum::http::StatusCode;
 use base::{Duration, Version, Wall};
 use config_reader::text::rfc3339;
 use health::{Answer, Pause, Pauses, Row, Selector, View};
+use serde_json::json;
 
+use super::changes::record;
 use super::extract::read_json;
 use super::{App, Authorized, JsonResult, NoQuery, Problem, labels, strings, time, token};
 
@@ -73,7 +75,7 @@ pub(super) async fn post(
 /// `POST /v1/resume`.
 pub(super) async fn end(
     State(app): App,
-    _: Authorized,
+    caller: Authorized,
     _: NoQuery,
     body: Body,
 ) -> JsonResult<PauseResult> {
@@ -84,7 +86,9 @@ pub(super) async fn end(
         ));
     }
     let selectors = selectors(&app.handle.view.load(), &posted)?;
-    Ok(Json(resume(&app.handle, selectors).await?))
+    Ok(Json(
+        resume(&app.handle, selectors, &caller.author(&app.handle, "")).await?,
+    ))
 }
 
 /// Parses the duration of a pause, such as `2h`.
@@ -144,6 +148,8 @@ pub(crate) async fn pause(
         comment,
         "targets paused"
     );
+    let details = json!({ "until": until, "comment": Some(comment).filter(|it| !it.is_empty()) });
+    record::pause(handle, (&selectors, describe_one), Some(details), by).await;
     let mut result = outcome(handle, &selectors, version).await;
     result.until = Some(until.map(api::Time::from));
     Ok(result)
@@ -153,6 +159,7 @@ pub(crate) async fn pause(
 pub(crate) async fn resume(
     handle: &NodeHandle,
     selectors: Vec<Selector>,
+    by: &str,
 ) -> Result<PauseResult, Problem> {
     let view = handle.view.load_full();
     // A pause outlives its target, and can then still be removed.
@@ -179,7 +186,8 @@ pub(crate) async fn resume(
         }
     };
     let targets = describe(&selectors);
-    tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, "targets resumed");
+    tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, by, "targets resumed");
+    record::pause(handle, (&selectors, describe_one), None, by).await;
     let mut result = outcome(handle, &selectors, version).await;
     let view = handle.view.load_full();
     result.still_paused = Some(still_paused(&view, &selectors).take(LISTED_MAX).collect());
@@ -242,6 +250,10 @@ fn no_match(selector: &Selector) -> Problem {
             describe(std::slice::from_ref(selector))
         )),
     }
+}
+
+fn describe_one(selector: &Selector) -> String {
+    describe(std::slice::from_ref(selector))
 }
 
 fn describe(selectors: &[Selector]) -> String {

@@ -1,5 +1,6 @@
 //! Decides which targets are public, for the status page, its notices and the badges.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
@@ -8,6 +9,7 @@ use config::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{self, GROUP_LABEL, LABEL, StatusPage};
 use health::Row;
 use health::alerting::{FLAPS, Warning, flaps};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Problem;
@@ -83,6 +85,65 @@ pub(crate) fn listing(handle: &NodeHandle, target: &str) -> Option<Vec<Listing>>
         }
     }
     (!all.is_empty()).then_some(all)
+}
+
+/// A target's entry on a page from the API.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub(crate) struct Place {
+    section: String,
+    page: String,
+    target: String,
+    /// The name under which the page shows it, unless that is its title.
+    name: Option<String>,
+}
+
+pub(crate) fn places(handle: &NodeHandle, target: &str) -> Vec<Place> {
+    let listings = listing(handle, target).into_iter().flatten();
+    let place = |it: Listing| Place {
+        section: it.section.to_owned(),
+        page: it.name.to_string(),
+        target: target.to_owned(),
+        name: it.page.targets[target].as_deref().map(String::from),
+    };
+    listings.map(place).collect()
+}
+
+/// Puts restored targets back on their pages, and returns a warning for each page where that failed. The caller
+/// must hold [`super::AppState::editing`].
+pub(crate) async fn restore_places(
+    handle: &NodeHandle,
+    places: &[&Place],
+    by: &str,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for key @ (section, name) in
+        BTreeSet::from_iter(places.iter().map(|it| (&it.section, &it.page)))
+    {
+        let item = handle.items.load().get(section, name).cloned();
+        let Some((item, Some(Ok(Resolved::Page(page))))) =
+            item.as_ref().map(|it| (it, &it.resolved))
+        else {
+            warnings.push(format!("the status page '{name}' no longer exists"));
+            continue;
+        };
+        let (mut page, mut settings) = (StatusPage::clone(page), item.settings.clone());
+        let own = places.iter().filter(|it| (&it.section, &it.page) == key);
+        page.targets
+            .extend(own.map(|it| (it.target.as_str().into(), it.name.as_deref().map(Arc::from))));
+        settings["targets"] = page.to_json()["targets"].take();
+        let parsed = config::items::parse(section, name, config::items::node_of(&settings));
+        let error = match parsed {
+            Ok(_) => store(handle, section, name, Some((&settings, by)))
+                .await
+                .err()
+                .map(|it| it.detail().to_owned()),
+            Err(errors) => errors.into_iter().next().map(|it| it.message),
+        };
+        warnings
+            .extend(error.map(|why| format!("the status page '{name}' was not updated: {why}")));
+    }
+    warnings
 }
 
 /// Drops the entries of a deleted target. They would otherwise publish a later target of that name. If there

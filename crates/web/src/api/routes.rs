@@ -9,8 +9,8 @@ use config::Role;
 
 use super::access::{links, named};
 use super::{
-    alerts, backup, badge, detail, diff, events, incidents, items, liveness, metrics, node,
-    notices, pauses, probe, push, silences, targets, uptime, writes,
+    alerts, backup, badge, changes, detail, diff, events, incidents, items, liveness, metrics,
+    node, notices, pauses, probe, push, silences, targets, uptime, writes,
 };
 use crate::route::{self, Route, routes};
 
@@ -39,6 +39,9 @@ pub(crate) fn routes() -> Vec<Route> {
         GET    "/v1/summary"                   READ    node::summary => summary,
         GET    "/v1/config"                    READ    node::config => config,
         POST   "/v1/config/diff"               ADMIN   diff::diff => diff,
+        GET    "/v1/changes"                   OPERATE changes::list => list_changes,
+        // The handler requires the role that may write the item.
+        POST   "/v1/changes/{name}/restore"    OPERATE changes::post => restore_change,
         GET    "/v1/members"                   READ    node::members => members,
         POST   "/v1/members/{name}/forget"     ADMIN   writes::forget => forget,
         POST   "/v1/drain"                     ADMIN   writes::drain => drain,

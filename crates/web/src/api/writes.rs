@@ -14,9 +14,10 @@ use axum::response::{IntoResponse, Response};
 use base::Version;
 use config_reader::text::encode_target;
 use discovery::config::FOUND_BY;
-use health::{Answer, Audience, Definition, Row, View};
+use health::{Answer, Audience, Definition, Row, Source, View};
 use serde_json::Value;
 
+use super::changes::record::{self, TargetVersion};
 use super::extract::read_body;
 use super::{
     App, Authorized, Name, NoQuery, Problem, Query, TargetName, published, strings, target, titles,
@@ -82,7 +83,11 @@ pub(crate) async fn define(
     reject_discovered(handle, name)?;
     titles::admit(&handle.view.load(), &definition)?;
     titles::resolve_dependencies(&handle.view.load(), &mut definition);
-    let answer = handle.put(definition).await?.map_err(Problem::refused)?;
+    let old = handle.view.load().get(name).map(Row::definition);
+    let answer = handle
+        .put(definition.clone())
+        .await?
+        .map_err(Problem::refused)?;
     let (status, version) = match answer {
         Answer::Created(version) => (StatusCode::CREATED, version),
         Answer::Replaced(version) | Answer::Deleted(version) => (StatusCode::OK, version),
@@ -94,6 +99,8 @@ pub(crate) async fn define(
         }
     };
     tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
+    let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
+    record::target(handle, old, Some(&definition), by).await;
     Ok((status, version))
 }
 
@@ -148,9 +155,17 @@ pub(super) async fn delete(
 /// Deletes a target that was created through the API, with its pause and its entry on the status page.
 pub(crate) async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<Version, Problem> {
     reject_discovered(handle, name)?;
+    // The view does not have the API's definition of a target that the file overrides.
+    let view = handle.view.load_full();
+    let row = view.get(name).filter(|it| it.source == Source::Api);
+    let old = row.map(Row::definition);
+    let old = old
+        .as_deref()
+        .map(|it| (it, TargetVersion::before_deletion(handle, it)));
     match handle.delete(name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
             tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
+            record::target(handle, old, None, by).await;
             super::pauses::forget(handle, name).await;
             if handle.view.load().get(name).is_none() {
                 published::drop_entries(handle, name, by).await?;
@@ -227,12 +242,15 @@ fn accepted(what: &str, answer: Answer, name: &str) -> Result<Response, Problem>
 /// `POST /-/reload`.
 pub(super) async fn reload(
     State(app): App,
-    _: Authorized,
+    caller: Authorized,
     query: Query,
 ) -> Result<Response, Problem> {
     query.allow(&["force"], &[])?;
     let is_forced = query.flag("force", false)?;
-    let diff = app.handle.reload(is_forced).await?;
+    let diff = app
+        .handle
+        .reload(is_forced, caller.author(&app.handle, ""))
+        .await?;
     let diff = diff.map_err(|errors| Problem::invalid_config(&errors))?;
     let sections = diff
         .sections

@@ -10,5 +10,6 @@ pub(super) mod parts;
 pub(super) mod period;
 pub(super) mod picker;
 pub(super) mod timeline;
+pub(super) mod undo;
 pub(super) mod viewer;
 pub(super) mod yaml;

@@ -420,7 +420,7 @@ impl RequestQueue for Driver {
             // There is no disk here.
             NodeRequest::Backup(reply) => drop(reply),
             NodeRequest::Post(..) => {}
-            NodeRequest::Reload(_, reply) => drop(reply.send(self.reload())),
+            NodeRequest::Reload(_, _, reply) => drop(reply.send(self.reload())),
         }
         true
     }

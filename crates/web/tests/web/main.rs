@@ -3,6 +3,7 @@
 
 mod access;
 mod browser;
+mod changes;
 mod editor;
 mod fake;
 mod layers;

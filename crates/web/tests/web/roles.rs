@@ -29,7 +29,9 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         }
         (_, "test") if is_under(&["/notifications/"]) => Some(Role::Operate),
         _ if is_under(&["/notifications/"]) => Some(Role::Admin),
-        _ if is_under(&["/notices", "/maintenance/"]) => Some(Role::Operate),
+        _ if is_under(&["/notices", "/maintenance/", "/changes", "/v1/changes"]) => {
+            Some(Role::Operate)
+        }
         ("GET", _) | (_, "probe" | "sign-out") => Some(Role::Read),
         (_, "ack" | "acknowledge" | "silence" | "end-silence" | "pause" | "resume") => {
             Some(Role::Operate)

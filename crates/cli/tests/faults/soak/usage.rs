@@ -29,6 +29,8 @@ const JOURNAL: Allowance = (500, 250);
 const EVENT: Allowance = (200, 150);
 /// A silence, for five days after its end.
 const SILENCE: Allowance = (1_500, 250);
+/// An entry of the change log or its version. The log holds about 10,000 of each.
+const CHANGE: Allowance = (1_500, 1_000);
 /// A deleted target: its history for eight days, and its entries in the ledger.
 const TARGET: Allowance = (300, 600);
 
@@ -45,6 +47,7 @@ pub(super) struct Usage {
     journal: i64,
     events: i64,
     silences: i64,
+    changes: i64,
     origins: i64,
     other_records: i64,
 }
@@ -84,6 +87,9 @@ impl Usage {
                 Key::Store(_) => match entry_key(&record.value) {
                     [b'j', ..] => &mut self.journal,
                     [b'n', b's', ..] => &mut self.silences,
+                    key if key.starts_with(b"echanges/") || key.starts_with(b"eversions/") => {
+                        &mut self.changes
+                    }
                     _ => &mut self.other_records,
                 },
                 _ => &mut self.other_records,
@@ -97,6 +103,7 @@ impl Usage {
             (self.journal, JOURNAL),
             (self.events, EVENT),
             (self.silences, SILENCE),
+            (self.changes, CHANGE),
             (self.targets, TARGET),
         ];
         let memory: i64 = kept.iter().map(|(count, each)| count * each.0).sum();

@@ -13,6 +13,7 @@ use tokio::sync::Mutex;
 
 use super::credentials::{DECLARED, allow_owner};
 use super::tokens::{SECTION, Tokens, decode, encode, fresh_secret};
+use crate::api::changes::record;
 use crate::api::extract::read_json;
 use crate::api::items::{reject_older_members, store};
 use crate::api::{App, AppState, Authorized, Name, NoQuery, Problem, time};
@@ -86,6 +87,8 @@ async fn insert(handle: &NodeHandle, name: &str, role: Role, by: &str) -> Result
     store(handle, SECTION, name, Some((&settings, by))).await?;
     let role = role.name();
     tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_created", name, role, by, "token created");
+    let created = [None, Some(serde_json::json!({ "role": role }))];
+    record::event(handle, (SECTION, name, None), created, by).await;
     Ok(value)
 }
 
@@ -115,6 +118,8 @@ pub(crate) async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
 pub(crate) async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Problem> {
     if store(handle, SECTION, name, None).await? != Answer::NotFound {
         tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
+        let revoked = [Some(serde_json::Value::Null), None];
+        record::event(handle, (SECTION, name, None), revoked, by).await;
         return Ok(());
     }
     let local = list(handle).into_iter().find(|it| it.name == name);

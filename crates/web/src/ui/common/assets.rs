@@ -24,6 +24,7 @@ pub(crate) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
             include_str!("../static/app.css"),
             include_str!("../static/overview.css"),
             include_str!("../static/access.css"),
+            include_str!("../static/changes.css"),
             include_str!("../static/notifications.css"),
             include_str!("../static/maintenance.css"),
             include_str!("../static/target.css"),

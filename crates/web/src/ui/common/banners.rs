@@ -11,10 +11,11 @@ use super::parts;
 const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
 
-pub(crate) fn show(handle: &NodeHandle, audience: Audience) -> Markup {
+pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Markup {
     let view = handle.view.load();
     html! {
         section.banners data-live="banners" aria-label="Problems" {
+            (undo)
             @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) }
             (sinks(&handle.board.load(), audience))
             (config(&handle.applied.config_warnings.load(), audience))

@@ -5,12 +5,12 @@ use config::Role;
 use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
 
-use super::{assets, banners, format, parts};
+use super::{assets, banners, format, parts, undo};
 use crate::api::Freshness;
 use crate::ui::{Viewer, respond};
 
 /// The navigation bar: each page's path and label, and the other paths that belong to it.
-const PAGES: [(&str, &str, &[&str]); 7] = [
+const PAGES: [(&str, &str, &[&str]); 8] = [
     ("/", "Targets", &["/targets/", "/new-target", "/selection/"]),
     ("/incidents", "Incidents", &["/incidents/"]),
     ("/reports", "Reports", &[]),
@@ -18,6 +18,7 @@ const PAGES: [(&str, &str, &[&str]); 7] = [
     ("/maintenance", "Maintenance", &["/maintenance/"]),
     ("/page", "Status page", &["/page/", "/notices"]),
     ("/nodes", "Nodes", &[]),
+    ("/changes", "Changes", &["/changes/"]),
 ];
 
 #[derive(Debug)]
@@ -46,8 +47,7 @@ impl Frame<'_> {
             false => 0,
         };
         let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
-        let banners =
-            html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience())) } };
+        let banners = html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience(), &undo::banner(viewer))) } };
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
         }
@@ -89,7 +89,9 @@ impl Frame<'_> {
                 a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; span { "roundsman" } }
                 @if viewer.may(Role::Read) {
                     nav aria-label="Main" {
-                        @for (path, label, below) in PAGES { a href=(path) aria-current=[current(path, below)] { (label) } }
+                        @for (path, label, below) in PAGES {
+                            @if path != "/changes" || viewer.may(Role::Operate) { a href=(path) aria-current=[current(path, below)] { (label) } }
+                        }
                     }
                     span.node { "node " b { (viewer.app.handle.identity.name) } }
                 }

@@ -127,6 +127,6 @@ pub(in crate::ui) async fn resume(viewer: Viewer, form: Form) -> Response {
             "no pause was chosen; reload the list",
         ));
     }
-    let result = api::pauses::resume(&viewer.app.handle, vec![selector]).await;
+    let result = api::pauses::resume(&viewer.app.handle, vec![selector], viewer.author()).await;
     viewer.finish(result, PATH)
 }

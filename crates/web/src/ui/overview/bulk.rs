@@ -181,7 +181,7 @@ fn confirm(
     };
     let content = html! {
         @if !form.get("confirmed").is_empty() { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }
-        p { "This stops their checks on all nodes, and cannot be undone." }
+        p { "This stops their checks on all nodes. You can restore them under Changes." }
         (list(viewer, names))
         (skipped(viewer, report))
         (viewer.form(&Action::Delete.path(), &fields))

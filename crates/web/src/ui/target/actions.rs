@@ -199,6 +199,6 @@ pub(in crate::ui) async fn pause(
 /// `POST /targets/{name}/resume`.
 pub(in crate::ui) async fn resume(viewer: Viewer, TargetName(name): TargetName) -> Response {
     let target = vec![Selector::Name(name.as_str().into())];
-    let result = pauses::resume(&viewer.app.handle, target).await;
+    let result = pauses::resume(&viewer.app.handle, target, viewer.author()).await;
     viewer.finish(result, &target_path(&name))
 }

@@ -25,10 +25,11 @@ use probes::target::target_to_json;
 use serde_json::json;
 
 use super::actions;
+use crate::api::changes::record::TARGETS;
 use crate::api::incidents::{Part, find};
 use crate::api::zones::{recall, selected, zone_title};
 use crate::api::{Problem, Query, TargetDetails, TargetName};
-use crate::ui::common::{assets, parts};
+use crate::ui::common::{assets, parts, undo};
 use crate::ui::{Viewer, bad_request, incidents, not_found};
 
 /// The timeout for the owner's details. The driver waits half a second for the owner.
@@ -106,6 +107,7 @@ pub(in crate::ui) async fn show(
         div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
             (head::show(handle, details))
+            @if row.source == health::Source::Api { (undo::changed_by(&viewer, TARGETS, &name)) }
             (notes::show(&viewer, details))
         }
         (actions::show(&viewer, &details.row))

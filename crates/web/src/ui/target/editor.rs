@@ -283,7 +283,7 @@ pub(in crate::ui) async fn confirm(viewer: Viewer, TargetName(name): TargetName)
     };
     let fields = html! {
         input type="hidden" name="revision" value=(revision(&viewer, &definition));
-        p { "This removes the target from all nodes and cannot be undone. To stop its checks for a while, pause it instead." }
+        p { "This removes the target from all nodes. You can restore it under Changes. To stop its checks for a while, pause it instead." }
         p.buttons {
             button.danger { "Delete" }
             a.button href=(target_path(&name)) { "Cancel" }

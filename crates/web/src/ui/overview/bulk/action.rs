@@ -155,7 +155,7 @@ impl Action {
         let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
         match self {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
-            Self::Resume => drop(pauses::resume(handle, all()).await?),
+            Self::Resume => drop(pauses::resume(handle, all(), by).await?),
             Self::Silence => silences::silence_targets(handle, names, until, by).await?,
             Self::Acknowledge => drop(alerts::acknowledge_outage(handle, &names[0], by, "").await?),
             Self::Delete => _ = writes::remove(handle, &names[0], by).await?,

@@ -1,0 +1,183 @@
+//! Brings back the version that a change has replaced. That is an ordinary write, which is validated and logged.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use api::LoggedChange;
+use axum::http::StatusCode;
+use base::{Duration, Wall};
+use health::Selector;
+use serde_json::Value;
+use tokio::task::JoinSet;
+
+use super::record::{TARGETS, TargetVersion};
+use super::{read, reader, writer};
+use crate::api::access::Caller;
+use crate::api::items::Section;
+use crate::api::{AppState, Problem, pauses, published, writes};
+
+/// How long after a deletion its author is offered Undo, in milliseconds.
+const OFFERED_FOR: i64 = 120_000;
+/// Deletions that follow each other within this many milliseconds are undone together.
+const BURST: i64 = 1_000;
+/// The targets that are written at once.
+const BATCH: usize = 100;
+
+fn subject(entry: &LoggedChange) -> (&str, &str, bool) {
+    entry.changes.first().map_or(("", "", false), |it| {
+        (
+            &it.section,
+            it.name.as_deref().unwrap_or_default(),
+            it.change == "removed",
+        )
+    })
+}
+
+/// Whether the item of an entry exists now.
+pub(crate) fn exists(handle: &NodeHandle, entry: &LoggedChange) -> bool {
+    match subject(entry) {
+        (TARGETS, name, _) => handle.view.load().get(name).is_some(),
+        (section, name, _) => handle.items.load().get(section, name).is_some(),
+    }
+}
+
+/// The latest deletions by `by` that have not been undone, newest first. `latest` is the ID of the first of
+/// them; without it, only recent ones are found.
+pub(crate) fn deletions(handle: &NodeHandle, by: &str, latest: Option<&str>) -> Vec<LoggedChange> {
+    let items = handle.items.load();
+    let first = latest.and_then(|id| items.change(id));
+    let until = first.map_or(handle.clock.wall(), |it| it.item.at);
+    let own = items.changes(Wall(until.0 - OFFERED_FOR)).into_iter();
+    let own = own.filter(|it| *it.item.by == *by && latest.is_none_or(|id| &**it.id <= id));
+    let (mut found, mut previous) = (Vec::new(), None);
+    for entry in own {
+        let logged = read(&items, entry);
+        let is_next = previous
+            .replace(entry.item.at.0)
+            .is_none_or(|at| at - entry.item.at.0 <= BURST);
+        // Any other change ends the search, so Undo always refers to the user's last action.
+        if !is_next || !logged.restorable || !subject(&logged).2 {
+            break;
+        }
+        found.push(logged);
+    }
+    found.retain(|it| !exists(handle, it));
+    found
+}
+
+/// Restores the entry `id`, and returns it with what could not be restored.
+pub(crate) async fn one(
+    app: &AppState,
+    (caller, by): (&Caller, &str),
+    id: &str,
+) -> Result<(LoggedChange, Vec<String>), Problem> {
+    let items = app.handle.items.load_full();
+    let entry = items.change(id).map(|it| read(&items, it));
+    let entry = entry.filter(|it| caller.may(reader(it))).ok_or_else(|| {
+        Problem::not_found(format!(
+            "there is no change '{id}'; it may have been dropped from the log"
+        ))
+    })?;
+    let (mut errors, warnings) = all(app, (caller, by), std::slice::from_ref(&entry)).await;
+    errors.pop().map_or(Ok((entry, warnings)), Err)
+}
+
+/// Restores entries that are given newest first. Returns the errors of those that failed, and the warnings.
+pub(crate) async fn all(
+    app: &AppState,
+    (caller, by): (&Caller, &str),
+    entries: &[LoggedChange],
+) -> (Vec<Problem>, Vec<String>) {
+    let (handle, _lock) = (&app.handle, app.editing.lock().await);
+    let (mut errors, mut targets) = (Vec::new(), Vec::new());
+    for entry in entries {
+        let (section, name, _) = subject(entry);
+        let done = match (version(handle, caller, entry), Section::named(section)) {
+            (Ok(version), Some(section)) => section.put(handle, name, version, by).await.map(drop),
+            (Ok(version), None) => {
+                let version: TargetVersion = serde_json::from_value(version).unwrap_or_default();
+                targets.push((Arc::<str>::from(name), version));
+                Ok(())
+            }
+            (Err(problem), _) => Err(problem),
+        };
+        errors.extend(done.err());
+    }
+    let mut defined = Vec::new();
+    for batch in targets.chunks(BATCH) {
+        let mut tasks = JoinSet::new();
+        for (at, (name, version)) in batch.iter().enumerate() {
+            let (handle, by) = (Arc::clone(handle), by.to_owned());
+            let (name, settings, pause) = (
+                Arc::clone(name),
+                version.settings.to_string(),
+                version.pause.clone(),
+            );
+            tasks.spawn(async move { (at, target(&handle, (&name, &settings), pause, &by).await) });
+        }
+        let mut results = tasks.join_all().await;
+        results.sort_by_key(|it| it.0);
+        for (at, result) in results {
+            match result {
+                Ok(warning) => defined.push((&batch[at].1, warning)),
+                Err(problem) => errors.push(problem),
+            }
+        }
+    }
+    let places = Vec::from_iter(defined.iter().flat_map(|it| &it.0.places));
+    let mut warnings = published::restore_places(handle, &places, by).await;
+    warnings.extend(defined.into_iter().filter_map(|it| it.1));
+    (errors, warnings)
+}
+
+fn version(handle: &NodeHandle, caller: &Caller, entry: &LoggedChange) -> Result<Value, Problem> {
+    let (items, role, (section, name, is_deletion)) =
+        (handle.items.load(), writer(entry), subject(entry));
+    let is_known = entry.restorable && (section == TARGETS || Section::named(section).is_some());
+    let version = items.version(&entry.id).filter(|_| is_known);
+    let Some(version) = version.and_then(|it| serde_json::from_str(it).ok()) else {
+        return Err(Problem::conflict(
+            "this change has no earlier version; only edits and deletions of targets, sinks, windows, pages and \
+             settings outside a config file can be restored",
+        ));
+    };
+    if !caller.may(role) {
+        let detail = format!("restoring '{name}' requires the role '{}'", role.name());
+        return Err(Problem::new(StatusCode::FORBIDDEN, detail));
+    }
+    match is_deletion && exists(handle, entry) {
+        true => Err(Problem::conflict(format!(
+            "'{name}' exists again; delete it first to restore the deleted one"
+        ))),
+        false => Ok(version),
+    }
+}
+
+/// Defines a target, and returns a warning if it could not be paused again.
+async fn target(
+    handle: &NodeHandle,
+    (name, settings): (&Arc<str>, &str),
+    pause: Option<(Option<i64>, String)>,
+    by: &str,
+) -> Result<Option<String>, Problem> {
+    let definition = probes::target::parse_target(name, settings, &|_| None)
+        .map_err(|errors| Problem::refused(errors.into_iter().map(|it| it.message).collect()))?;
+    writes::define(handle, definition, by).await?;
+    let now = handle.clock.wall().0;
+    let Some((until, comment)) = pause.filter(|it| it.0.is_none_or(|until| until > now + 1_000))
+    else {
+        return Ok(None);
+    };
+    let left = until.map(|until| Duration::from_millis(until.abs_diff(now)));
+    let paused = pauses::pause(
+        handle,
+        vec![Selector::Name(Arc::clone(name))],
+        left,
+        by,
+        &comment,
+    )
+    .await;
+    Ok(paused
+        .err()
+        .map(|why| format!("'{name}' is not paused again: {}", why.detail())))
+}

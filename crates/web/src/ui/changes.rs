@@ -1,0 +1,223 @@
+//! `/changes`: who changed what, with Restore. `common/undo.rs` offers Undo after a deletion.
+
+use api::{Change, KeyChange, LoggedChange};
+use axum::http::StatusCode;
+use axum::response::Response;
+use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config_reader::text::{encode_segment, parse_rfc3339};
+use health::section::MAINTENANCE;
+use maud::{Markup, html};
+use serde_json::Value;
+
+use super::common::undo::noun;
+use super::common::{format, parts};
+use super::{Form, Viewer, bad_request};
+use crate::api::changes::record::{PAUSES, TARGETS};
+use crate::api::changes::{find, restore, writer};
+use crate::api::{Problem, Query};
+
+const PAGE: usize = 50;
+/// An edit with more keys than this is folded.
+const OPEN_KEYS: usize = 6;
+
+/// `GET /changes`.
+pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
+    if let Err(why) = query.allow(&["search", "after"], &[]) {
+        return bad_request(&viewer, "Invalid filter", &why);
+    }
+    let found = match find(&viewer.app, &viewer.caller, &query, PAGE).await {
+        Ok(found) => found,
+        Err(why) => return viewer.error(&why),
+    };
+    let search = query.get("search");
+    let content = html! {
+        form.period method="get" action="/changes" role="search" aria-label="Search changes" {
+            div.field {
+                label for="search" { "Name or author" }
+                input #search name="search" type="search" value=[search];
+            }
+            p.buttons { button { "Search" } @if search.is_some() { a.button href="/changes" { "Clear" } } }
+        }
+        @if found.items.is_empty() {
+            p.quiet { @if search.is_some() { "No change matches." } @else { "Nothing has been changed yet." } }
+        } @else {
+            ul.rows.changes { @for entry in &found.items { (row(&viewer, entry)) } }
+        }
+        @if let Some(next) = &found.next {
+            p.more { a rel="next" href={ "/changes?search=" (encode_segment(search.unwrap_or_default())) "&after=" (next) } { "Older changes" } }
+        }
+    };
+    viewer.page(StatusCode::OK, "Changes", &content)
+}
+
+fn row(viewer: &Viewer, entry: &LoggedChange) -> Markup {
+    let is_deletion = entry
+        .changes
+        .first()
+        .is_some_and(|it| it.change == "removed");
+    let is_back = is_deletion && restore::exists(&viewer.app.handle, entry);
+    let by =
+        html! { b { @if entry.by.is_empty() { "Node " (entry.node) } @else { (entry.by) } } " " };
+    html! {
+        li {
+            div {
+                p {
+                    (by)
+                    @match (&*entry.source, &entry.changes[..]) {
+                        ("start", _) => "started with a new or changed config file",
+                        ("reload", _) if entry.by.is_empty() => "reloaded its config file",
+                        ("reload", _) => { "reloaded the config file of node " (entry.node) }
+                        (_, [first, rest @ ..]) => {
+                            (summary(viewer, first, entry.title.as_deref()))
+                            @if !rest.is_empty() { " and " (rest.len() + entry.omitted) " more" }
+                        }
+                        _ => {}
+                    }
+                }
+                @if let Some(at) = parse_rfc3339(&entry.at) { p.quiet { (parts::time(at)) } }
+                (details(viewer, entry))
+            }
+            @if entry.restorable && !is_back && viewer.may(writer(entry)) {
+                div.buttons { (viewer.form("/changes/restore", &html! {
+                    button name="id" value=(entry.id) { @if is_deletion { "Restore" } @else { "Restore previous version" } }
+                })) }
+            }
+        }
+    }
+}
+
+/// "deleted the target Shop", with a link if there is a page for it.
+fn summary(viewer: &Viewer, change: &Change, title: Option<&str>) -> Markup {
+    let (view, name) = (
+        viewer.app.handle.view.load(),
+        change.name.as_deref().unwrap_or_default(),
+    );
+    let row = view
+        .get(name)
+        .filter(|_| [TARGETS, PAUSES].contains(&&*change.section));
+    let verb = match (&*change.section, &*change.change) {
+        (PAUSES, "added") => "paused",
+        (PAUSES, _) => "resumed",
+        (_, "added") => "added",
+        (_, "removed") => "deleted",
+        _ => "changed",
+    };
+    let (noun, has_name) = noun(&change.section);
+    html! {
+        (verb) " " (noun) " "
+        @match row {
+            Some(row) => a href=(parts::target_path(name)) { (title.unwrap_or(row.title())) },
+            None if has_name => b { (title.unwrap_or(name)) },
+            None => {}
+        }
+    }
+}
+
+fn details(viewer: &Viewer, entry: &LoggedChange) -> Markup {
+    let more =
+        html! { @if entry.omitted > 0 { p.quiet { (entry.omitted) " more are not listed." } } };
+    let (label, is_open, content) = match &entry.changes[..] {
+        [] => return html! {},
+        [only] if entry.source == "api" && only.keys.is_empty() => return html! {},
+        [only] if entry.source == "api" => {
+            let is_open = only.change == "changed" && only.keys.len() <= OPEN_KEYS;
+            (
+                format::count(only.keys.len(), "setting"),
+                is_open,
+                keys(only),
+            )
+        }
+        all => {
+            let content =
+                html! { @for it in all { p.item { (summary(viewer, it, None)) } (keys(it)) } };
+            (
+                format::count(all.len() + entry.omitted, "item"),
+                all.len() <= 2,
+                content,
+            )
+        }
+    };
+    html! { details open[is_open] { summary { (label) } (content) (more) } }
+}
+
+fn keys(change: &Change) -> Markup {
+    let text = |value: &Value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), String::from)
+    };
+    let line = |it: &KeyChange| {
+        html! {
+            @if it.old == it.new { (text(&it.new)) " " span.quiet { "(a hidden part changed)" } }
+            @else {
+                @if !it.old.is_null() { del { (text(&it.old)) } }
+                @if !it.old.is_null() && !it.new.is_null() { " → " }
+                @if !it.new.is_null() { ins { (text(&it.new)) } }
+            }
+        }
+    };
+    html! { @if !change.keys.is_empty() { dl { @for it in &change.keys { dt { code { (it.key) } } dd { (line(it)) } } } } }
+}
+
+/// `POST /changes/restore`.
+pub(super) async fn restore(viewer: Viewer, form: Form) -> Response {
+    match restore::one(
+        &viewer.app,
+        (&viewer.caller, viewer.author()),
+        form.get("id"),
+    )
+    .await
+    {
+        Ok((entry, warnings)) => finish(&viewer, &[entry], &[], &warnings),
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+/// `POST /changes/undo`.
+pub(super) async fn undo(viewer: Viewer, form: Form) -> Response {
+    let entries = restore::deletions(&viewer.app.handle, viewer.author(), Some(form.get("id")));
+    let (errors, warnings) =
+        restore::all(&viewer.app, (&viewer.caller, viewer.author()), &entries).await;
+    finish(&viewer, &entries, &errors, &warnings)
+}
+
+/// Goes on to what was restored, or lists what was not.
+fn finish(
+    viewer: &Viewer,
+    entries: &[LoggedChange],
+    errors: &[Problem],
+    warnings: &[String],
+) -> Response {
+    let texts = Vec::from_iter(
+        errors
+            .iter()
+            .map(Problem::detail)
+            .chain(warnings.iter().map(String::as_str)),
+    );
+    if !texts.is_empty() {
+        let content = html! {
+            ul { @for text in texts { li { (format::sentence(text)) } } }
+            p { a href="/changes" { "All changes" } }
+        };
+        let title = if errors.len() == entries.len() {
+            "Nothing was restored"
+        } else {
+            "Restored in part"
+        };
+        return viewer.page(
+            errors.first().map_or(StatusCode::OK, Problem::status),
+            title,
+            &content,
+        );
+    }
+    let change = entries.first().and_then(|it| it.changes.first());
+    let path = match change.map(|it| (&*it.section, it.name.as_deref().unwrap_or_default())) {
+        Some((TARGETS, name)) if entries.len() == 1 => &parts::target_path(name),
+        Some((TARGETS, _)) => "/",
+        Some((ALERTS, _)) => "/notifications",
+        Some((MAINTENANCE, _)) => "/maintenance",
+        Some((STATUS_PAGE | STATUS_PAGES, _)) => "/page",
+        Some(_) | None => "/changes",
+    };
+    viewer.redirect(path)
+}
