@@ -29,7 +29,8 @@ pub(crate) struct Changes {
 
 pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
     if let Some(id) = &options.restore {
-        let restored: Restored = node.post(&format!("/v1/changes/{}/restore", segment(id)))?;
+        let restored: Restored =
+            node.post_json(&format!("/v1/changes/{}/restore", segment(id)), &())?;
         out::print_line(plain(&format!(
             "restored '{}' in {}",
             restored.name, restored.section

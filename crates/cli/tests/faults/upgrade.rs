@@ -257,7 +257,10 @@ impl Upgrade {
             let report = format!("/v1/report?from=2020-01-01&target=t{}", recorded.target);
             let lost = self.on_each_node(&report, |report| {
                 let after = report["total"]["without_maintenance"]["down_ms"].as_i64();
-                after.is_some_and(|after| (after - before).abs() <= 200)
+                // Without incidents, the downtime in the five minutes of the upgrade can only be prorated.
+                let reasons = ["missing_incidents", "estimated"];
+                let is_marked = reasons.iter().all(|it| report["reasons"][it].is_string());
+                after.is_some_and(|after| (after - before).abs() <= 200 || is_marked && after > 0)
             });
             self.scenario
                 .report
