@@ -8,11 +8,13 @@
 mod archive;
 mod catalog;
 mod chunk;
+mod eras;
 mod gossip;
 mod log;
 mod month;
 mod record;
 mod recovery;
+mod sides;
 mod span;
 mod tally;
 #[cfg(test)]
@@ -259,9 +261,9 @@ impl Ledger {
         let previous = self.past_months().find(|it| *it < self.log.month);
         let previous = previous.and_then(|it| self.archive.index(it));
         let previous = previous.into_iter().flat_map(|it| it.logs.values());
-        let basis = previous.filter_map(|it| Some(it.checksum?.0)).max();
-        let [foreign, basis] = [foreign.max(), basis].map(Option::unwrap_or_default);
-        let latest = (all.map(|it| it.0).max(), foreign, basis);
+        let previous = previous.filter_map(|it| it.checksum).max().map(|it| it.1);
+        let foreign = foreign.max().unwrap_or_default();
+        let latest = (all.map(|it| it.0).max(), foreign, previous);
         if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
             self.append(self.log.month, records);
         }

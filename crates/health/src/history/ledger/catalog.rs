@@ -76,12 +76,12 @@ pub(super) struct Catalog {
 
 impl Catalog {
     /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum, and
-    /// `foreign` the time of the latest one from another log. `basis` is the time of the previous month's latest.
+    /// `foreign` the time of the latest one from another log. `previous` is the previous month's latest.
     pub(super) fn update<'a>(
         &mut self,
         (now, wall): (Time, Wall),
         view: &'a View,
-        (latest, foreign, basis): (Option<(Wall, u64)>, Wall, Wall),
+        (latest, foreign, previous): (Option<(Wall, u64)>, Wall, Option<u64>),
     ) -> Option<impl Iterator<Item = Record> + use<'a>> {
         let (counts, waited) = (view.counts(), now.since(self.compared_at));
         let own = self.list.as_ref().map(|(sum, _)| *sum);
@@ -128,7 +128,7 @@ impl Catalog {
         let changed = rows.filter(move |row| before.binary_search(&hashes(row)).is_err());
         let first = [Record::Checksum(at, sum)].into_iter();
         let records = first
-            .chain(latest.is_none().then_some(Record::Basis(at, basis)))
+            .chain((latest.is_none() && previous == Some(sum)).then_some(Record::Repeat(at)))
             .chain((!is_mine).then_some(Record::Reset(at)))
             .chain(deleted.into_iter().map(move |it| Record::Delete(it, at)))
             .chain(changed.map(move |row| Record::Define(at, Arc::new(Profile::of(row)))));

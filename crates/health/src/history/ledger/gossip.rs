@@ -297,10 +297,11 @@ impl Ledger {
     fn store(&mut self, name: &Arc<str>, r: &mut Reader<'_>) -> Result<(), DecodeError> {
         let (month, has_more) = (Month(r.small("month")?), r.number()? != 0);
         let has_added = self.merge(r.bytes()?);
-        if has_added {
+        let peer = self.gossip.peers.get_mut(name);
+        // In a busy cluster, news from a peer that has been copied would keep a node waiting for a silent one.
+        if has_added && peer.as_ref().is_some_and(|it| it.copied_at.is_none()) {
             self.gossip.progress_at = self.now;
         }
-        let peer = self.gossip.peers.get_mut(name);
         let Some(peer) = peer.filter(|it| it.wanted.contains(&month)) else {
             return Ok(());
         };

@@ -126,8 +126,8 @@ pub enum Record {
     Converted(Wall),
     /// From now on, the log's node does or does not lack a majority of its cluster.
     CutOff(Wall, bool),
-    /// The month's first list of targets, dated with the first time, continues the list of the second time.
-    Basis(Wall, Wall),
+    /// The list of targets with this time only repeats the previous month's last list that its writer knew.
+    Repeat(Wall),
     /// A target is in this phase from now on, for as long as the log runs.
     Phase(u64, Wall, Option<Phase>),
     /// A target's totals in a span.
@@ -175,10 +175,7 @@ impl Encoder {
                 w.signed(at.0 - base.0);
                 w.number((*is_cut_off).into());
             }),
-            Record::Basis(at, basis) => w.field(6, |w| {
-                w.signed(at.0 - base.0);
-                w.signed(basis.0 - base.0);
-            }),
+            Record::Repeat(at) => w.field(6, |w| w.signed(at.0 - base.0)),
             Record::Phase(name, at, phase) => {
                 w.field(phase.map_or(11, |it| 7 + it as u64), |w| {
                     of_target(w, *name, at.0)
@@ -265,7 +262,7 @@ impl<'a> Decoder<'a> {
             3 => Record::Older(time(r, base)?, time(r, base).ok()),
             4 => Record::Converted(time(r, base)?),
             5 => Record::CutOff(time(r, base)?, r.number()? != 0),
-            6 => Record::Basis(time(r, base)?, time(r, base)?),
+            6 => Record::Repeat(time(r, base)?),
             7..=11 => {
                 let phase = Phase::ALL.get(tag as usize - 7).copied();
                 Record::Phase(fixed(r)?, time(r, base)?, phase)

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use base::Wall;
 
+use super::sides::Side;
 use super::timelines::{Content, Piece};
 use super::{Activity, Phase, Profile, Span, Summary, Timeline};
 
@@ -27,7 +28,7 @@ pub enum Caveat {
     MissingIncidents,
     /// An older release left out an outage that no window covers.
     MissingWindow,
-    /// The downtime of a summary was prorated, or equal sides of a partition disagree about an outage.
+    /// The downtime of a summary was prorated, or the sides of a partition disagree about an outage.
     Estimated,
     /// Nothing was observed, and no other caveat says why.
     NoData,
@@ -303,15 +304,15 @@ const fn is_one_state(summary: &Summary) -> bool {
     summary.outages == 0 || summary.outages == 1 && summary.begins_down && summary.ends_down
 }
 
-/// Whether this downtime was recorded in a partition without a majority, and another side recorded none.
-fn is_disputed(piece: &Piece, all: &[&Piece]) -> bool {
+/// Whether a node that was cut off recorded this downtime, while another saw none or had stopped the checks.
+fn is_disputed(piece: &Piece, all: &[&Piece], is_stopped: bool) -> bool {
     let is_down = |it: &Piece| match it.content {
         Content::Phase(phase, _) => Some(phase == Phase::Down),
         Content::Summary(_) => None,
     };
-    piece.is_cut_off
+    piece.side != Side::Majority
         && is_down(piece) == Some(true)
-        && all.iter().any(|it| is_down(it) == Some(false))
+        && (is_stopped || all.iter().any(|it| is_down(it) == Some(false)))
 }
 
 fn is_fold(piece: Option<&Piece>) -> bool {
@@ -376,18 +377,19 @@ impl Timeline {
             let is_excused =
                 |it: &Piece| matches!(it.content, Content::Phase(Phase::MaintenanceUp, _));
             let piece = active.iter().copied().max_by_key(|it| it.rank());
-            // A node that is cut off may not have learned of a pause or a deletion.
+            // A node that is cut off from the majority may not have learned of a pause or a deletion.
             let is_stopped =
                 profile.activity == Activity::Paused || !exists && era.0 > i64::MIN / 2;
-            let piece =
-                piece.filter(|it| !(is_new && is_excused(it) || is_stopped && it.is_cut_off));
+            let piece = piece.filter(|it| {
+                !(is_new && is_excused(it) || is_stopped && it.side == Side::Minority)
+            });
             let mut inside = span.within(range);
             if piece.is_none() {
                 inside.until = inside.until.min(now.0);
             }
             let activity = exists.then_some(profile.activity);
             let mut addend = walk.pass((span, inside), piece, (profile, activity));
-            let is_disputed = piece.is_some_and(|it| is_disputed(it, &active));
+            let is_disputed = piece.is_some_and(|it| is_disputed(it, &active, is_stopped));
             let caveats = &mut addend.tally.caveats;
             caveats.mark(Caveat::Estimated, is_disputed && span.length() > SLACK);
             let is_reported = !inside.is_empty() && (*exists || piece.is_some());

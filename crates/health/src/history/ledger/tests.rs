@@ -229,24 +229,62 @@ fn the_windows_pauses_and_deletions_of_the_majority_count_after_a_partition() {
 #[test]
 fn downtime_that_equal_sides_of_a_partition_dispute_counts_and_is_marked() {
     let [_, after] = unannounced_maintenance(2, 1);
-    assert_eq!(after.without.down, 60_000);
+    assert_eq!(after.without.down, 3 * 60_000);
     assert!(after.caveats.contains(Caveat::Estimated));
 }
 
 #[test]
-fn a_month_that_begins_in_a_partition_has_the_newer_groups() {
+fn an_outage_that_only_the_minority_saw_counts_and_is_marked() {
+    let mut fleet = Fleet::start(1, 3, 1);
+    fleet.cut_off(2);
+    fleet.nodes[2].outdated.as_mut().unwrap()[0]
+        .as_mut()
+        .unwrap()
+        .state = State::Down;
+    fleet.check();
+    fleet.settle();
+    let range = fleet.so_far();
+    fleet.heal();
+    fleet.settle();
+    let total = fleet.total(0, range);
+    assert_eq!(total.without.down, 60_000);
+    assert!(total.caveats.contains(Caveat::Estimated));
+}
+
+#[test]
+fn a_silent_peer_does_not_delay_a_start_while_the_others_are_busy() {
+    let mut fleet = Fleet::start(1, 1, 1);
+    fleet.is_one_silent = true;
+    fleet.add_node();
+    for second in 0..20 {
+        fleet.stay([State::Down, State::Up][second % 2], Duration::from_secs(1));
+    }
+    assert!(fleet.ledger(1).is_ready());
+}
+
+#[test]
+fn a_month_that_begins_in_a_partition_has_the_changes_of_both_sides() {
     for (nodes, node) in [(2, 0), (2, 1), (3, 0), (3, 2)] {
-        let mut fleet = Fleet::start(1, nodes, 1);
+        let mut fleet = Fleet::start(1, nodes, 2);
         fleet.settle();
         fleet.cut_off(node);
         fleet.settle();
         fleet.targets[0].as_mut().unwrap().group = "new".to_owned();
+        fleet.stay(State::Up, INTERVAL);
+        let regroup =
+            |all: &mut [Option<fleet::Target>]| all[1].as_mut().unwrap().group = "other".to_owned();
+        regroup(fleet.nodes[node].outdated.as_mut().unwrap());
         fleet.run_until(month("2026-01").from + 24 * HOUR);
         fleet.heal();
+        regroup(&mut fleet.targets);
         fleet.check();
         fleet.settle();
-        let groups = fleet.report(node, month("2026-01")).into_keys();
-        assert_eq!(Vec::from_iter(groups.map(|it| it.0)), ["new"], "{node}");
+        fleet.run_until(month("2026-02").from + 24 * HOUR);
+        for name in ["2026-01", "2026-02"] {
+            let groups = fleet.report(node, month(name)).into_keys();
+            let groups = Vec::from_iter(groups.map(|it| it.0));
+            assert_eq!(groups, ["new", "other"], "{name} on {node}");
+        }
     }
 }
 

@@ -6,11 +6,10 @@ use std::sync::Arc;
 use base::Wall;
 
 use super::chunk::Chunk;
+use super::eras::{self, Change, Era, Lists};
+use super::sides::{Side, Sides};
 use super::{Mark, Phase, Profile, Record, Span, Spans, Summary};
 use crate::history::name_of;
-
-/// The milliseconds after the start of a month in which the first node lists the targets.
-const LISTED_WITHIN: i64 = 60_000;
 
 /// What one log says about a span.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,19 +23,29 @@ pub(super) enum Content {
 pub(super) struct Piece {
     pub(super) span: Span,
     pub(super) content: Content,
-    /// Its node had no majority.
-    pub(super) is_cut_off: bool,
+    pub(super) side: Side,
 }
 
 impl Piece {
-    /// Of overlapping pieces, the greatest counts: that of a node with a majority, and then an outage.
-    pub(super) fn rank(&self) -> (bool, u8, bool, &Self) {
-        let has_majority = !self.is_cut_off;
+    /// Of overlapping pieces, the greatest counts: an outage that any node recorded is downtime, except in a
+    /// window of the majority.
+    pub(super) fn rank(&self) -> (u8, bool, &Self) {
+        let is_minority = self.side == Side::Minority;
         match &self.content {
-            Content::Summary(it) if it.is_converted => (false, 0, false, self),
-            Content::Phase(Phase::Down, is_doubtful) => (has_majority, 5, !is_doubtful, self),
-            Content::Summary(_) => (has_majority, 4, true, self),
-            Content::Phase(it, is_doubtful) => (has_majority, 1 + *it as u8, !is_doubtful, self),
+            Content::Summary(it) if it.is_converted => (0, false, self),
+            Content::Summary(_) => (if is_minority { 3 } else { 7 }, true, self),
+            Content::Phase(phase, is_doubtful) => {
+                let rank = match (phase, is_minority) {
+                    (Phase::Up | Phase::MaintenanceUp, true) => 1,
+                    (Phase::Up, false) => 2,
+                    (Phase::MaintenanceDown, true) => 3,
+                    (Phase::Down, true) => 4,
+                    (Phase::MaintenanceUp, false) => 5,
+                    (Phase::MaintenanceDown, false) => 6,
+                    (Phase::Down, false) => 8,
+                };
+                (rank, !is_doubtful, self)
+            }
         }
     }
 }
@@ -48,11 +57,28 @@ struct Part<'a> {
     marks: Vec<Mark>,
     /// Its [`Record::CutOff`]s, by the number of their chunk.
     cut_offs: BTreeMap<u32, (Wall, bool)>,
-    /// Its [`Record::Basis`].
-    basis: Option<(Wall, Wall)>,
+    /// Its [`Record::Repeat`].
+    repeat: Option<Wall>,
 }
 
 impl Part<'_> {
+    /// The times in which its node ran with a majority.
+    fn majority(&self) -> Vec<Span> {
+        let heads = self.chunks.values().map(|it| it.head);
+        let (month, times) = (
+            heads.clone().next().map(|it| it.month),
+            heads.filter(|it| it.is_complete),
+        );
+        let marks = self.marks.iter().filter(|it| Some(it.month) == month);
+        let times = times.map(|it| it.at.0).chain(marks.map(|it| it.until.0));
+        let (from, until) = (times.clone().min().unwrap_or(0), times.max().unwrap_or(0));
+        let sides = Sides::new(&self.cut_off(), &Spans::default());
+        let own = sides
+            .of(Span { from, until })
+            .filter(|it| it.1 == Side::Majority);
+        own.map(|it| it.0).collect()
+    }
+
     fn cut_off(&self) -> Spans {
         let starts = self.cut_offs.values();
         let ends = starts.clone().skip(1).map(|it| it.0.0).chain([i64::MAX]);
@@ -61,23 +87,11 @@ impl Part<'_> {
     }
 }
 
-/// A change of a target's definition. At equal times, they apply in this order.
-#[derive(Clone, Debug)]
-enum Change {
-    Delete,
-    Define(Arc<Profile>),
-    Assume(Arc<Profile>),
-}
-
-/// A time from which a target had a profile, and whether it existed.
-pub(super) type Era = (i64, Arc<Profile>, bool);
-
 /// Everything that the ledger says about one target.
 #[derive(Debug, Default)]
 pub struct Timeline {
     pub(super) pieces: Vec<Piece>,
     changes: Vec<(Wall, Change)>,
-    /// In order. The first begins before all time, and has the first profile.
     pub(super) eras: Vec<Era>,
 }
 
@@ -87,40 +101,6 @@ impl Timeline {
     pub fn name(&self) -> &Arc<str> {
         &self.eras[0].1.name
     }
-
-    /// Turns the changes into eras, and returns whether there is any.
-    fn resolve(&mut self, resets: &BTreeSet<Wall>) -> bool {
-        let order = |change: &Change| match change {
-            Change::Delete => 0,
-            Change::Define(_) => 1,
-            Change::Assume(_) => 2,
-        };
-        self.changes.sort_by_key(|(at, it)| (*at, order(it)));
-        let (eras, mut reset) = (&mut self.eras, None);
-        let end = |eras: &mut Vec<Era>, at: Wall| {
-            let last = eras.last().filter(|it| it.2);
-            eras.extend(last.map(|it| (at.0, Arc::clone(&it.1), false)));
-        };
-        for (at, change) in std::mem::take(&mut self.changes) {
-            if let Some(reset) = reset.take_if(|reset| *reset <= at) {
-                end(eras, reset);
-            }
-            match change {
-                Change::Delete => end(eras, at),
-                Change::Assume(_) if eras.last().is_some_and(|it| it.2) => {}
-                Change::Define(profile) | Change::Assume(profile) => {
-                    if eras.is_empty() {
-                        eras.push((i64::MIN / 2, Arc::clone(&profile), false));
-                    }
-                    eras.push((at.0, profile, true));
-                    reset = resets.range(Wall(at.0 + 1)..).next().copied();
-                }
-            }
-        }
-        reset.into_iter().for_each(|at| end(eras, at));
-        self.pieces.sort_unstable();
-        !eras.is_empty()
-    }
 }
 
 /// The timelines of some targets, while their records are being read.
@@ -129,7 +109,7 @@ pub struct Timelines {
     /// The hashes of the targets to keep; `None` for all.
     selected: Option<BTreeSet<u64>>,
     targets: BTreeMap<u64, Timeline>,
-    resets: BTreeSet<Wall>,
+    lists: Lists,
     records: usize,
 }
 
@@ -178,7 +158,7 @@ impl Timelines {
                 match record {
                     Record::Mark(mark) => marks.push(mark),
                     Record::CutOff(at, it) => drop(part.cut_offs.insert(number, (at, it))),
-                    Record::Basis(at, basis) => drop(part.basis.get_or_insert((at, basis))),
+                    Record::Repeat(at) => part.repeat = Some(at),
                     _ => {}
                 }
             }
@@ -186,21 +166,14 @@ impl Timelines {
         for mark in marks {
             logs.entry(mark.log).or_default().marks.push(mark);
         }
-        // Each side of a partition begins the month with its own list. The one with the latest change counts.
-        let bases = Vec::from_iter(logs.values().filter_map(|it| it.basis));
-        let is_outdated = |(at, basis): &(Wall, Wall)| {
-            let mut others = bases.iter().filter(|it| it.0.0 < at.0 + LISTED_WITHIN);
-            others.any(|it| it.1 > *basis)
-        };
+        let majority = Spans::from_iter(logs.values().flat_map(Part::majority));
         for part in logs.into_values() {
-            let outdated = part.basis.filter(is_outdated).map(|(at, _)| at);
-            self.add_log(part, outdated);
+            self.add_log(part, &majority);
         }
     }
 
-    /// Leaves out the list of targets with the time `outdated`.
-    fn add_log(&mut self, part: Part<'_>, outdated: Option<Wall>) {
-        let cut_off = part.cut_off();
+    fn add_log(&mut self, part: Part<'_>, majority: &Spans) {
+        let sides = Sides::new(&part.cut_off(), majority);
         // Each target's phase, since when it has it, and the number of holes before that.
         let mut open: BTreeMap<u64, (Phase, Wall, usize)> = BTreeMap::new();
         // The time before each run of lost chunks.
@@ -212,10 +185,19 @@ impl Timelines {
             for record in chunk.records() {
                 let Record::Phase(name, mut at, phase) = record else {
                     match record {
-                        Record::Reset(at) | Record::Define(at, _) if Some(at) == outdated => {}
+                        Record::Reset(at) if Some(at) == part.repeat => {
+                            self.lists.repeated.extend([at])
+                        }
+                        Record::Define(at, it) if Some(at) == part.repeat => {
+                            self.add_change(name_of(&it.name), at, Change::Repeat(it));
+                        }
                         Record::Summary(name, span, it) => {
-                            let is_cut_off = cut_off.within(span).next().is_some();
-                            self.add_piece(name, span, Content::Summary(it), is_cut_off);
+                            let side = sides
+                                .of(span)
+                                .map(|it| it.1)
+                                .max()
+                                .unwrap_or(Side::Majority);
+                            self.add_piece(name, span, Content::Summary(it), side);
                         }
                         _ => self.add(record),
                     }
@@ -223,7 +205,7 @@ impl Timelines {
                 };
                 if let Some((last, since, known)) = open.remove(&name) {
                     at = at.max(since);
-                    self.add_phase(name, last, (since, at), (holes.get(known), &cut_off));
+                    self.add_phase(name, last, (since, at), (holes.get(known), &sides));
                 }
                 if let Some(phase) = phase.filter(|_| self.is_selected(name)) {
                     open.insert(name, (phase, at, holes.len()));
@@ -238,7 +220,7 @@ impl Timelines {
         let marks = marks.filter(|it| it.chunks <= next).map(|it| it.until);
         let until = marks.fold(until, Wall::max);
         for (name, (phase, since, known)) in open {
-            self.add_phase(name, phase, (since, until), (holes.get(known), &cut_off));
+            self.add_phase(name, phase, (since, until), (holes.get(known), &sides));
         }
     }
 
@@ -247,30 +229,25 @@ impl Timelines {
         name: u64,
         phase: Phase,
         (from, until): (Wall, Wall),
-        (hole, cut_off): (Option<&Wall>, &Spans),
+        (hole, sides): (Option<&Wall>, &Sides),
     ) {
         let certain = hole.map_or(until, |at| until.min(*at).max(from));
         for (from, until, is_doubtful) in [(from, certain, false), (certain, until, true)] {
-            let (mut from, until) = (from.0, until.0);
-            let content = Content::Phase(phase, is_doubtful);
-            for inside in cut_off.within(Span { from, until }) {
-                let until = inside.from;
-                self.add_piece(name, Span { from, until }, content.clone(), false);
-                self.add_piece(name, inside, content.clone(), true);
-                from = inside.until;
+            let (from, until) = (from.0, until.0);
+            for (span, side) in sides.of(Span { from, until }) {
+                self.add_piece(name, span, Content::Phase(phase, is_doubtful), side);
             }
-            self.add_piece(name, Span { from, until }, content, false);
         }
     }
 
-    fn add_piece(&mut self, name: u64, span: Span, content: Content, is_cut_off: bool) {
+    fn add_piece(&mut self, name: u64, span: Span, content: Content, side: Side) {
         if !span.is_empty()
             && let Some(timeline) = self.timeline(name)
         {
             timeline.pieces.push(Piece {
                 span,
                 content,
-                is_cut_off,
+                side,
             });
         }
     }
@@ -279,24 +256,28 @@ impl Timelines {
     pub fn add(&mut self, record: Record) {
         let (name, at, change) = match record {
             Record::Summary(name, span, it) => {
-                return self.add_piece(name, span, Content::Summary(it), false);
+                return self.add_piece(name, span, Content::Summary(it), Side::Majority);
             }
-            Record::Reset(at) => return self.resets.extend([at]),
+            Record::Reset(at) => return self.lists.actual.extend([at]),
             Record::Define(at, it) => (name_of(&it.name), at, Change::Define(it)),
             Record::Assume(at, it) => (name_of(&it.name), at, Change::Assume(it)),
             Record::Delete(name, at) => (name, at, Change::Delete),
             _ => return,
         };
+        self.add_change(name, at, change);
+    }
+
+    fn add_change(&mut self, name: u64, at: Wall, mut change: Change) {
         let Some(timeline) = self.timeline(name) else {
             return;
         };
         // Each month repeats the profiles, and one copy of each saves most of a long report's memory.
-        let change = match (change, timeline.changes.last()) {
-            (Change::Define(new), Some((_, Change::Define(old)))) if new == *old => {
-                Change::Define(Arc::clone(old))
-            }
-            (change, _) => change,
-        };
+        if let Change::Define(new) | Change::Repeat(new) = &mut change
+            && let Some((_, Change::Define(old) | Change::Repeat(old))) = timeline.changes.last()
+            && new == old
+        {
+            *new = Arc::clone(old);
+        }
         timeline.changes.push((at, change));
     }
 
@@ -314,6 +295,10 @@ impl Timelines {
     /// The timelines, in no useful order. The checks of single zones have no profile, and are left out.
     pub fn finish(self) -> impl Iterator<Item = Timeline> {
         let timelines = self.targets.into_values();
-        timelines.filter_map(move |mut it| it.resolve(&self.resets).then_some(it))
+        timelines.filter_map(move |mut it| {
+            it.eras = eras::resolve(std::mem::take(&mut it.changes), &self.lists);
+            it.pieces.sort_unstable();
+            (!it.eras.is_empty()).then_some(it)
+        })
     }
 }

@@ -139,6 +139,8 @@ pub(super) struct Fleet {
     /// The percentage of messages that are lost.
     pub(super) loss: u64,
     pub(super) retention: u32,
+    /// There is one more member, which never sends a message.
+    pub(super) is_one_silent: bool,
 }
 
 fn view_of(targets: &[Option<Target>]) -> Arc<View> {
@@ -162,6 +164,7 @@ impl Fleet {
             rng: Rng::new(seed),
             loss: 0,
             retention: 25,
+            is_one_silent: false,
         };
         for _ in 0..nodes {
             fleet.add_node();
@@ -222,7 +225,11 @@ impl Fleet {
     /// Gives each node the members that it reaches.
     pub(super) fn connect(&mut self) {
         for at in self.live() {
-            let names = Vec::from_iter(self.beside(at).into_iter().map(node_name));
+            let members = self
+                .beside(at)
+                .into_iter()
+                .chain(self.is_one_silent.then_some(999));
+            let names = Vec::from_iter(members.map(node_name));
             let targets = self.targets.iter().flatten();
             let targets = targets.map(|it| (name_of(&it.name), names.iter()));
             let mut layout = Layout::new(&node_name(at), names.clone(), true, targets);

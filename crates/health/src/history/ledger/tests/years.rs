@@ -67,6 +67,20 @@ fn change_a_target(fleet: &mut Fleet) {
     }
 }
 
+/// A node that is cut off misses changes of the config, but still reaches the targets.
+fn show_the_real_states(fleet: &mut Fleet) {
+    for outdated in fleet.nodes.iter_mut().filter_map(|it| it.outdated.as_mut()) {
+        for (known, real) in outdated.iter_mut().zip(&fleet.targets) {
+            if let (Some(known), Some(real)) = (known, real)
+                && known.name == real.name
+                && ![known.state, real.state].contains(&State::Paused)
+            {
+                known.state = real.state;
+            }
+        }
+    }
+}
+
 fn change_the_nodes(fleet: &mut Fleet, truth: &mut Truth) {
     let live = fleet.live();
     let node = live[fleet.rng.below(live.len() as u64) as usize];
@@ -110,6 +124,7 @@ fn every_closed_month_equals_the_truth_and_its_first_answer_for_26_months() {
             let pause = 60_000 + fleet.rng.below(5 * 3_600_000);
             fleet.pass(Duration::from_millis(pause));
             change_a_target(&mut fleet);
+            show_the_real_states(&mut fleet);
             fleet.check();
             truth.push((fleet.wall.0, fleet.targets.clone(), true));
             if fleet.rng.below(50) == 0 {
