@@ -34,6 +34,7 @@ mod search;
 pub(crate) mod session;
 pub(crate) mod silences;
 pub(crate) mod sinks;
+pub(crate) mod submission;
 mod target;
 mod targets;
 pub(crate) mod titles;
@@ -71,6 +72,7 @@ type JsonResult<T> = Result<axum::Json<T>, Problem>;
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
     pub(crate) sessions: session::Sessions,
+    pub(crate) submissions: super::once::Submissions,
     pub(crate) provider: super::oidc::provider::Provider,
     /// Serializes writes to config items and the UI's writes to targets, so that two forms cannot overwrite each other.
     pub(crate) editing: tokio::sync::Mutex<()>,
@@ -94,6 +96,7 @@ impl AppState {
         Self {
             handle,
             sessions: session::Sessions::default(),
+            submissions: super::once::Submissions::default(),
             provider: super::oidc::provider::Provider::default(),
             editing: tokio::sync::Mutex::default(),
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),

@@ -20,7 +20,7 @@ use super::api::published::public_name;
 use super::api::session::session_cookies;
 use super::api::{AppState, Problem};
 use super::ui::{self, Form, Viewer, kept};
-use super::{accepts_html, loading};
+use super::{accepts_html, loading, once};
 
 /// The route that a request has matched, with the role that it requires.
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +65,7 @@ pub(super) async fn admit(
         }
         caller = caller.with(None);
     }
-    let path = request.uri().path().to_owned();
-    let viewer = Viewer { app, caller, path };
+    let viewer = Viewer::new(app, caller, request.method(), request.uri());
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
     let is_form = matches!(route, Route::Page(_)) && !is_read;
@@ -99,6 +98,9 @@ pub(super) async fn admit(
     }
     request.extensions_mut().insert(viewer.caller.audience());
     request.extensions_mut().insert(viewer.caller.clone());
+    if is_form {
+        return once::run(viewer, role.is_some(), request, next).await;
+    }
     loading::gate(&viewer, request, next).await
 }
 

@@ -5,6 +5,7 @@ mod auth;
 pub mod generated_token;
 mod loading;
 mod oidc;
+mod once;
 mod route;
 mod server;
 mod ui;

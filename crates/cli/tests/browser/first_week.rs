@@ -154,8 +154,13 @@ fn audit(browser: &mut Browser, url: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (width, scheme) in [(1280, "light"), (375, "dark")] {
         browser.set_screen(width, 900, scheme);
-        for page in pages.split(' ') {
+        for page in pages.split(' ').chain(["/targets/shop/edit?conflict"]) {
             browser.open(&format!("{url}{page}"));
+            if page.ends_with("?conflict") {
+                browser.eval("for (const name of ['revision', 'initial', 'group']) document.querySelector(`[name=${name}]`).value = 'old'");
+                browser.follow("#save");
+                browser.until_text("#conflict", "Group was changed");
+            }
             browser.eval(&axe);
             let violations = browser.eval(
                 "axe.run({ resultTypes: ['violations'] }).then(result => [

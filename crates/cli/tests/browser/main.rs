@@ -227,7 +227,7 @@ fn act_as_a_new_user(access: Access) {
     browser.fill("#interval", "often");
     browser.click("details:has(#fall) summary");
     browser.fill("#fall", "1");
-    browser.fill("#public", "Web shop");
+    browser.fill("#labels", "status_page=Web shop");
     browser.follow("#save");
     browser.until_text("#interval-notes .invalid", "Invalid duration");
     browser.until("document.activeElement.id === 'interval'");
@@ -270,9 +270,19 @@ fn act_as_a_new_user(access: Access) {
     browser.screenshot(&artifacts().join("new-user-notice.png"));
 
     browser.open(&format!("{url}/targets/shop"));
-    browser.click("#pause summary");
-    browser.follow("#pause button");
-    browser.until_text(".why.paused", "by ann");
+    // With one ID, as on a page that stays open, the second pause is no duplicate.
+    let same_id = "for (const it of document.querySelectorAll('[name=form_id]')) it.value = 'same'";
+    for is_first in [true, false] {
+        browser.eval(same_id);
+        browser.click("#pause summary");
+        browser.follow("#pause button");
+        browser.until_text(".why.paused", "by ann");
+        if is_first {
+            browser.eval(same_id);
+            browser.follow("#resume");
+            browser.until("!document.querySelector('.why.paused')");
+        }
+    }
     browser.follow("#resume");
     browser.until("document.querySelector('.why.down')");
     browser.follow("#delete");

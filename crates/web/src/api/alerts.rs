@@ -18,7 +18,7 @@ use notify::format_duration;
 
 use super::extract::read_body;
 use super::failure::zones_detail;
-use super::silences::{describe, fresh_id, store};
+use super::silences::{derived_id, describe, store};
 use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, TargetName, time};
 
 /// How long an acknowledgement lasts, so that a forgotten outage is notified again.
@@ -296,7 +296,7 @@ pub(crate) async fn acknowledge_outage(
     };
     let millis = i64::try_from(ACK_DURATION.as_millis()).expect("a week");
     let silence = Silence {
-        id: fresh_id(),
+        id: derived_id(&format!("acknowledgement {} {name}", outage.began.0)),
         of: [Matcher::equal("target", name)].into(),
         from: now,
         until: Wall(now.0 + millis),

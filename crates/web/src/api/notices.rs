@@ -20,8 +20,8 @@ use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 use super::access::Caller;
 use super::extract::read_json;
 use super::published::{former_name, public_name};
-use super::silences::fresh_id;
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, time};
+use super::silences::derived_id;
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, submission, time};
 
 /// In characters.
 const TITLE_MAX: usize = 200;
@@ -76,10 +76,10 @@ pub(crate) fn validate(
     if !errors.is_empty() {
         return Err(errors);
     }
-    let random = || getrandom::u64().expect("the kernel has randomness").max(1);
+    let unique = || (u128::from_be_bytes(submission::unique("update")) as u64).max(1);
     // An unchanged field is left out, so that it cannot undo a concurrent change.
     Ok(Update {
-        id: notice.map_or(Update::FIRST, |_| random()),
+        id: notice.map_or(Update::FIRST, |_| unique()),
         progress: progress.unwrap_or_default(),
         text: text.into(),
         by: by.into(),
@@ -190,7 +190,11 @@ pub(crate) async fn post(
     notice: Option<&Notice>,
     update: Update,
 ) -> Result<Arc<str>, Problem> {
-    let id = notice.map_or_else(fresh_id, |notice| Arc::clone(&notice.id));
+    let id = notice.map_or_else(|| derived_id("notice"), |notice| Arc::clone(&notice.id));
+    // The duplicate of a form would otherwise make its update the latest.
+    if find(handle, &id).is_ok_and(|it| it.updates().iter().any(|it| it.id == update.id)) {
+        return Ok(id);
+    }
     let (state, by) = (update.progress.name(), Arc::clone(&update.by));
     let change = Change::Post(Arc::clone(&id), Box::new(update));
     let request = |reply| NodeRequest::ChangeNotice(change, reply);

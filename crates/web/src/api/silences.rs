@@ -13,8 +13,9 @@ use config_reader::text::parse_rfc3339;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
 
+use super::access::tokens::random;
 use super::extract::read_json;
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query, time};
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query, submission, time};
 
 const MATCHERS_MAX: usize = 100;
 /// The longest text field, in bytes.
@@ -259,6 +260,14 @@ fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
 /// Stores a silence on this node and one other.
 pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult<SilenceId> {
     let id = Arc::clone(&silence.id);
+    let answer = Json(SilenceId {
+        id: id.to_string(),
+        targets: None,
+    });
+    // A duplicate of a form must not restart a silence that has been ended.
+    if submission::is_active() && find(handle, &id).is_ok() {
+        return Ok(answer);
+    }
     tracing::info!(
         target: "roundsman_agent::web::api::silences", event = "silence_set",
         id = &*id,
@@ -267,10 +276,7 @@ pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult<S
         "silence set"
     );
     save(handle, silence).await?;
-    Ok(Json(SilenceId {
-        id: id.to_string(),
-        targets: None,
-    }))
+    Ok(answer)
 }
 
 /// Stores a silence and waits until it is visible, so that a client can read its own write.
@@ -331,7 +337,10 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Proble
     }
     let board = handle.board.load();
     let id = match posted.id.filter(|id| !id.is_empty()) {
-        None => fresh_id(),
+        None => {
+            let values = Vec::from_iter(of.iter().map(|it| &*it.value));
+            derived_id(&format!("silence {}", values.join("\n")))
+        }
         Some(id) if board.quiet.silences.contains_key(&*id) => id.into(),
         Some(id) => return Err(Problem::not_found(format!("there is no silence '{id}'"))),
     };
@@ -370,8 +379,15 @@ fn is_too_long(posted: &PostedSilence) -> bool {
 
 /// Returns a random id in Alertmanager's UUID format.
 pub(super) fn fresh_id() -> Arc<str> {
-    let mut bytes = [0_u8; 16];
-    getrandom::fill(&mut bytes).expect("the kernel has randomness");
+    uuid(random())
+}
+
+/// Like [`fresh_id`], but the same for the duplicates of a form.
+pub(super) fn derived_id(purpose: &str) -> Arc<str> {
+    uuid(submission::unique(purpose))
+}
+
+fn uuid(bytes: [u8; 16]) -> Arc<str> {
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
     let parts = [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| &hex[range]);
     parts.join("-").into()

@@ -5,6 +5,8 @@ mod banners;
 pub(super) mod document;
 pub(super) mod form;
 pub(super) mod format;
+pub(super) mod history;
+pub(super) mod labels;
 pub(super) mod layout;
 pub(super) mod parts;
 pub(super) mod period;

@@ -281,9 +281,14 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
         let name = url::form_urlencoded::byte_serialize(name.as_bytes());
         return viewer.redirect(&format!("{PATH}?tested={}", String::from_iter(name)));
     };
-    let is_editable = SINKS.get(handle, &name).is_ok_and(|it| it.source == "api");
+    let sink = SINKS
+        .get(handle, &name)
+        .ok()
+        .filter(|it| it.source == "api");
+    let is_editable = sink.is_some();
+    let kind = sink.map_or("", |it| kind_of(&it.settings.into()));
     let content = html! {
-        div role="alert" { (failure(problem.detail())) }
+        div role="alert" { (failure(&editor::reworded(kind, problem.detail()))) }
         p.buttons {
             @if is_editable && viewer.may(Role::Admin) { a.button.primary href=(path(&name, "edit")) { "Edit" } }
             a.button href=(PATH) { "All notifications" }

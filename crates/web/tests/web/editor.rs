@@ -109,6 +109,15 @@ fn parsed(body: &Value) -> Option<Definition> {
     Some(probes::target::parse_target("t", &body.to_string(), &|_| None).expect("a valid target"))
 }
 
+/// Like [`parsed`], with the timeout that the form gives a new target.
+fn added(body: &Value) -> Option<Definition> {
+    let mut body = body.clone();
+    if body.get("push").is_none() {
+        body["timeout"] = "10s".into();
+    }
+    parsed(&body)
+}
+
 #[tokio::test]
 async fn fields_and_yaml_make_the_same_target_as_the_api() {
     let (handle, user) = admin().await;
@@ -128,7 +137,7 @@ async fn fields_and_yaml_make_the_same_target_as_the_api() {
     assert_eq!(add(&user, &form).await.header("location"), "/targets/t");
     let expect =
         json!({ "status": [200, "301-302"], "body": { "matches": "ok|fine" }, "latency": "1s" });
-    let expected = parsed(&json!({
+    let expected = added(&json!({
         "http": { "url": "https://192.0.2.1/", "expect": expect },
         "interval": "1m", "fall": "2 of 4", "group": "web",
         "labels": { "team": "pay", "env": "prod", "status_page": "Shop", "v": "1.10" },
@@ -176,12 +185,16 @@ async fn each_error_is_shown_at_its_field_and_the_input_is_kept() {
             "No other target is named 'gatewey'",
         ),
         ("dns_server", "192.0.2.53", "does not apply"),
-        ("status", "200, ok", "status"),
+        ("status", "200, ok", "'Expected status' must"),
         ("body", "(", "regex"),
         ("interval", "often", "Invalid duration"),
-        ("timeout", "1h", "interval"),
-        ("fall", "0", "fall"),
-        ("rise", "x", "rise"),
+        (
+            "timeout",
+            "1h",
+            "'Timeout' 1h is longer than 'Check every' 10s",
+        ),
+        ("fall", "0", "'Failures until down' must"),
+        ("rise", "x", "'Successes until up' must"),
         ("labels", "team", "name=value"),
         ("labels", "a=1, a=2", "conflicts"),
         (
@@ -438,7 +451,6 @@ async fn a_concurrent_change_stops_an_edit_or_deletion() {
     put(&user, &job("second")).await;
     let page = save(&user, &edit, &[("group", "mine")]).await;
     assert!(page.status == 409 && fields(&page.text)["group"] == "mine");
-    assert_eq!(save(&user, &fields(&page.text), &[]).await.status, 409);
     assert_eq!(confirm(&delete).await.status, 409);
     assert_eq!(stored(&handle), parsed(&job("second")));
 

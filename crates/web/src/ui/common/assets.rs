@@ -45,7 +45,8 @@ pub(crate) static IDIOMORPH: LazyLock<Asset> =
 pub(crate) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
     script(concat!(
         include_str!("../static/clock.js"),
-        include_str!("../static/copy.js")
+        include_str!("../static/copy.js"),
+        include_str!("../static/history.js")
     ))
 });
 pub(crate) static PUBLIC: LazyLock<Asset> =

@@ -12,6 +12,7 @@ use maud::Markup;
 use serde_json::Value;
 
 use super::form::{Field, Form};
+use super::labels::{Labels, without_files};
 
 /// The first artificial line number. No form has this many lines.
 const FIELD_LINES: u32 = 1 << 24;
@@ -116,6 +117,8 @@ pub(crate) struct Document {
     yaml: Field,
     /// The field of each artificial line.
     fields: Vec<&'static str>,
+    /// The settings that errors may refer to. [`Self::add`] records its own.
+    pub(crate) labels: Labels,
 }
 
 fn node(line: u32, kind: Kind<'static>) -> Node<'static> {
@@ -149,6 +152,7 @@ impl Document {
             root,
             yaml,
             fields: Vec::new(),
+            labels: Labels::default(),
         };
         let errors = errors.into_sorted("");
         document.fail_all(form, &errors);
@@ -167,6 +171,7 @@ impl Document {
             keys,
             control,
         } = *setting;
+        self.labels.add(*setting);
         let given = form.get(field.name).to_owned();
         let value = match control {
             _ if given.is_empty() => return,
@@ -197,11 +202,11 @@ impl Document {
     pub(crate) fn set(&mut self, form: &mut Form, field: Field, keys: &[&str], value: &Value) {
         let value = self.node_at(field, value);
         if insert(&mut self.root, keys, value).is_none() {
-            let key = keys.join(".");
-            form.fail(
-                field.name,
-                format!("'{key}' conflicts with another value in this form; remove one"),
+            let message = format!(
+                "'{}' conflicts with another value in this form; remove one",
+                keys.join(".")
             );
+            form.fail(field.name, self.labels.reword(field.name, &message));
         }
     }
 
@@ -244,17 +249,21 @@ impl Document {
             true => {
                 "variables work only in config files; enter the value, or write '$${' for the text '${'"
             }
-            false => message.trim_end_matches(" or ${NAME}"),
+            false => message,
         };
         match line.checked_sub(FIELD_LINES) {
             Some(index) => {
                 let name = self.fields[index as usize];
-                form.fail(name, message.trim_start_matches(&format!("'{name}': ")));
+                let message = message.trim_start_matches(&format!("'{name}': "));
+                form.fail(name, self.labels.reword(name, message));
             }
             // An error of the whole document is usually a consequence of the field errors.
             None if line == 0 && !form.is_valid() => {}
-            None if line == 0 => form.fail("", message),
-            None => form.fail(self.yaml.name, format!("line {line}: {message}")),
+            None if line == 0 => form.fail("", self.labels.reword("", message)),
+            None => form.fail(
+                self.yaml.name,
+                format!("line {line}: {}", without_files(message)),
+            ),
         }
     }
 }

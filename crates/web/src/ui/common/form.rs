@@ -3,6 +3,8 @@
 //! A handler extracts a [`Form`], records errors with [`Form::fail`], and renders the same fields
 //! again. [`Viewer::form`](crate::ui::Viewer::form) supplies the surrounding element.
 
+mod conflict;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -26,6 +28,7 @@ pub(crate) struct Form {
     status: Option<StatusCode>,
     /// The field that has the focus unless there are errors.
     focused: &'static str,
+    conflict: Option<conflict::Conflict>,
 }
 
 /// The description of a field. `hint` and `example` may be empty.
@@ -64,6 +67,8 @@ impl FromRequest<Arc<AppState>> for Form {
 impl Form {
     /// The name of the field that protects against cross-site requests.
     pub(crate) const TOKEN: &'static str = "form_token";
+    /// The name of the field that tells a duplicate from another submission with the same input.
+    pub(crate) const ID: &'static str = "form_id";
 
     pub(crate) async fn read_body(body: Body) -> Result<String, Problem> {
         read_limited(body, BODY_MAX).await
@@ -108,7 +113,7 @@ impl Form {
     }
 
     pub(crate) fn is_valid(&self) -> bool {
-        self.errors.is_empty()
+        self.errors.is_empty() && self.conflict.is_none()
     }
 
     /// The status of a page that shows this form.
@@ -121,7 +126,10 @@ impl Form {
 
     /// The errors that belong to no field.
     pub(crate) fn alert(&self) -> Markup {
-        html! { @for message in self.errors_of("") { p.why.down role="alert" { (sentence(message)) } } }
+        html! {
+            @if let Some(conflict) = &self.conflict { (conflict.show()) }
+            @for message in self.errors_of("") { p.why.down role="alert" { (sentence(message)) } }
+        }
     }
 
     pub(crate) fn input(&self, field: Field) -> Markup {
@@ -270,9 +278,15 @@ impl Form {
     }
 
     pub(crate) fn notes(&self, field: Field) -> Markup {
+        // The API's messages begin with the name of the value.
+        let key = format!("'{}' must ", field.name);
+        let labelled = |message: &str| match message.strip_prefix(&key) {
+            Some(rest) => format!("'{}' must {rest}", field.label),
+            None => message.to_owned(),
+        };
         html! {
             div id={ (field.name) "-notes" } {
-                @for message in self.errors_of(field.name) { p.invalid { (sentence(message)) } }
+                @for message in self.errors_of(field.name) { p.invalid { (sentence(&labelled(message))) } }
                 @if !field.hint.is_empty() { p.hint { (field.hint) } }
             }
         }

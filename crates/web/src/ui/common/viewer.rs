@@ -1,29 +1,36 @@
 //! The user of a request, and the pages and redirects that are built for that user.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::FromRequestParts;
-use axum::http::StatusCode;
 use axum::http::request::Parts;
+use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use config::Role;
 use health::Audience;
 use maud::{Markup, html};
 
-use super::format;
 use super::layout::Frame;
+use super::{format, history};
 use crate::api::access::Caller;
+use crate::api::access::tokens::random;
 use crate::api::session::sign;
 use crate::api::{AppState, Problem};
 use crate::ui::{Form, respond};
 
 /// An extractor. The middleware has already checked the route's role and the form token.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Viewer {
     pub(crate) app: Arc<AppState>,
     pub(crate) caller: Caller,
     /// The path of the request, without the external prefix.
     pub(crate) path: String,
+    /// The ID of the forms on the page that is built.
+    form_id: OnceLock<String>,
+    /// The path and query of the request, if it is a form.
+    posted: Option<String>,
+    /// See [`Self::at`].
+    own_address: Option<String>,
 }
 
 impl FromRequestParts<Arc<AppState>> for Viewer {
@@ -34,12 +41,43 @@ impl FromRequestParts<Arc<AppState>> for Viewer {
         app: &Arc<AppState>,
     ) -> Result<Self, Self::Rejection> {
         let caller = parts.extensions.get().cloned().unwrap_or_default();
-        let (app, path) = (Arc::clone(app), parts.uri.path().to_owned());
-        Ok(Self { app, caller, path })
+        Ok(Self::new(
+            Arc::clone(app),
+            caller,
+            &parts.method,
+            &parts.uri,
+        ))
     }
 }
 
 impl Viewer {
+    pub(crate) fn new(app: Arc<AppState>, caller: Caller, method: &Method, uri: &Uri) -> Self {
+        let posted = uri.path_and_query().filter(|_| method == Method::POST);
+        Self {
+            app,
+            caller,
+            path: uri.path().to_owned(),
+            form_id: OnceLock::new(),
+            posted: posted.map(|it| it.as_str().to_owned()),
+            own_address: None,
+        }
+    }
+
+    /// The same user, whose form belongs to the page at `address` although its own path does not say so.
+    pub(crate) fn at(&self, address: String) -> Self {
+        Self {
+            own_address: Some(address),
+            ..self.clone()
+        }
+    }
+
+    /// Empty unless the page is the response to a form.
+    fn history_entry(&self, status: StatusCode) -> Markup {
+        let nearest = || self.posted.as_deref().map(history::nearest_page);
+        let page = self.own_address.as_deref().or_else(nearest);
+        html! { @if let Some(page) = page { (history::address(page, status)) } }
+    }
+
     pub(crate) fn may(&self, role: Role) -> bool {
         self.caller.may(role)
     }
@@ -59,13 +97,15 @@ impl Viewer {
         token.map_or_else(String::new, |token| sign(token, "revision", &text))
     }
 
-    /// A form that posts to the path `action`, with the session's form token.
+    /// A form that posts to the path `action`, with the session's form token and the ID that makes it take effect once.
     pub(crate) fn form(&self, action: &str, content: &Markup) -> Markup {
+        let new_id = || format!("{:032x}", u128::from_be_bytes(random()));
         html! {
             form method="post" action=(action) {
                 @if let Some(session) = &self.caller.session {
                     input type="hidden" name=(Form::TOKEN) value=(session.form_token());
                 }
+                input type="hidden" name=(Form::ID) value=(self.form_id.get_or_init(new_id));
                 (content)
             }
         }
@@ -78,7 +118,8 @@ impl Viewer {
             title,
             is_live: true,
         };
-        respond(&self.app.handle, frame.render(content, is_fragment))
+        let content = html! { (content) (self.history_entry(StatusCode::OK)) };
+        respond(&self.app.handle, frame.render(&content, is_fragment))
     }
 
     /// A page that is never refreshed, such as a form. `title` is also its heading.
@@ -88,7 +129,9 @@ impl Viewer {
             title,
             is_live: false,
         };
-        let markup = frame.render(&html! { section.sheet { h1 { (title) } (content) } }, false);
+        let content =
+            html! { section.sheet { h1 { (title) } (content) } (self.history_entry(status)) };
+        let markup = frame.render(&content, false);
         (status, respond(&self.app.handle, markup)).into_response()
     }
 

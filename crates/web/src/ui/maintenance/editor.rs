@@ -9,6 +9,7 @@ use agent::handle::items::StoredItem;
 use axum::http::StatusCode;
 use axum::response::Response;
 use config::shared::Resolved;
+use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::html;
 use notify::MaintenanceWindow;
@@ -64,14 +65,18 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
 
 /// `GET /maintenance/edit?name=NAME`.
 pub(in crate::ui) async fn edit(viewer: Viewer, query: Query) -> Response {
-    let (handle, name) = (&*viewer.app.handle, query.get("name").unwrap_or_default());
-    let item = match editable(handle, name) {
-        Ok(item) => item,
-        Err(problem) => return viewer.error(&problem),
-    };
+    match filled(&viewer, query.get("name").unwrap_or_default()) {
+        Ok(form) => page(&viewer, &form, false),
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+/// The form of an existing window.
+fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
+    let handle = &*viewer.app.handle;
+    let item = editable(handle, name)?;
     let (mut form, mut rest) = (Form::default(), item.settings.clone());
     form.set(ORIGINAL, name);
-    form.set("revision", viewer.revision(&item.settings));
     form.set(NAME.name, name);
     schedule::prefill(&mut form, handle.clock.wall());
     coverage::prefill(&mut form, std::iter::empty());
@@ -86,7 +91,26 @@ pub(in crate::ui) async fn edit(viewer: Viewer, query: Query) -> Response {
         );
     }
     form.set(YAML.name, yaml::write(&rest));
-    page(&viewer, &form, false)
+    form.set_revision(viewer.revision(&item.settings));
+    Ok(form)
+}
+
+/// Whether the window is still as the form was opened with. If not, the form is prepared for saving again.
+fn is_unchanged(viewer: &Viewer, name: &str, form: &mut Form) -> Result<bool, Problem> {
+    match filled(viewer, name) {
+        Ok(saved) if saved.revision() == form.revision() => return Ok(true),
+        Ok(mut saved) => {
+            schedule::keep_proposal(&mut saved, form);
+            let fields = [NAME, TEXT, YAML, coverage::SCOPE];
+            form.merge(&saved, &[&fields[..], &schedule::FIELDS].concat());
+        }
+        Err(gone) if gone.status() == StatusCode::NOT_FOUND => {
+            form.reject_deleted(StatusCode::CONFLICT, name);
+            form.set(ORIGINAL, "");
+        }
+        Err(problem) => return Err(problem),
+    }
+    Ok(false)
 }
 
 fn editable(handle: &NodeHandle, name: &str) -> Result<Arc<StoredItem>, Problem> {
@@ -108,7 +132,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
     let fields = html! {
         (form.alert())
         input type="hidden" name=(ORIGINAL) value=(form.raw(ORIGINAL)) data-fresh[is_fresh];
-        input type="hidden" name="revision" value=(form.get("revision"));
+        (form.revision_fields())
         (form.input(NAME))
         (schedule::show(form))
         (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
@@ -127,9 +151,14 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
 /// `POST /maintenance/new` and `POST /maintenance/edit`.
 pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
     let write = async |form: &mut Form| write(&viewer, form).await;
-    viewer
-        .submit(form, write, |form| page(&viewer, form, false))
-        .await
+    let page = |form: &Form| {
+        let address = match form.raw(ORIGINAL) {
+            "" => format!("{PATH}/new"),
+            name => format!("{PATH}/edit?name={}", encode_segment(name)),
+        };
+        page(&viewer.at(address), form, false)
+    };
+    viewer.submit(form, write, page).await
 }
 
 async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Problem> {
@@ -159,12 +188,8 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
         }
     }
     let _lock = viewer.app.editing.lock().await;
-    let is_unchanged = |it: Arc<StoredItem>| form.get("revision") == viewer.revision(&it.settings);
-    if !original.is_empty() && !editable(handle, &original).is_ok_and(is_unchanged) {
-        return Err(Problem::conflict(
-            "this window was changed, ended or deleted after you opened this page, so nothing was \
-             saved; return to the list and start again",
-        ));
+    if !original.is_empty() && !is_unchanged(viewer, &original, form)? {
+        return Ok(None);
     }
     if name != original && WINDOWS.get(handle, &name).is_ok() {
         form.fail(
@@ -191,6 +216,7 @@ fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> 
     if name.is_empty() {
         form.fail(NAME.name, "this field is required");
     }
+    document.labels.name(TEXT, &["text"]);
     schedule::read(form, &mut document);
     coverage::read(form, &mut document);
     if !form.get(TEXT.name).is_empty() {

@@ -38,6 +38,15 @@ const DAYS: Field = Field::new("days", "Days", "", "");
 /// The prefix of each day's checkbox.
 const DAY: &str = "day:";
 const WEEK: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
+pub(super) const FIELDS: [Field; 7] = [
+    REPEAT,
+    START.field,
+    END.field,
+    CRON.field,
+    FOR.field,
+    ZONE.field,
+    TIME,
+];
 const HOUR_MS: i64 = 3_600_000;
 
 const fn text(field: Field, keys: &'static [&'static str]) -> Setting {
@@ -118,6 +127,15 @@ fn propose(form: &mut Form, now: Wall, local: impl Fn(Wall) -> String) {
     for (setting, ahead) in [(START, 1), (END, 2)] {
         let at = Wall((now.0 / HOUR_MS + ahead) * HOUR_MS);
         form.set(setting.field.name, local(at));
+    }
+}
+
+/// Gives the form of a recurring window the times of `opened`. They are only a proposal, which moves every hour.
+pub(super) fn keep_proposal(saved: &mut Form, opened: &Form) {
+    if saved.get(REPEAT.name) != "once" {
+        for name in [START.field.name, END.field.name] {
+            saved.set(name, opened.raw(name));
+        }
     }
 }
 

@@ -14,6 +14,7 @@ use crate::api::items::SINKS;
 use crate::api::{Name, Problem, Query, sinks};
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
+use crate::ui::common::labels::Labels;
 use crate::ui::common::yaml;
 use crate::ui::{Form, Viewer};
 
@@ -91,17 +92,23 @@ pub(in crate::ui) async fn create(viewer: Viewer, query: Query, form: Form) -> R
 
 /// `GET /notifications/{name}/edit`.
 pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
-    let filled = editable(&viewer, &name).and_then(|item| {
-        let mut form = Form::default();
-        form.set("revision", revision(&item));
-        let settings = Value::from(item.settings);
-        let service = services::find(kind_of(&settings)).ok_or_else(|| {
-            Problem::conflict("this release does not know the sink's service; upgrade this node")
-        })?;
-        fill(&mut form, service, long_form(&settings));
-        Ok(page(&viewer, (service, Some(&name)), &form, &html! {}))
-    });
-    filled.unwrap_or_else(|problem| viewer.error(&problem))
+    match filled(&viewer, &name) {
+        Ok((service, form)) => page(&viewer, (service, Some(&name)), &form, &html! {}),
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+/// The service and the form of an existing sink.
+fn filled(viewer: &Viewer, name: &str) -> Result<(&'static Service, Form), Problem> {
+    let item = editable(viewer, name)?;
+    let (mut form, revision) = (Form::default(), revision(&item));
+    let settings = Value::from(item.settings);
+    let service = services::find(kind_of(&settings)).ok_or_else(|| {
+        Problem::conflict("this release does not know the sink's service; upgrade this node")
+    })?;
+    fill(&mut form, service, long_form(&settings));
+    form.set_revision(revision);
+    Ok((service, form))
 }
 
 /// `POST /notifications/{name}/edit`.
@@ -169,6 +176,8 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
         document.add(form, setting);
     }
     document.add(form, &UNCHECKED);
+    document.labels.name(MATCH, &["match"]);
+    document.labels.name(STATES, &["states"]);
     let labels = form.get(MATCH.name).to_owned();
     for label in labels.lines().filter(|it| !it.trim().is_empty()) {
         let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
@@ -194,8 +203,8 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
 }
 
 /// Previews, tests or saves a form. `edited` is the name of the sink that it replaces.
-async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: Form) -> Response {
-    let Some(service) = services::find(kind) else {
+async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form: Form) -> Response {
+    let Some(mut service) = services::find(kind) else {
         return viewer.error(&Problem::bad_request("no service was chosen"));
     };
     if form.get("action") == "preview" {
@@ -208,6 +217,14 @@ async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: For
     let (result, status) = match apply(viewer, (service, edited), &mut form).await {
         Ok(Applied::Saved) => return viewer.redirect(PATH),
         Ok(Applied::Invalid) => (html! {}, form.status()),
+        Ok(Applied::Changed(current)) => {
+            service = current;
+            (html! {}, form.status())
+        }
+        Ok(Applied::Deleted) => {
+            edited = None;
+            (html! {}, form.status())
+        }
         Ok(Applied::Tested) => {
             let text = html! { b { "The test notification was delivered." } " Nothing has been saved yet." };
             (
@@ -216,13 +233,23 @@ async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: For
             )
         }
         Err(problem) => {
-            let result = html! { div #result role="alert" { (failure(problem.detail())) } };
+            let detail = reworded(service.kind, problem.detail());
+            let result = html! { div #result role="alert" { (failure(&detail)) } };
             (result, page_status(&problem))
         }
     };
     let mut response = page(viewer, (service, edited), &form, &result);
     *response.status_mut() = status;
     response
+}
+
+/// The error of a test, with the labels of the form for `kind` in place of keys.
+pub(super) fn reworded(kind: &str, error: &str) -> String {
+    // Other errors quote the response, which must stay as it is.
+    match services::find(kind).filter(|_| error.contains("'tls.") || error.contains("`tls: ")) {
+        Some(service) => Labels::from_iter(service.settings().copied()).reword("", error),
+        None => error.to_owned(),
+    }
 }
 
 /// A reverse proxy may replace a page with the status 502 by its own.
@@ -236,6 +263,9 @@ pub(super) fn page_status(problem: &Problem) -> StatusCode {
 enum Applied {
     /// The form has the errors.
     Invalid,
+    /// The form has the changes that were saved meanwhile. The sink now has this service.
+    Changed(&'static Service),
+    Deleted,
     Tested,
     Saved,
 }
@@ -249,10 +279,19 @@ async fn apply(
     let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
     let lock = viewer.app.editing.lock().await;
     if edited.is_some() {
-        if form.get("revision") != revision(&editable(viewer, &name)?) {
-            return Err(Problem::conflict(format!(
-                "'{name}' was changed after you opened this page, so nothing was saved; open it again"
-            )));
+        match filled(viewer, &name) {
+            Ok((_, saved)) if saved.revision() == form.revision() => {}
+            Ok((service, saved)) => {
+                let fields = settings(service).chain([&UNCHECKED]).map(|it| it.field);
+                form.merge(&saved, &Vec::from_iter(fields.chain([MATCH, REST])));
+                return Ok(Applied::Changed(service));
+            }
+            Err(gone) if gone.status() == StatusCode::NOT_FOUND => {
+                form.reject_deleted(gone.status(), &name);
+                form.set(NAME.name, name);
+                return Ok(Applied::Deleted);
+            }
+            Err(problem) => return Err(problem),
         }
     } else if name.is_empty() {
         form.fail(NAME.name, "this field is required");
@@ -312,7 +351,7 @@ fn page(
         (result)
         @if edited.is_some() {
             input type="hidden" name="kind" value=(service.kind);
-            input type="hidden" name="revision" value=(form.get("revision"));
+            (form.revision_fields())
             @if has_hidden { p.quiet { "Stored secrets are shown as ***. Leave them as they are to keep them." } }
         }
         @for setting in service.settings() {
@@ -344,7 +383,7 @@ fn page(
             a.button href=(PATH) { "Cancel" }
         }
     };
-    viewer.page(StatusCode::OK, &title, &viewer.form(&action, &fields))
+    viewer.page(form.status(), &title, &viewer.form(&action, &fields))
 }
 
 /// `GET /notifications/{name}/delete`.

@@ -26,7 +26,7 @@ type Key = [u8; 32];
 
 /// The page for a refused form. `body` is its input.
 pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &str) -> Response {
-    let is_token = |pair: &str| pair.is_empty() || pair.split('=').next() == Some(Form::TOKEN);
+    let is_token = |pair: &str| matches!(pair.split('=').next(), Some("" | Form::TOKEN | Form::ID));
     if body.split('&').all(is_token) {
         // A button has no input to lose.
         return refused(viewer, problem, None);

@@ -49,6 +49,9 @@ function patch(region, next) {
 
 function apply(fresh) {
   const focused = document.activeElement;
+  // Forms keep the page's ID, so that they are not patched, and an update cannot come between two clicks.
+  const id = document.querySelector("[name=form_id]")?.value;
+  if (id) for (const input of fresh.querySelectorAll("[name=form_id]")) input.setAttribute("value", id);
   for (const next of fresh.querySelectorAll("[data-live]")) {
     const region = document.querySelector(`[data-live="${next.dataset.live}"]`);
     if (region) patch(region, next);

@@ -22,7 +22,7 @@
   const infer = async () => {
     const mine = ++asked;
     const body = new URLSearchParams({ action: "infer", kind: kind.value, address: address.value });
-    for (const hidden of form.querySelectorAll("[type=hidden]")) body.set(hidden.name, hidden.value);
+    for (const hidden of form.querySelectorAll("[name=form_token]")) body.set(hidden.name, hidden.value);
     try {
       // The form has a control named "action", which hides the property.
       const inferred = await (await fetch(form.getAttribute("action"), { method: "POST", body })).json();

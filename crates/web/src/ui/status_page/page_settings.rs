@@ -5,20 +5,21 @@ mod fields;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::shared::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
-use config_reader::text::thousands;
+use config_reader::text::{encode_segment, thousands};
+use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::notices;
+use crate::api::Query;
 use crate::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
 use crate::api::notices::is_on;
 use crate::api::published::public_name;
-use crate::api::{Problem, Query};
 use crate::ui::common::picker::LISTED_MAX;
 use crate::ui::common::{assets, format, parts};
 use crate::ui::{Form, Viewer};
@@ -84,11 +85,16 @@ pub(in crate::ui) async fn show(viewer: Viewer, query: Query) -> Response {
     {
         return viewer.error(&problem);
     }
-    // In this order, a write in between causes a conflict instead of being undone.
-    let revision = revision(&viewer, &subject);
-    let mut form = fields::filled(&viewer.app.handle, &subject);
-    form.set("revision", revision);
+    let form = filled(&viewer, &subject);
     page(&viewer, &subject, &form, query.get("saved").is_some())
+}
+
+fn filled(viewer: &Viewer, subject: &Subject) -> Form {
+    // In this order, a write in between causes a conflict instead of being undone.
+    let revision = revision(viewer, subject);
+    let mut form = fields::filled(&viewer.app.handle, subject);
+    form.set_revision(revision);
+    form
 }
 
 fn revision(viewer: &Viewer, subject: &Subject) -> String {
@@ -106,11 +112,22 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
             return Ok(None);
         }
         section.reject_from_file(handle, name)?;
-        if form.get("revision") != revision(&viewer, &subject) {
-            return Err(Problem::conflict(
-                "the settings were changed after you opened this page, so nothing was saved; open \
-                 Status page again and repeat your changes",
-            ));
+        if form.revision() != revision(&viewer, &subject) {
+            if matches!(subject, Subject::Named(_)) && section.get(handle, name).is_err() {
+                form.reject_deleted(StatusCode::CONFLICT, name);
+                form.set("new", "1");
+                form.set("revision", revision(&viewer, &subject));
+            } else {
+                form.merge(&filled(&viewer, &subject), &fields::all(&subject));
+            }
+            return Ok(None);
+        }
+        if matches!(subject, Subject::New(_)) && form.raw("password") == HIDDEN {
+            form.fail(
+                "password",
+                "a new page has no stored password; enter it again",
+            );
+            return Ok(None);
         }
         let Some(settings) = fields::read(handle, &subject, form, &headers) else {
             return Ok(None);
@@ -121,9 +138,16 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
             _ => format!("{PATH}?name={name}&saved=1"),
         }))
     };
-    viewer
-        .submit(form, write, |form| page(&viewer, &subject, form, false))
-        .await
+    let page = |form: &Form| {
+        let subject = Subject::of(form);
+        let address = match &subject {
+            Subject::Default => PATH.to_owned(),
+            Subject::Named(name) => format!("{PATH}?name={}", encode_segment(name)),
+            Subject::New(_) => format!("{PATH}?new=1"),
+        };
+        page(&viewer.at(address), &subject, form, false)
+    };
+    viewer.submit(form, write, page).await
 }
 
 /// `POST /page/delete`.

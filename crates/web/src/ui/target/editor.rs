@@ -82,7 +82,7 @@ fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     });
     let mut form = draft::fill(&shown)?;
     form.set(NAME.name, current.title());
-    form.set("revision", revision(viewer, &current));
+    form.set_revision(revision(viewer, &current));
     Ok(form)
 }
 
@@ -112,7 +112,7 @@ pub(in crate::ui) async fn update(
 }
 
 /// `edited` is the name of the target that the form replaces.
-async fn submit(viewer: &Viewer, edited: Option<&str>, mut form: Form) -> Response {
+async fn submit(viewer: &Viewer, mut edited: Option<&str>, mut form: Form) -> Response {
     // The script asks while the user types, so that it needs no copy of the rules.
     if form.get("action") == "infer" {
         let (kind, name) = (
@@ -125,20 +125,48 @@ async fn submit(viewer: &Viewer, edited: Option<&str>, mut form: Form) -> Respon
     let current = edited
         .map(|name| unchanged(viewer, name, &form))
         .transpose();
-    match current {
-        Err(problem) => form.reject("", &problem),
-        Ok(current) => match act(viewer, current.as_deref(), &mut form, &mut result).await {
-            Ok(Some(name)) => return viewer.redirect(&target_path(&name)),
-            Ok(None) => {}
-            Err(problem) => {
-                // The node's own objections have no position. They concern keys without a field of their own.
-                let is_in_yaml = problem.status() == StatusCode::UNPROCESSABLE_ENTITY
-                    && !form.get(SETTINGS.name).is_empty();
-                form.reject(if is_in_yaml { SETTINGS.name } else { "" }, &problem);
-            }
-        },
+    let outcome = match current {
+        Ok(current) => act(viewer, current.as_deref(), &mut form, &mut result).await,
+        Err(problem) => Err(problem),
+    };
+    match outcome {
+        Ok(Some(name)) => return viewer.redirect(&target_path(&name)),
+        Ok(None) => {}
+        Err(problem) => edited = reject(viewer, edited, &mut form, &problem),
     }
     page::show(viewer, edited, &form, &result)
+}
+
+/// Records why nothing was saved. Returns the target that the form replaces from now on.
+fn reject<'a>(
+    viewer: &Viewer,
+    edited: Option<&'a str>,
+    form: &mut Form,
+    problem: &Problem,
+) -> Option<&'a str> {
+    match edited.map(|name| (name, filled(viewer, name))) {
+        Some((name, Err(gone))) if gone.status() == StatusCode::NOT_FOUND => {
+            let title = Some(form.get(NAME.name)).filter(|it| !it.is_empty());
+            let title = title.unwrap_or(name).to_owned();
+            form.reject_deleted(gone.status(), &title);
+            form.set(NAME.name, title);
+            return None;
+        }
+        Some((_, Ok(saved))) if saved.revision() != form.revision() => {
+            let inputs = fields::all().map(|it| it.field);
+            form.merge(
+                &saved,
+                &Vec::from_iter(inputs.chain([ADDRESS, KIND, NAME, SETTINGS])),
+            );
+        }
+        _ => {
+            // The node's own objections have no position. They concern keys without a field of their own.
+            let is_in_yaml = problem.status() == StatusCode::UNPROCESSABLE_ENTITY
+                && !form.get(SETTINGS.name).is_empty();
+            form.reject(if is_in_yaml { SETTINGS.name } else { "" }, problem);
+        }
+    }
+    edited
 }
 
 /// Tests or saves a form. Returns the target's name if it was saved.
@@ -266,10 +294,10 @@ fn revision(viewer: &Viewer, definition: &Definition) -> String {
 /// The current definition, if it is still the one that the form was opened with.
 fn unchanged(viewer: &Viewer, name: &str, form: &Form) -> Result<Arc<Definition>, Problem> {
     let current = editable(viewer, name)?;
-    if form.get("revision") != revision(viewer, &current) {
+    if form.revision() != revision(viewer, &current) {
         return Err(Problem::conflict(format!(
-            "'{name}' was changed after you opened this page, so nothing was saved; return to the \
-             target and start again"
+            "'{}' was changed after you opened this page; check the target and try again",
+            current.title()
         )));
     }
     Ok(current)

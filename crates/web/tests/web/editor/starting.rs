@@ -3,7 +3,7 @@
 use probes::target::target_with_secrets;
 use serde_json::json;
 
-use super::{add, admin, errors, fields, open, parsed, put, save, stored, submit};
+use super::{add, added, admin, errors, fields, open, parsed, put, save, stored, submit};
 use crate::fake;
 use crate::schema::send_as;
 use crate::user::{between, configure};
@@ -178,7 +178,7 @@ async fn ordinary_targets_need_no_yaml() {
         let saved = submit(&user, "/new-target", &empty, &changes).await;
         assert_eq!(
             stored(&handle),
-            parsed(&expected),
+            added(&expected),
             "{:?}",
             errors(&saved.text)
         );
@@ -186,7 +186,7 @@ async fn ordinary_targets_need_no_yaml() {
         let form = open(&user, "/targets/t/edit").await;
         assert_eq!(form["settings"], "", "{expected}");
         assert_eq!(save(&user, &form, &[]).await.status, 303);
-        assert_eq!(stored(&handle), parsed(&expected));
+        assert_eq!(stored(&handle), added(&expected));
     }
 }
 

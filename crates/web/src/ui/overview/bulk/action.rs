@@ -8,7 +8,7 @@ use base::{Duration, Wall};
 use health::{Row, Selector, Source};
 use tokio::task::JoinSet;
 
-use crate::api::{Problem, alerts, pauses, silences, writes};
+use crate::api::{Problem, alerts, pauses, silences, submission, writes};
 use crate::ui::Viewer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl Action {
             let write = async move { (self.write(&handle, &batch, duration, &by).await, batch) };
             match is_listed {
                 true => results.push(write.await),
-                false => drop(writes.spawn(write)),
+                false => drop(writes.spawn(submission::inherit(write))),
             }
         }
         for (result, batch) in results.into_iter().chain(writes.join_all().await) {

@@ -132,6 +132,14 @@ fn settings(subject: &Subject) -> &'static [Setting] {
     }
 }
 
+/// The fields that a list of changes names. The rows of the picker go by their prefixes.
+pub(super) fn all(subject: &Subject) -> Vec<Field> {
+    let rows = [("target", "Show"), ("name", "Public name")];
+    let rows = rows.map(|(prefix, label)| Field::new(prefix, label, "", ""));
+    let fields = settings(subject).iter().map(|it| it.field);
+    fields.chain(rows).chain([YAML]).collect()
+}
+
 /// The settings that were saved through the API, and their meaning.
 pub(super) fn saved(handle: &NodeHandle, subject: &Subject) -> (Value, Option<Arc<StatusPage>>) {
     let (items, (section, name)) = (handle.items.load(), subject.item());
@@ -247,7 +255,7 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
         .any(|it| !form.get(it.name).is_empty());
     html! {
         (form.alert())
-        input type="hidden" name="revision" value=(form.get("revision"));
+        (form.revision_fields())
         @match subject {
             Subject::Default => {},
             Subject::Named(name) => { input type="hidden" name="name" value=(name); },

@@ -24,6 +24,7 @@ use crate::api::items::store;
 use crate::api::session::cookies;
 use crate::api::{AppState, Problem};
 use crate::ui::common::form::Field;
+use crate::ui::common::{assets, history};
 use crate::ui::{Form, with_base};
 
 /// The section of the items with the keys. Each is named after the node that made it, so that two nodes
@@ -176,8 +177,12 @@ impl Lock<'_> {
                     p.buttons { button.primary { "Show status" } }
                 }
             }
+            @if problem.is_some() { (history::address("/", StatusCode::UNAUTHORIZED)) }
         };
-        let head = html! { meta name="robots" content="noindex"; };
+        let head = html! {
+            meta name="robots" content="noindex";
+            @if problem.is_some() { script defer src=(assets::CLOCK.path()) {} }
+        };
         let document = page::document(self.page, &head, &content);
         let body = with_base(&link_base(self.page, has_slash), document);
         // Status 401 requires a challenge, but with Basic the browser would show its own dialog.

@@ -37,13 +37,14 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
             .as_deref()
             .map_or_else(|| "TOKEN".to_owned(), encode_segment);
     }
+    let command = command(&url);
     html! {
         // A proxy may have replaced the Host header, so the script prefers the browser's origin.
         section.card #heartbeat aria-label="Heartbeat URL" data-origin=[settings.url.is_none().then_some(&base)] {
             h2 { "Heartbeat URL" }
             p { "Have the job call this URL at the end of each run." }
             (parts::copyable("Copy URL", &url))
-            (parts::copyable("Copy command", &format!("curl -fsS --retry 3 '{}'", url.replace('\'', "%27"))))
+            (parts::copyable("Copy command", &command))
             p.quiet {
                 @if push.token.is_some() && token.is_none() {
                     "Replace " code { "TOKEN" } " with the target's token"
@@ -51,10 +52,23 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
                 } @else if push.token.is_none() && settings.readers.is_some() {
                     "The target has no token, so the job needs credentials with read access. "
                 }
+                @if command.contains('^') { "The command writes " code { "%" } " as " code { "^" } ", because cron ends a line at a percent sign. " }
                 "To report a failure, add the parameter " code { "status=down" } ". For a message, add " code { "msg=TEXT" } "."
             }
         }
     }
+}
+
+/// A command that calls `url` from a script or a crontab line. No quoting of `%` works in both.
+fn command(url: &str) -> String {
+    let escapes = [("'", "%27"), ("^", "%5E"), ("\\", "%5C"), (" ", "%20")];
+    let replace = |url: String, (letter, escape)| url.replace(letter, escape);
+    let url = escapes.into_iter().fold(url.to_owned(), replace);
+    let argument = match url.contains('%') {
+        true => format!(r#""$(echo '{}' | tr '^' '\045')""#, url.replace('%', "^")),
+        false => format!("'{url}'"),
+    };
+    format!("curl -fsS --retry 3 {argument}")
 }
 
 pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {

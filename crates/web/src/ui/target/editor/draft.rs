@@ -1,5 +1,6 @@
 //! Converts between a definition and its form.
 
+use base::Duration;
 use health::{Definition, SecretSource, check_name};
 use probes::Probe;
 use probes::target::{parse_target, parse_target_node, target_to_json};
@@ -7,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::fields::{self, ADDRESS, KIND, NAME, SETTINGS, known_kind};
 use super::{address, secrets};
-use crate::api::Problem;
+use crate::api::{Problem, submission};
 use crate::ui::common::document::{Document, line, take, text};
 use crate::ui::common::form::{Field, Form};
 use crate::ui::common::yaml;
@@ -22,6 +23,20 @@ const REWORDED: [(&str, &str, &str); 6] = [
     ("required key 'dialogue'", "send", "enter the text to send"),
     ("'udp.dialogue' must start", "send", "enter the text to send"),
 ];
+
+/// The timeout that an empty field stands for, unless the interval is shorter. A slow site is not down.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+/// The default of files and the API.
+pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Like [`TIMEOUT`], for an existing target. One that has the default of the API keeps that.
+pub(super) fn automatic_timeout(current: &Definition) -> Duration {
+    let is_checked = !current.probe.is_push();
+    match is_checked && current.timeout == FILE_TIMEOUT && current.interval > FILE_TIMEOUT {
+        true => FILE_TIMEOUT,
+        false => TIMEOUT,
+    }
+}
 
 /// What a form started from.
 #[derive(Clone, Copy)]
@@ -51,7 +66,10 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
 /// The keys of a target, without its name, its title, its secrets and the values that an empty field stands for.
 pub(super) fn keys_of(definition: &Definition) -> Value {
     let mut keys = target_to_json(definition);
-    let timeout = definition.interval.min(base::Duration::from_secs(2));
+    let timeout = match definition.probe.is_push() {
+        true => definition.interval.min(FILE_TIMEOUT),
+        false => definition.interval.min(automatic_timeout(definition)),
+    };
     let implied: [(&[&str], Value); 8] = [
         (&["name"], keys["name"].clone()),
         (&["title"], keys["title"].clone()),
@@ -105,6 +123,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
         );
     }
     let kind = kind(form, &document)?;
+    document.labels = fields::labels(kind);
     add_address(form, &mut document, kind);
     add_inputs(form, &mut document, kind, origin);
     if let Origin::Target(current) = origin {
@@ -125,7 +144,14 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
             None => document.fail(form, error.line, &error.message),
         }
     }
-    parsed.ok().filter(|_| form.is_valid())
+    let mut definition = parsed.ok().filter(|_| form.is_valid())?;
+    if !document.has("timeout") && !definition.probe.is_push() {
+        definition.timeout = definition.interval.min(match origin {
+            Origin::Defaults(_) => TIMEOUT,
+            Origin::Target(current) => automatic_timeout(current),
+        });
+    }
+    Some(definition)
 }
 
 /// The chosen kind, or else the one that the YAML field or the address implies.
@@ -210,8 +236,10 @@ pub(super) fn with_token(definition: Definition) -> Definition {
     let Probe::Push(mut push) = Probe::of(&definition) else {
         return definition;
     };
-    let random = || getrandom::u64().expect("the kernel has randomness");
-    let token = format!("{:016x}{:016x}", random(), random());
+    let token = format!(
+        "{:032x}",
+        u128::from_be_bytes(submission::unique("heartbeat token"))
+    );
     push.token.get_or_insert(SecretSource::Text(token.into()));
     let probe = Probe::Push(push).spec();
     Definition {

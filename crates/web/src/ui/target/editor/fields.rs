@@ -3,6 +3,7 @@
 use super::input::{Input, Item, Shape};
 use crate::ui::common::document::Control::{Choice, Flag, List, Pairs, Text};
 use crate::ui::common::form::Field;
+use crate::ui::common::labels::Labels;
 
 /// The kinds that an API target may use, with their labels.
 pub(super) const KINDS: [(&str, &str); 12] = [
@@ -55,6 +56,16 @@ pub(super) struct Section {
 
 pub(super) fn all() -> impl Iterator<Item = &'static Input> {
     SECTIONS.iter().flat_map(|section| section.inputs)
+}
+
+/// The fields of one kind, for the messages that name their keys.
+pub(super) fn labels(kind: &str) -> Labels {
+    let inputs = all().filter(|it| !matches!(it.shape, Shape::Part(_)));
+    let inputs = inputs.filter_map(|it| Some(it.setting(it.keys(kind)?, it.control())));
+    let mut labels = Labels::from_iter(inputs);
+    labels.name(ADDRESS, &["url"]);
+    labels.name(ADDRESS, &["address"]);
+    labels
 }
 
 /// One row of [`SECTIONS`]: name, label, example, hint, shape, and the keys for each kind that has the field.
@@ -126,7 +137,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("interval", "Check every", "10s", "", TEXT, interval),
         input!("group", "Group", "None", "", TEXT, group),
         input!("labels", "Labels", "team=pay, env=prod", "", Shape::Labels, labels),
-        input!("public", "Name on the status page", "Not shown", "", TEXT, labels.status_page),
+        input!("public", "Label status_page", "Not shown", "This label publishes the target under this name.", TEXT, labels.status_page),
     ] },
     Section { title: "Request", inputs: &[
         input!("method", "Method", "", "", METHODS, http.method),
@@ -154,7 +165,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("insecure", "Accept any certificate, such as a self-signed one", "", "", Shape::Plain(Flag(false)), http.tls.verify, websocket.tls.verify, tls.verify),
     ] },
     Section { title: "Timing and dependencies", inputs: &[
-        input!("timeout", "Timeout", "2s", "", TEXT, timeout; CHECKED),
+        input!("timeout", "Timeout", "10s", "", TEXT, timeout; CHECKED),
         input!("fall", "Failures until down", "3", "", TEXT, fall),
         input!("rise", "Successes until up", "2", "", TEXT, rise),
         input!("warn_latency", "Warn if slower than", "Never", "Such as 500ms.", TEXT, warn.latency; TIMED),

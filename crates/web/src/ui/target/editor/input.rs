@@ -59,7 +59,7 @@ impl Input {
         places.find(|keys| keys[0] == kind || is_shared(keys) && is_included)
     }
 
-    const fn setting(&self, keys: Keys, control: Control) -> Setting {
+    pub(super) const fn setting(&self, keys: Keys, control: Control) -> Setting {
         Setting {
             field: self.field,
             keys,
@@ -67,13 +67,16 @@ impl Input {
         }
     }
 
-    pub(super) fn show(&self, form: &Form) -> Markup {
-        let control = match self.shape {
+    pub(super) const fn control(&self) -> Control {
+        match self.shape {
             Shape::Plain(control) | Shape::Part(control) => control,
             Shape::Lines => Control::Template,
             Shape::Labels | Shape::Item(_) => Control::Text,
-        };
-        self.setting(&[], control).show(form)
+        }
+    }
+
+    pub(super) fn show(&self, form: &Form) -> Markup {
+        self.setting(&[], self.control()).show(form)
     }
 
     /// Moves the value from `rest` to the form, if the field would return it unchanged.

@@ -7,13 +7,14 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use health::redact::HIDDEN;
+use health::{Definition, ProbeSpec};
 use maud::{Markup, html};
 
-use super::address;
 use super::fields::{
     self, ADDRESS, ADDRESSED, CHECKED, KIND, KINDS, NAME, SECTIONS, SETTINGS, Section,
 };
 use super::input::Input;
+use super::{address, draft};
 use crate::api::Freshness;
 use crate::ui::common::assets;
 use crate::ui::common::form::Field;
@@ -50,17 +51,16 @@ pub(super) fn show(
     let has_placeholder = names.any(|name| form.raw(name).contains(HIDDEN));
     let yaml_rows = form.raw(SETTINGS.name).lines().count().clamp(4, 24) + 1;
     let has_yaml = is_used(form, SETTINGS.name) || form.get(KIND.name) == "http_steps";
-    let name = edited.unwrap_or_else(|| form.get(NAME.name));
-    let is_listed = viewer
-        .app
-        .handle
-        .status_page
-        .load()
-        .entry(name, view.title_of(name))
-        .is_some();
+    let page = viewer.app.handle.status_page.load();
+    let is_listed = edited.is_some_and(|name| page.entry(name, view.title_of(name)).is_some());
+    let current = edited.and_then(|name| Some(view.get(name)?.definition()));
+    let is_short = current.is_some_and(|it| draft::automatic_timeout(&it) == draft::FILE_TIMEOUT);
+    let timeout = if is_short { "2s" } else { "10s" };
     let fields = html! {
         (form.alert())
         (result)
+        @if edited.is_none() { (publication(viewer, form)) }
+        @if is_listed { p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." } }
         @if edited.is_none() { p.hint { "To add many targets at once, " a #paste href="/new-targets" { "paste a list" } "." } }
         div data-for=(ADDRESSED) { (form.input(ADDRESS)) }
         div.fields {
@@ -79,12 +79,12 @@ pub(super) fn show(
                 }
             }
         }
-        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, is_listed)) }
+        @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, timeout)) }
         div.sections {
             @for it in SECTIONS.iter().filter(|it| !it.title.is_empty()) {
                 details data-for=[kinds(it.inputs)] open[it.inputs.iter().any(|it| is_used(form, it.field.name))] {
                     summary { (it.title) }
-                    (grid(viewer, form, it, is_listed))
+                    (grid(viewer, form, it, timeout))
                 }
             }
             details #more open[has_yaml] {
@@ -92,7 +92,7 @@ pub(super) fn show(
                 div.fields { (form.textarea(SETTINGS, yaml_rows)) }
             }
         }
-        @if edited.is_some() { input type="hidden" name="revision" value=(form.get("revision")); }
+        @if edited.is_some() { (form.revision_fields()) }
         p.buttons {
             button.primary #save name="action" value="save" { "Save" }
             button #test name="action" value="test" data-for=(CHECKED) title="Run the check once without saving" { "Test" }
@@ -128,11 +128,38 @@ fn kinds(inputs: &[Input]) -> Option<String> {
     (some.len() < KINDS.len()).then(|| some.join(" "))
 }
 
-/// `is_listed` is whether the settings of the status page publish the target.
-fn grid(viewer: &Viewer, form: &Form, section: &Section, is_listed: bool) -> Markup {
+/// Warns of the status pages that would show a new target without a tick.
+fn publication(viewer: &Viewer, form: &Form) -> Markup {
+    let pairs = form.get("labels").split(',');
+    let pairs = pairs.filter_map(|it| it.split_once('='));
+    let labels = pairs.map(|(key, value)| (key.trim().into(), value.trim().into()));
+    let (name, group) = (form.get(NAME.name), form.get("group"));
+    let target = Definition {
+        labels: BTreeSet::from_iter(labels).into_iter().collect(),
+        group: (!group.is_empty()).then(|| group.into()),
+        ..Definition::new(name, ProbeSpec::http_get("https://example.org"))
+    };
+    html! {
+        @for page in viewer.app.handle.pages() {
+            @let is_selected = page.selection.as_ref().is_some_and(|it| it.selects(&target));
+            @if is_selected || page.entry(name, name).is_some() {
+                p.why.unknown.publication role="status" {
+                    "The status page " b { (page.id()) } " will show this target because of its "
+                    @if is_selected { "group or labels. Change them" } @else { "name. Change it" }
+                    " to keep the target private."
+                }
+            }
+        }
+    }
+}
+
+/// `timeout` is what the field of that name stands for while it is empty.
+fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) -> Markup {
+    // Targets are published on the Status page. One that has the label must still be able to lose it.
+    let is_shown = |it: &&Input| it.field.name != "public" || is_used(form, "public");
     html! {
         div.fields data-for=[kinds(section.inputs)] {
-            @for input in section.inputs {
+            @for input in section.inputs.iter().filter(is_shown) {
                 div data-for=[kinds(std::slice::from_ref(input))] {
                     @match suggestions(viewer, input.field.name) {
                         Some(values) => {
@@ -141,9 +168,8 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section, is_listed: bool) -> Mar
                             datalist id=(list) { @for value in values { option value=(value) {} } }
                         }
                         None => {
-                            @if is_listed && input.field.name == "public" {
-                                (form.input(Field { example: "Published", ..input.field }))
-                                p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." }
+                            @if input.field.name == "timeout" {
+                                (form.input(Field { example: timeout, ..input.field }))
                             } @else {
                                 (input.show(form))
                             }

@@ -1,9 +1,11 @@
 //! The values that a new target's form starts with: the config's `defaults`, or those of another target.
 
 use agent::handle::NodeHandle;
-use config_reader::Decoder;
+use config::status_page::{GROUP_LABEL, LABEL};
 use config_reader::secret::is_public_header;
+use config_reader::{Decoder, duration_text};
 use discovery::config::FOUND_BY;
+use health::Definition;
 use health::redact::HIDDEN;
 use serde_json::{Value, json};
 
@@ -13,26 +15,47 @@ use crate::api::Problem;
 use crate::ui::common::document::take;
 use crate::ui::common::form::Form;
 
+/// A target that has nothing but `keys` and the config's `defaults`, unless they contradict each other.
+fn sample(handle: &NodeHandle, mut keys: Value) -> Option<Definition> {
+    keys["name"] = "sample".into();
+    keys["icmp"] = "example.org".into();
+    let (settings, node) = (handle.settings.load(), config::items::node_of(&keys));
+    let defaults = settings.defaults.as_ref()?;
+    probes::target::item(&mut Decoder::without_files(&|_| None), node, defaults).1
+}
+
 /// The keys that the config's `defaults` give a target of any kind. API targets do not inherit them.
-pub(super) fn inherited(handle: &NodeHandle) -> Value {
-    let sample = config::items::node_of(&json!({ "name": "sample", "icmp": "example.org" }));
-    let settings = handle.settings.load();
-    let target = settings.defaults.as_ref().and_then(|defaults| {
-        probes::target::item(&mut Decoder::without_files(&|_| None), sample, defaults).1
-    });
-    let mut keys = target.map_or_else(|| json!({}), |it| draft::keys_of(&it));
+fn configured(handle: &NodeHandle) -> Value {
+    let Some(target) = sample(handle, json!({})) else {
+        return json!({});
+    };
+    let mut keys = draft::keys_of(&target);
     take(&mut keys, &["icmp"], |_| Some(String::new()));
+    // Only a timeout from `defaults` fails to adapt to the shortest interval.
+    if sample(handle, json!({ "interval": "100ms" })).is_none() {
+        keys["timeout"] = duration_text(target.timeout).into();
+    }
+    keys
+}
+
+/// The keys of a target from a list: those of `defaults`, and the timeout that the form would give it.
+pub(super) fn inherited(handle: &NodeHandle) -> Value {
+    let mut keys = configured(handle);
+    if keys.get("timeout").is_none() {
+        let interval = sample(handle, json!({})).map_or(draft::TIMEOUT, |it| it.interval);
+        keys["timeout"] = duration_text(interval.min(draft::TIMEOUT)).into();
+    }
     keys
 }
 
 /// The form of a new target, which contains the values of `defaults`.
 pub(super) fn defaults(handle: &NodeHandle) -> Form {
-    let mut form = draft::form_of("icmp", inherited(handle));
+    let mut form = draft::form_of("icmp", configured(handle));
     form.set(KIND.name, "");
     form
 }
 
-/// The form for a copy of the target `name`. Its placeholders must be replaced before it can be saved.
+/// The form for an unpublished copy of the target `name`. Its placeholders must be replaced before it can be saved.
 pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<Form, Problem> {
     let view = handle.view.load();
     let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
@@ -42,10 +65,17 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<Form, Problem> {
             "a target of the kind '{kind}' cannot be added here; copy it in the config file"
         )));
     }
-    let mut keys = draft::keys_of(&row.definition());
-    let own: [&[&str]; 4] = [
+    let original = row.definition();
+    let mut keys = draft::keys_of(&original);
+    // In the form of a new target, an empty field would stand for a longer one.
+    if draft::automatic_timeout(&original) != draft::TIMEOUT {
+        keys["timeout"] = duration_text(original.timeout).into();
+    }
+    let own: [&[&str]; 6] = [
         &["paused"],
         &["labels", FOUND_BY],
+        &["labels", LABEL],
+        &["labels", GROUP_LABEL],
         &["push", "token"],
         &["push", "token_file"],
     ];

@@ -10,7 +10,9 @@ use net::guard::{Guard, Trust};
 use probes::{Shared, prepare, probe_once};
 use tokio::sync::oneshot;
 
+use super::fields;
 use crate::api::{AppState, Problem, writes};
+use crate::ui::common::labels::Labels;
 use crate::ui::target::{chart, verdict};
 
 /// A browser or proxy would not wait for the longest timeouts.
@@ -30,6 +32,7 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
         Problem::new(StatusCode::TOO_MANY_REQUESTS, detail)
     })?;
     let guard = Guard::opening(app.handle.settings.load().allow_targets.clone());
+    let labels = fields::labels(probes::kind_of(definition.probe.tag()));
     let is_shortened = definition.timeout > TIMEOUT_MAX;
     let (reply, outcome) = oneshot::channel();
     // A probe's future is not `Send`. The thread keeps the permit even if the client disconnects.
@@ -41,7 +44,12 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
     });
     started.map_err(cannot_run)?;
     let outcome = outcome.await.map_err(cannot_run)??;
-    Ok(show(&app.handle.identity.name, &outcome, is_shortened))
+    Ok(show(
+        &app.handle.identity.name,
+        &outcome,
+        &labels,
+        is_shortened,
+    ))
 }
 
 fn probe(definition: &Definition, guard: Guard) -> Result<Outcome, Problem> {
@@ -64,11 +72,19 @@ fn cannot_run(why: impl std::fmt::Display) -> Problem {
     )
 }
 
-fn show(node: &str, outcome: &Outcome, is_shortened: bool) -> Markup {
+fn show(node: &str, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Markup {
+    // Other details quote the response, which must stay as it is.
+    let detail = outcome
+        .detail
+        .as_deref()
+        .map(|it| match it.contains("'tls.") {
+            true => labels.reword("", it),
+            false => it.to_owned(),
+        });
     html! {
         section.trial role="status" aria-label="Test result" {
             p.result {
-                "Test " (verdict(outcome.result, outcome.detail.as_deref()))
+                "Test " (verdict(outcome.result, detail.as_deref()))
                 @if let Some(status) = outcome.http_status { " · HTTP " (status) }
                 @if let Some(address) = outcome.address { " · " (address) }
             }

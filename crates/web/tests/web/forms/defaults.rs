@@ -1,0 +1,198 @@
+//! What forms propose and advise: timeouts, clones, heartbeat commands and remedies.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::Command;
+use std::sync::Arc;
+
+use serde_json::json;
+use testkit::fixtures::{Identity, serve_https};
+
+use super::{Filled, admin, unescape};
+use crate::browser::{runtime, serve};
+use crate::fake;
+use crate::schema::{assert_text, encoded, put};
+use crate::user::{between, configure};
+
+#[tokio::test]
+async fn a_new_target_gets_a_forgiving_timeout_unless_one_is_set() {
+    for (defaults, fields, expected, listed) in [
+        ("{}", &[][..], 10, 10),
+        ("{}", &[("interval", "3s")], 3, 10),
+        ("{}", &[("timeout", "2s")], 2, 10),
+        ("{ interval: 1m }", &[], 10, 10),
+        ("{ interval: 5s }", &[], 5, 5),
+        ("{ timeout: 2s }", &[], 2, 2),
+    ] {
+        let (handle, user) = admin().await;
+        let config = config::parse("config", &format!("defaults: {defaults}"), &|_| None).unwrap();
+        configure(&handle, |it| it.defaults = config.defaults);
+        let timeout = |name| {
+            handle
+                .view
+                .load()
+                .get(name)
+                .unwrap()
+                .definition()
+                .timeout
+                .as_secs()
+        };
+        let form = Filled::open(&user, "/new-target", "/new-target").await;
+        form.with(fields)
+            .with(&[("name", "t"), ("address", "192.0.2.1")])
+            .send(&user)
+            .await;
+        assert_eq!(timeout("t"), expected, "{defaults} {fields:?}");
+        let edit = Filled::open(&user, "/targets/t/edit", "/edit").await;
+        assert_eq!(edit.with(&[("group", "g")]).send(&user).await.status, 303);
+        Filled::open(&user, "/new-target?clone=t", "/new-target")
+            .await
+            .send(&user)
+            .await;
+        assert_eq!(
+            [timeout("t"), timeout("t-2")],
+            [expected; 2],
+            "{defaults} {fields:?}"
+        );
+        user.post("/new-targets", &[("list", "192.0.2.2"), ("action", "add")])
+            .await;
+        assert_eq!(timeout("192.0.2.2"), listed, "{defaults}");
+    }
+}
+
+#[tokio::test]
+async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
+    let (handle, user) = admin().await;
+    let labels = json!({ "status_page": "Shop", "status_page_group": "Web", "customer": "acme" });
+    put(
+        &user.router,
+        "/v1/targets/t",
+        &json!({ "icmp": "127.0.0.1", "labels": labels }),
+    )
+    .await;
+    let labels = |name| handle.view.load().get(name).unwrap().labels().count();
+    let page = user.get("/new-target?clone=t").await.text;
+    assert_text(&page, &[], &["name=\"public\"", "will show"]);
+    Filled::of(&page, "/new-target").send(&user).await;
+    let edit = Filled::open(&user, "/targets/t/edit", "/edit").await;
+    assert_eq!(edit.with(&[("group", "g")]).send(&user).await.status, 303);
+    assert_eq!((labels("t"), labels("t-2")), (3, 1));
+
+    let keys = config::items::node_of(&json!({ "match": { "customer": "acme" } }));
+    let Ok(config::shared::Resolved::Page(page)) =
+        config::items::parse("status_pages", "acme", keys)
+    else {
+        panic!("an invalid page");
+    };
+    handle.named_pages.store(vec![page].into());
+    user.assert_sees("/new-target?clone=t", "<b>acme</b> will show this target")
+        .await;
+}
+
+#[test]
+fn the_heartbeat_command_works_without_a_percent_sign() {
+    if testkit::program("ROUNDSMAN_TEST_CURL", "curl").is_none() {
+        return;
+    }
+    let (handle, user) = runtime().block_on(admin());
+    let url = format!("http://{}/my%20checks", serve(Arc::clone(&handle)));
+    let names = ["plain", "/ends/", "$(false) `x` ^2"];
+    for name in fake::ODD.into_iter().chain(names) {
+        let page = runtime().block_on(async {
+            configure(&handle, |_| {});
+            let job = json!({ "push": { "every": "1d", "token": "a%b ^'&" } });
+            put(
+                &user.router,
+                &format!("/v1/targets/{}", encoded(name)),
+                &job,
+            )
+            .await;
+            configure(&handle, |it| it.url = Some(url.as_str().into()));
+            user.get(&format!("/targets/{}", encoded(name))).await.text
+        });
+        let command = format!(
+            "curl {}",
+            unescape(between(&page, "<code>curl ", "</code>"))
+        );
+        assert!(!command.contains('%'), "{command}");
+        let output = Command::new("sh")
+            .args(["-c", &command])
+            .env("no_proxy", "*")
+            .output()
+            .unwrap();
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains("heard"),
+            "{command}: {output:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn errors_name_fields_and_offer_no_files() {
+    let (_, user) = admin().await;
+    let mail = Filled::open(&user, "/notifications/new?kind=mail", "mail").await;
+    let mail = mail.with(&[
+        ("to", "a@example.org"),
+        ("from", "b@example.org"),
+        ("server", "127.0.0.1:9"),
+    ]);
+    let window = Filled::open(&user, "/maintenance/new", "/new").await;
+    let page = Filled::open(&user, "/page", "/page").await;
+    let slack = Filled::open(&user, "/notifications/new?kind=slack", "slack").await;
+    let target = Filled::open(&user, "/new-target", "/new-target").await;
+    let target = target.with(&[("address", "http://127.0.0.1:9/")]);
+    for (form, expected) in [
+        (
+            mail.with(&[("user", "ann")]),
+            "'User name' and 'Password' must be set together",
+        ),
+        (
+            slack.with(&[("url", "ftp://127.0.0.1/")]),
+            "'Webhook URL' must be",
+        ),
+        (
+            window.with(&[("text", &"x".repeat(9_000))]),
+            "'Public text' must",
+        ),
+        (
+            page.with(&[("embed", "x")]),
+            "'Sites that may embed the page' must",
+        ),
+        (target.with(&[("rise", "timeout")]), "not 'timeout'"),
+        (
+            target.with(&[("insecure", "on"), ("no_redirects", "on")]),
+            "'Accept any certificate' has no effect",
+        ),
+        (
+            target.with(&[("settings", "http: { auth: { bearer: {} } }")]),
+            "requires 'token'.",
+        ),
+    ] {
+        form.send(&user).await.assert_is(422, expected);
+    }
+
+    let site = serve_https(Identity::self_signed("localhost").config());
+    let tested = target.with(&[("address", &format!("https://{site}/")), ("action", "test")]);
+    let tested = tested.send(&user).await;
+    assert_text(
+        &tested.text,
+        &["select 'Accept any certificate'"],
+        &["ca_file"],
+    );
+
+    let address = testkit::fixtures::serve(|stream| {
+        drop((&stream).write_all(b"220 ready\r\n"));
+        for _ in BufReader::new(&stream).lines().map_while(Result::ok) {
+            drop((&stream).write_all(b"250 ok\r\n"));
+        }
+    });
+    let address = address.to_string();
+    let tested = mail
+        .with(&[("server", &address), ("action", "test")])
+        .send(&user)
+        .await;
+    assert_text(
+        &tested.text,
+        &["set 'Encryption' to 'None'."],
+        &["tls: none"],
+    );
+}
