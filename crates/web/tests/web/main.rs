@@ -6,6 +6,7 @@ mod browser;
 mod changes;
 mod editor;
 mod fake;
+mod forms;
 mod layers;
 mod maintenance;
 mod metrics;
