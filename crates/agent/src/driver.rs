@@ -563,9 +563,7 @@ impl Driver {
 
     fn feed(&mut self, input: Input) {
         self.node.handle(self.handle.clock.now(), input);
-        while let Some(output) = self.node.poll() {
-            self.execute(output);
-        }
+        self.execute_outputs();
     }
 
     /// Waits for notifications in flight and flushes pending writes, for at most [`FLUSH`].

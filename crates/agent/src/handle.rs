@@ -3,7 +3,9 @@
 //! Reads use shared snapshots and never wait for the driver. Requests go through the driver's queue
 //! and return their result on a one-shot channel.
 
+pub mod access;
 pub(crate) mod applied;
+mod config_source;
 pub mod deleted_pages;
 pub(crate) mod deliveries;
 pub mod events;
@@ -33,7 +35,9 @@ use config_reader::secret::Secret;
 use health::alerting::{self, AlertStatus, Warning};
 use health::history::Slice;
 use health::journal::{Journal, RecordId};
-use health::{Answer, Cause, Census, Definition, Diff, Heartbeat, Recency, Row, View, split_zone};
+use health::{
+    Answer, Cause, Census, Definition, Diff, Heartbeat, Private, Recency, Row, View, split_zone,
+};
 use net::clock::Clock;
 use probes::blackbox::Exporter;
 use tokio::sync::oneshot;
@@ -49,6 +53,7 @@ use events::Events;
 use latency::Latencies;
 
 pub use applied::found_by;
+pub use config_source::ConfigSource;
 pub use inbox::Inbox;
 pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
 pub use settings::{Identity, Settings};
@@ -82,12 +87,16 @@ pub struct NodeHandle {
     pub identity: Identity,
     /// The part of the config that the API needs; changes with a reload.
     pub settings: ArcSwap<Settings>,
+    /// The config file, or the flags of a node without one.
+    pub config_source: ConfigSource,
     /// The token from the data directory. It acts as `api.token` while no member's config has a credential.
     pub generated_token: OnceLock<Secret>,
     /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,
     /// Set from the start of a cluster member until it has first been ready, or has waited long enough.
     pub awaits_peers: AtomicBool,
+    /// Set while a new data directory receives the cluster's data, which may begin long after the start.
+    pub is_syncing: AtomicBool,
     /// Startup progress and stall detection.
     pub liveness: LivenessMonitor,
     /// The log queue, for counting dropped lines.
@@ -211,9 +220,11 @@ impl NodeHandle {
             clock,
             identity,
             settings: ArcSwap::from_pointee(settings),
+            config_source: ConfigSource::File("roundsman.yaml".into()),
             generated_token: OnceLock::new(),
             ready: AtomicBool::new(false),
             awaits_peers: AtomicBool::new(false),
+            is_syncing: AtomicBool::new(false),
             liveness: LivenessMonitor::default(),
             log: None,
             supervisor: Supervisor::default(),
@@ -318,8 +329,8 @@ impl NodeHandle {
     /// The UI's base URL, without a trailing slash.
     #[must_use]
     pub fn page(&self) -> Arc<str> {
-        if let Some(url) = &self.settings.load().url {
-            return base_url(url).into();
+        if let Some(url) = self.url() {
+            return base_url(&url).into();
         }
         let address = self.identity.address;
         let scheme = match self.settings.load().secured {
@@ -335,8 +346,7 @@ impl NodeHandle {
     /// The UI's path prefix behind a reverse proxy, such as `/checks`; empty without one.
     #[must_use]
     pub fn prefix(&self) -> String {
-        let settings = self.settings.load();
-        public_paths::prefix(settings.url.as_deref().unwrap_or_default()).to_owned()
+        public_paths::prefix(self.url().as_deref().unwrap_or_default()).to_owned()
     }
 
     /// The base URL at which visitors reach `/status`, without a trailing slash.
@@ -377,6 +387,13 @@ impl NodeHandle {
         }
         let warnings = warnings.into_iter().map(Into::into).collect();
         self.applied.config_warnings.store(Arc::new(warnings));
+    }
+
+    /// The warnings about the config, without those that the Access page has resolved.
+    pub fn config_warnings(&self) -> Vec<Private> {
+        let (all, is_closed) = (self.applied.config_warnings.load(), self.are_reads_closed());
+        let applies = |it: &&Private| !is_closed || !it.for_node().contains(config::CLOSE_READS);
+        all.iter().filter(applies).cloned().collect()
     }
 
     /// Reloads the config file. On any error, the previous config stays in effect. With

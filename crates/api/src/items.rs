@@ -33,3 +33,23 @@ pub struct Item {
     /// Why this node cannot use the item.
     pub error: Option<String>,
 }
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Settings {
+    /// The values in effect on this node.
+    pub settings: AccessSettings,
+    /// The keys that this node's config file sets, which override the API.
+    pub from_file: Vec<String>,
+}
+
+/// The keys 'read' and 'url' of the config file's section 'api'.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct AccessSettings {
+    /// Whether reads require credentials.
+    #[schemars(extend("enum" = ["open", "tokens"]))]
+    pub read: String,
+    /// The address at which browsers reach the web UI; null if none is set.
+    pub url: Option<String>,
+}

@@ -168,7 +168,7 @@ impl Operation {
         match access {
             Access::Open => self,
             Access::Read => {
-                self.unauthorized("'api.read' is set, and the credentials are not valid.")
+                self.unauthorized("Reads require credentials, and these are not valid.")
             }
             Access::Token => self.unauthorized("The token is missing or wrong.").error(
                 403,

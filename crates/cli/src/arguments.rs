@@ -69,8 +69,8 @@ pub(crate) enum Command {
     Run(crate::run::Run),
     /// Print a link that signs a browser in to the web UI (requires a token)
     ///
-    /// The link works once, within an hour. The session has the role of the token, and lasts 30
-    /// days.
+    /// The link works once, within an hour. The session has the role of the token, and ends after
+    /// 30 days without use.
     SignIn {
         /// Print an invitation for the token with this name instead, valid for 7 days (requires
         /// the role admin)
@@ -197,6 +197,12 @@ pub(crate) enum Command {
     /// Example: roundsman silence shop --for 2h --why "disk replacement"
     #[command(args_conflicts_with_subcommands = true)]
     Silence(crate::silence::Silence),
+    /// List active and upcoming silences and maintenance windows
+    Silences {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Stop checking targets on all nodes (requires the API token)
     ///
     /// Works for targets from the config file, discovery and the API. A pause by label also applies
@@ -225,6 +231,12 @@ pub(crate) enum Command {
     Notice {
         #[command(subcommand)]
         command: crate::notice::NoticeCommand,
+    },
+    /// List the notices of the status page, open ones first
+    Notices {
+        /// Print JSON, including all updates
+        #[arg(long)]
+        json: bool,
     },
     /// Simulate a cluster and report detection times, false alarms and traffic
     ///

@@ -138,6 +138,11 @@ impl Client {
         }
     }
 
+    /// The base URL of the selected node.
+    pub(crate) fn base(&self) -> &str {
+        &self.base
+    }
+
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         let request = || self.http.get(format!("{}{path}", self.base));
         self.document(self.read(request))

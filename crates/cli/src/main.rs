@@ -11,6 +11,7 @@ mod diff;
 mod events;
 mod explain;
 mod failure;
+mod help;
 mod incidents;
 mod leave;
 mod liveness;
@@ -47,6 +48,8 @@ fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {
+            // The grouped help is built only when it may be printed.
+            let error = help::command().try_get_matches().err().unwrap_or(error);
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
@@ -100,9 +103,11 @@ fn execute(
         Command::Leave => leave::leave(&node()?),
         Command::Forget { member } => leave::forget(&node()?, member),
         Command::Silence(silence) => silence::silence(&node()?, silence),
+        Command::Silences { json } => silence::list(&node()?, *json),
         Command::Ack(ack) => silence::ack(&node()?, ack),
         Command::Alert { command } => silence::alert(&node()?, command),
         Command::Notice { command } => notice::notice(&node()?, command),
+        Command::Notices { json } => notice::list(&node()?, *json),
         Command::Simulate(simulate) => return simulate::simulate(simulate),
         Command::Backup(options) => match &options.data_dir {
             Some(directory) => backup::offline(directory, &options.file),

@@ -19,7 +19,7 @@ use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 
 use agent::driver::{Loader, Message, Queue};
 use agent::handle::joining::Joining;
-use agent::handle::{Identity, NodeHandle, QUEUE_CAPACITY, Settings};
+use agent::handle::{ConfigSource, Identity, NodeHandle, QUEUE_CAPACITY, Settings};
 use agent::storage::disk::OpenError;
 use agent::telemetry::liveness::Liveness;
 use agent::telemetry::log::Log;
@@ -78,6 +78,39 @@ pub(crate) struct RunOptions {
 impl RunOptions {
     fn data_dir(&self) -> PathBuf {
         self.data_dir.clone().unwrap_or_else(|| DATA_DIR.into())
+    }
+
+    /// The paths are absolute, because the reader of instructions may be in another directory.
+    fn config_source(&self) -> ConfigSource {
+        let absolute = |path: PathBuf| std::path::absolute(&path).unwrap_or(path);
+        if let Some(path) = self.config.clone() {
+            return ConfigSource::File(absolute(path));
+        }
+        let join = Vec::from_iter(self.join.iter().map(Address::to_string)).join(",");
+        let text = |address: &Option<Address>| address.as_ref().map(Address::to_string);
+        let flags = [
+            (
+                "data-dir",
+                Some(absolute(self.data_dir()).display().to_string()),
+            ),
+            ("listen", self.listen.map(|it| it.to_string())),
+            ("node", self.node.clone()),
+            ("cluster-listen", text(&self.cluster_listen)),
+            ("cluster-advertise", text(&self.cluster_advertise)),
+            ("join", Some(join).filter(|it| !it.is_empty())),
+            ("wire-version", self.wire.map(|it| it.to_string())),
+        ];
+        let flags = (flags.into_iter())
+            .filter_map(|(flag, value)| Some(format!("--{flag} {}", shell_word(&value?))));
+        ConfigSource::Flags(Vec::from_iter(flags).join(" "))
+    }
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.,:_-".contains(c);
+    match text.chars().all(is_plain) {
+        true => text.to_owned(),
+        false => format!("'{}'", text.replace('\'', "'\\''")),
     }
 }
 
@@ -201,7 +234,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let address = listener
         .local_addr()
         .map_err(|error| RunError::Machine(error.to_string()))?;
-    let handle = Arc::new(handle(&config, address, &queue, options.log.clone()));
+    let handle = Arc::new(handle(&config, address, &queue, &options));
     let is_clustered = config.cluster.listen.is_some();
     // Visitors have their own share of the connections, so that they cannot lock operators out.
     let mut connections = limits.connections;
@@ -386,7 +419,7 @@ fn handle(
     config: &Config,
     address: SocketAddr,
     queue: &SyncSender<Message>,
-    log: Option<Log>,
+    options: &RunOptions,
 ) -> NodeHandle {
     let clock = Clock::start();
     let identity = Identity {
@@ -399,7 +432,8 @@ fn handle(
     };
     let settings = Settings::of(config);
     let mut handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())));
-    handle.log = log;
+    handle.log = options.log.clone();
+    handle.config_source = options.config_source();
     // While the node loads, the host of a page must not lead to the web UI.
     let pages = config.status_pages.iter();
     let pages = pages.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));

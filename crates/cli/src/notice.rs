@@ -24,7 +24,7 @@ pub(crate) enum NoticeCommand {
     },
     /// Add an update to a notice; `--state resolved` resolves it
     Update {
-        /// ID of the notice, as shown by `notice list`
+        /// ID of the notice, as shown by `roundsman notices`
         id: String,
         /// New title of the notice
         #[arg(long)]
@@ -32,7 +32,8 @@ pub(crate) enum NoticeCommand {
         #[command(flatten)]
         update: Content,
     },
-    /// List notices, open ones first
+    /// The same as `roundsman notices`
+    #[command(hide = true)]
     List {
         /// Print JSON, including all updates
         #[arg(long)]
@@ -40,7 +41,7 @@ pub(crate) enum NoticeCommand {
     },
     /// Delete a notice with all its updates
     Delete {
-        /// ID of the notice, as shown by `notice list`
+        /// ID of the notice, as shown by `roundsman notices`
         id: String,
     },
 }
@@ -84,17 +85,22 @@ pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failu
             let state = plain(&post(&path, title.as_ref(), update, &[])?.state);
             out::print_line(format!("updated notice {} ({state})", plain(id)));
         }
-        NoticeCommand::List { json: true } => node.print("/v1/notices")?,
-        NoticeCommand::List { json: false } => {
-            for it in node.get::<Notices>("/v1/notices")?.items {
-                let fields: [&str; 4] = [&it.id, &it.state, &it.updated_at, &it.title];
-                out::print_line(plain(&fields.join("  ")));
-            }
-        }
+        NoticeCommand::List { json } => list(node, *json)?,
         NoticeCommand::Delete { id } => {
             node.delete(&format!("/v1/notices/{}", segment(id)))?;
             out::print_line(format!("deleted notice {}", plain(id)));
         }
+    }
+    Ok(())
+}
+
+pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
+    if json {
+        return node.print("/v1/notices");
+    }
+    for it in node.get::<Notices>("/v1/notices")?.items {
+        let fields: [&str; 4] = [&it.id, &it.state, &it.updated_at, &it.title];
+        out::print_line(plain(&fields.join("  ")));
     }
     Ok(())
 }

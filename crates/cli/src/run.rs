@@ -141,6 +141,12 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
             "not checked: routing, dependencies and maintenance times, which depend on variables",
         ),
     }
+    // `--strict` does not count this, because the Access page may have closed reads.
+    let api = &config.api;
+    let warning = config::open_reads_warning(api.listen);
+    if let Some(warning) = warning.filter(|_| api.readers.is_none() && !api.is_read_open) {
+        out::print_line(format!("warning: {warning}"));
+    }
     for unchecked in &loaded.unchecked {
         out::print_line(unchecked.to_string());
     }

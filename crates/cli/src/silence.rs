@@ -44,7 +44,8 @@ pub(crate) struct Silence {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SilenceCommand {
-    /// List active and upcoming silences and maintenance windows
+    /// The same as `roundsman silences`
+    #[command(hide = true)]
     List {
         /// Print JSON
         #[arg(long)]
@@ -52,7 +53,7 @@ pub(crate) enum SilenceCommand {
     },
     /// End a silence
     End {
-        /// ID of the silence, as shown by `silence list`
+        /// ID of the silence, as shown by `roundsman silences`
         id: String,
     },
 }
@@ -76,7 +77,7 @@ pub(crate) struct Ack {
 pub(crate) enum AlertCommand {
     /// Send a test notification to a sink
     Test {
-        /// Name of the sink in the config file
+        /// Name of the sink
         sink: String,
     },
 }
@@ -133,7 +134,10 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
     let since = silence.from.map(|from| format!(" from {}", time(from)));
     let since = since.unwrap_or_default();
     let of = match response.targets {
-        Some(0) => " (no target currently matches; check the spelling)".to_owned(),
+        Some(0) => format!(
+            " (no target currently matches; {})",
+            hint(node, &silence.target)
+        ),
         Some(many) if many > 1 => format!(" for {many} targets"),
         _ => String::new(),
     };
@@ -142,6 +146,17 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
              silence end {id}`"
     ));
     Ok(())
+}
+
+/// The node's suggestion for the first of `targets`, which it gives only with an error.
+fn hint(node: &Client, targets: &[String]) -> String {
+    let get = |name: &String| node.get::<api::Target>(&format!("/v1/targets/{}", segment(name)));
+    let error = targets.first().and_then(|name| get(name).err());
+    let error = error.map(|it| it.to_string()).unwrap_or_default();
+    let start = error.find("did you mean");
+    start
+        .map_or("check the spelling", |at| &error[at..])
+        .to_owned()
 }
 
 /// Escapes `text` for use in a regular expression.
@@ -165,7 +180,7 @@ fn current_user() -> String {
     std::env::var("USER").unwrap_or_else(|_| "unknown".to_owned())
 }
 
-fn list(node: &Client, json: bool) -> Result<(), Failure> {
+pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
     if json {
         return node.print("/v1/alerts");
     }

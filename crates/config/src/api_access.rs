@@ -1,10 +1,16 @@
 //! The `api.read` and `api.tls` sections.
 
+use std::net::SocketAddr;
+
 use config_reader::values::secret;
 use config_reader::{Decoder, Fields, Kind, Node, Secret};
 use model::SecretSource;
 
+use crate::Api;
 use crate::tls::ServerTls;
+
+/// The end of each warning that applies only while reads are open.
+pub const CLOSE_READS: &str = "require sign-in on the Access page, or set 'api.read: tokens'";
 
 /// The credentials for reading the API, besides the API tokens. Any one is sufficient.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -15,12 +21,31 @@ pub struct ReadCredentials {
     pub basic: Option<(String, Secret)>,
 }
 
-/// Reads `api.read`. An empty mapping is an error, because it would protect nothing.
-pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ReadCredentials> {
-    let at = node.at;
-    if matches!(&node.kind, Kind::Scalar { text, .. } if text == "tokens") {
-        return Some(ReadCredentials::default());
+/// The warning for a node that listens on `address`, and whose reads are open by default.
+#[must_use]
+pub fn open_reads_warning(address: SocketAddr) -> Option<String> {
+    (!address.ip().to_canonical().is_loopback()).then(|| {
+        format!(
+            "anyone who can reach {address} can read all targets without signing in; \
+             {CLOSE_READS} ('api.read: open' accepts this)"
+        )
+    })
+}
+
+/// Reads `api.read`.
+pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, api: &mut Api) {
+    match &node.kind {
+        Kind::Scalar { text, .. } if text == "open" => api.is_read_open = true,
+        Kind::Scalar { text, .. } if text == "tokens" => {
+            api.readers = Some(ReadCredentials::default());
+        }
+        _ => api.readers = credentials(decoder, node),
     }
+}
+
+/// An empty mapping is an error, because it would protect nothing.
+fn credentials(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<ReadCredentials> {
+    let at = node.at;
     let before = decoder.errors.count();
     let mut fields = decoder.fields("'read'", node)?;
     let token = secret(decoder, &mut fields, ("token", "token_file"));

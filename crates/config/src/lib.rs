@@ -45,7 +45,7 @@ use transport::{Address, Keyring};
 use builder::parse_all;
 use tls::ServerTls;
 
-pub use api_access::ReadCredentials;
+pub use api_access::{CLOSE_READS, ReadCredentials, open_reads_warning};
 pub use config_reader::values::check_node_name;
 pub use directory::{read, reject_empty};
 pub use lint::covers;
@@ -127,6 +127,8 @@ pub struct Api {
     pub tokens: Vec<Token>,
     /// The credentials for reads. Without them, reads are public.
     pub readers: Option<ReadCredentials>,
+    /// Whether `read` is `open`, which overrides the setting of the Access page.
+    pub is_read_open: bool,
     /// The provider for single sign-on. Default none.
     pub oidc: Option<Arc<Oidc>>,
     /// The server certificate. Without one, the API uses plain HTTP.
@@ -213,6 +215,7 @@ impl Default for Config {
                 token: None,
                 tokens: Vec::new(),
                 readers: None,
+                is_read_open: false,
                 oidc: None,
                 tls: None,
                 allow_targets: Vec::new(),

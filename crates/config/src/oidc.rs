@@ -148,17 +148,17 @@ pub(crate) fn warnings(api: &Api) -> Vec<String> {
     };
     let secret = oidc.client_secret.expose();
     let has_readers = oidc.roles.iter().any(|(_, role)| *role == Role::Read);
+    let open_reads = format!(
+        "'api.oidc.roles' grants the role read, but reads need no credentials; {}",
+        crate::CLOSE_READS
+    );
     let warnings = [
         (
             // This is no error, so that a reload can take the last group's role away.
             oidc.roles.is_empty(),
             "'api.oidc.roles' has no groups, so no user can sign in through the provider",
         ),
-        (
-            has_readers && api.readers.is_none(),
-            "'api.oidc.roles' grants the role read, but reads need no credentials; set \
-             'api.read: tokens' to require them",
-        ),
+        (has_readers && api.readers.is_none(), &open_reads),
         (
             secret.len() < SECRET_MIN && !secret.starts_with(stand_in::PREFIX),
             "the client secret of 'api.oidc' is short enough to be guessed from a cookie, which \

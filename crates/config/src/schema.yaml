@@ -28,7 +28,7 @@ api:
   token: text | The admin token
   token_file: text | A file that contains the admin token
   tokens: list of api_token | Named tokens with roles
-  read: api_read or =tokens | The credentials for reading. Without them, reads are public. 'tokens' accepts only the API tokens.
+  read: api_read or =tokens or =open | The credentials for reading. 'tokens' accepts only the API tokens, and 'open' needs none. Without this key, the Access page decides.
   oidc: api_oidc | Single sign-on with OpenID Connect. Requires 'url'.
   tls: api_tls | The server certificate. Without one, the API uses plain HTTP.
   allow_targets: list of text | CIDR ranges that are exempt from the address restrictions on API targets

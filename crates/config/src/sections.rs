@@ -114,7 +114,7 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     let url = fields.read(decoder, "url", external_url);
     api.public_listen = fields.read(decoder, "public_listen", Decoder::socket);
     if let Some(node) = fields.take("read") {
-        api.readers = crate::api_access::read(decoder, node);
+        crate::api_access::read(decoder, node, api);
     }
     if let Some(node) = fields.take("tokens") {
         crate::tokens::read(decoder, node, api);

@@ -149,6 +149,7 @@ pub(crate) fn warning(api: &Api) -> Option<String> {
     let reader = api.tokens.iter().find(|token| token.role == Role::Read);
     let name = &reader.filter(|_| api.readers.is_none())?.name;
     Some(format!(
-        "the token '{name}' has the role read, but reads need no credentials; set 'api.read: tokens' to require them"
+        "the token '{name}' has the role read, but reads need no credentials; {}",
+        crate::CLOSE_READS
     ))
 }

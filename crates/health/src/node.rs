@@ -471,6 +471,12 @@ impl Node {
         self.incidents.is_sending()
     }
 
+    /// Whether a new data directory is receiving the cluster's data, so that any entry may be missing.
+    #[must_use]
+    pub fn is_syncing(&self) -> bool {
+        self.shared.cluster.is_syncing()
+    }
+
     /// Counters of the messages from other nodes that were dropped.
     #[must_use]
     pub const fn dropped(&self) -> Dropped {

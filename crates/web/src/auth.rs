@@ -9,16 +9,16 @@ use agent::handle::NodeHandle;
 use agent::telemetry::liveness::Liveness;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 
 use super::api::access::tokens::Tokens;
-use super::api::access::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
+use super::api::access::{BEARER, Caller, bearer_token, is_cross_site, lacks_role, reads};
 use super::api::published::public_name;
 use super::api::session::session_cookies;
-use super::api::{AppState, Problem};
+use super::api::{AppState, Problem, hints};
 use super::ui::{self, Form, Viewer, kept};
 use super::{accepts_html, loading};
 
@@ -36,7 +36,13 @@ pub(super) async fn admit(
     mut request: Request,
     next: Next,
 ) -> Response {
-    // The order matters: a node that has loaded has all its tokens.
+    // The document is the same on every node, and is served while the node loads.
+    let is_private = !matches!(route, Route::Api("/openapi.json", _));
+    if is_private && required(&app.handle, route, &request) == Some(Role::Read) {
+        reads::wait(&app.handle, request.headers()).await;
+    }
+    // The order matters: a node that has loaded has all its tokens and settings.
+    let is_undecided = is_private && app.handle.are_reads_undecided();
     let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
     let is_catching_up = app.handle.is_catching_up();
     let tokens = Tokens::of(&app.handle);
@@ -51,6 +57,9 @@ pub(super) async fn admit(
     let mut caller = Caller::of(&tokens, request.headers());
     if accepts_session && caller.token.is_none() {
         caller = caller.with(app.sessions.find(&app.handle, request.headers()));
+    }
+    if is_undecided {
+        caller = caller.undecided();
     }
     // The token may have been revoked while this node was down.
     if is_catching_up
@@ -70,16 +79,25 @@ pub(super) async fn admit(
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
     let is_form = matches!(route, Route::Page(_)) && !is_read;
-    let is_foreign = is_form && is_cross_site(&tokens.settings, request.headers());
+    let url = viewer.app.handle.url();
+    let mut is_foreign = is_form && is_cross_site(url.as_deref(), request.headers());
+    if is_foreign {
+        let is_correction;
+        (request, is_correction) = ui::corrects_address(&viewer, request).await;
+        is_foreign = !is_correction;
+    }
     let mut refused = None;
     if let Some(role) = role.filter(|role| !viewer.may(*role)) {
+        if is_undecided && role == Role::Read {
+            return loading::undecided(&viewer, &request);
+        }
         let is_early = is_loading || is_catching_up;
         if is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
             return loading::retry();
         }
         let problem = refusal(&tokens, &viewer.caller, role, is_page, request.headers());
         if !is_page {
-            return problem.into_response();
+            return hints::add(&viewer.app.handle, &viewer.caller, problem.into_response());
         }
         if !is_form || is_foreign {
             return ui::refused(&viewer, &problem, is_read.then(|| request.uri()));
@@ -87,8 +105,8 @@ pub(super) async fn admit(
         refused = Some(problem);
     }
     if is_foreign {
-        let detail = "the form was submitted from another site; if the node is behind a proxy, set \
-                      api.url to the address in your browser";
+        let detail = "the form was submitted from another site; if the node is behind a proxy, enter \
+                      the address in your browser as the public address on the Access page, or as api.url";
         return viewer.error(&Problem::new(StatusCode::FORBIDDEN, detail));
     }
     if is_form && role.is_some() {
@@ -99,7 +117,22 @@ pub(super) async fn admit(
     }
     request.extensions_mut().insert(viewer.caller.audience());
     request.extensions_mut().insert(viewer.caller.clone());
-    loading::gate(&viewer, request, next).await
+    let session = viewer.caller.session.as_ref();
+    let session = session.filter(|_| is_read && role.is_some());
+    let renewal = session.and_then(|it| it.renewal(&viewer.app.handle, request.headers()));
+    let response = loading::gate(&viewer, request, next).await;
+    let response = hints::add(&viewer.app.handle, &viewer.caller, response);
+    renew(response, renewal)
+}
+
+fn renew(mut response: Response, cookie: Option<String>) -> Response {
+    // A shared cache must not keep the cookie.
+    let headers = response.headers_mut();
+    let cookie = cookie.filter(|_| !headers.contains_key(header::CACHE_CONTROL));
+    if let Some(Ok(cookie)) = cookie.map(HeaderValue::try_from) {
+        headers.append(header::SET_COOKIE, cookie);
+    }
+    response
 }
 
 /// Whether the request may have a token that the node has yet to read from its disk or its peers.

@@ -13,10 +13,10 @@ use axum::http::HeaderMap;
 use base::Duration;
 use config_reader::Secret;
 
-use crate::api::access::credentials;
 use crate::api::access::links::{self, Kind};
 use crate::api::access::named::{for_browsers, owner};
 use crate::api::access::tokens::{Tokens, fresh_secret};
+use crate::api::access::{credentials, reads};
 use crate::api::items::reject_older_members;
 
 /// The name of the file in the data directory that has the generated token.
@@ -76,9 +76,10 @@ fn write(data_dir: &Path, token: &Secret) -> io::Result<()> {
 }
 
 /// Ends the wait of a member's tokens once it is ready, and then logs how to sign in. Also keeps the
-/// member's declaration of its credentials up to date.
+/// member's declaration of its credentials up to date, and warns about open reads.
 pub fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, is_first_start: bool) {
     runtime.spawn(keep_declared(Arc::clone(handle)));
+    runtime.spawn(reads::watch(Arc::clone(handle)));
     let handle = Arc::clone(handle);
     runtime.spawn(async move {
         until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
@@ -152,6 +153,7 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     let Some(token) = generated() else {
         return tracing::info!(
             target: "roundsman_agent::run::token", event = "generated_token_disabled",
+            remedy = handle.config_source.instructions(true),
             "the generated token is disabled, because a member has credentials in its config or runs an \
              older release; configure the cluster's credentials on this node too"
         );

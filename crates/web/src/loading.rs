@@ -20,12 +20,31 @@ pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Respo
     if !matches!(liveness, Liveness::Loading(..)) || is_open || path.starts_with("/static/") {
         return next.run(request).await;
     }
-    match super::accepts_html(&request) {
-        // Public pages must not reveal the number of targets.
-        _ if path.starts_with("/status") || !viewer.may(config::Role::Read) => retry(),
-        true => refreshing(ui::loading(viewer, &loading(liveness))),
-        false => refreshing(unavailable(loading(liveness)).into_response()),
+    // Public pages must not reveal the number of targets.
+    match path.starts_with("/status") || !viewer.may(config::Role::Read) {
+        true => retry(),
+        false => progress(viewer, &request, loading(liveness)),
     }
+}
+
+/// The response to a read without credentials while the node does not know whether it needs any. It
+/// reveals no more than `/healthz`.
+pub(super) fn undecided(viewer: &Viewer, request: &Request) -> Response {
+    let text = match viewer.app.handle.liveness() {
+        liveness @ Liveness::Loading(..) => loading(liveness),
+        Liveness::Running | Liveness::Stalled(_) => {
+            "the node is catching up with its peers, and does not know yet whether reads require a token"
+                .to_owned()
+        }
+    };
+    progress(viewer, request, text)
+}
+
+fn progress(viewer: &Viewer, request: &Request, text: String) -> Response {
+    refreshing(match super::accepts_html(request) {
+        true => ui::loading(viewer, &text),
+        false => unavailable(text).into_response(),
+    })
 }
 
 /// The response that reveals nothing about the node.

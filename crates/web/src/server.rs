@@ -239,6 +239,12 @@ fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -
         None if prefix::is_public_below(page, request.uri()) && *page != handle.prefix() => {
             return None;
         }
+        None if handle.settings.load().url.is_none()
+            && prefix::is_access(&handle.prefix(), request.uri()) =>
+        {
+            let query = request.uri().query().unwrap_or_default();
+            format!("/access?{query}").parse().ok()?
+        }
         None => prefix::route(&handle.prefix(), request.uri(), &rejoin)?,
     };
     // This is judged by the final path, so no prefix can lead a visitor to another route.

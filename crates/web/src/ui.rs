@@ -30,6 +30,7 @@ use crate::api::Problem;
 use crate::oidc::{CALLBACK, START};
 use crate::route::{Route, routes};
 
+pub(crate) use access::settings::corrects_address;
 pub(crate) use common::assets::is_asset;
 pub(crate) use common::form::Form;
 pub(crate) use common::viewer::Viewer;
@@ -107,7 +108,10 @@ pub(super) fn routes() -> Vec<Route> {
         GET    "/invitation"                   OPEN    sign_in::invitation,
         POST   "/invitation"                   OPEN    sign_in::accept,
         GET    "/access"                       ADMIN   access::show,
-        POST   "/access"                       ADMIN   access::create,
+        POST   "/access"                       ADMIN   access::submit,
+        // The handlers require a session even if reads are open.
+        GET    "/access/account"               READ    sign_in::account::show,
+        POST   "/access/account"               READ    sign_in::account::request,
         POST   "/access/invite"                ADMIN   access::invite,
         GET    "/access/revoke"                ADMIN   access::confirm,
         POST   "/access/revoke"                ADMIN   access::revoke,

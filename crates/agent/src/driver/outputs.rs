@@ -11,7 +11,20 @@ use crate::handle::{latency, links};
 use crate::telemetry::notices;
 
 impl Driver {
-    pub(super) fn execute(&mut self, output: Output) {
+    pub(super) fn execute_outputs(&mut self) {
+        // The flag is set before the first entry of a peer is published, and cleared after the last.
+        if self.node.is_syncing() {
+            self.handle.is_syncing.store(true, Relaxed);
+        }
+        while let Some(output) = self.node.poll() {
+            self.execute(output);
+        }
+        if self.handle.is_syncing.load(Relaxed) && !self.node.is_syncing() {
+            self.handle.is_syncing.store(false, Relaxed);
+        }
+    }
+
+    fn execute(&mut self, output: Output) {
         match output {
             Output::Probe(check) => self.probe(check),
             Output::Judged(slot, result) => self.judged(slot, result),

@@ -52,6 +52,10 @@ impl Driver {
             return;
         }
         let Some(path) = self.config_path.clone() else {
+            let instructions = self.handle.config_source.instructions(true);
+            if let Some(instructions) = instructions.filter(|_| cause != Cause::Wanted) {
+                tracing::warn!(event = "reload_without_config", "{instructions}");
+            }
             let config = Config {
                 targets: self.own.clone(),
                 targets_written: (!self.own.is_empty()).then_some(1),

@@ -19,6 +19,7 @@ use health::section::{Changes, Item, MAINTENANCE, Section};
 use notify::Alerting;
 
 use super::Driver;
+use crate::handle::ConfigSource;
 use crate::handle::applied::{Availability, Lists};
 use crate::handle::items::ApiItems;
 use crate::handle::running::{LoadedFile, Running};
@@ -368,7 +369,8 @@ impl Driver {
             return;
         };
         for ((section, name), now) in &assignment.items {
-            log_availability(section, name, applied.get(section, name), now);
+            let (before, source) = (applied.get(section, name), &self.handle.config_source);
+            log_availability(source, (section, name), before, now);
         }
         applied.items.store(Arc::new(assignment.items));
         if **applied.lists.load() != assignment.lists {
@@ -380,7 +382,12 @@ impl Driver {
     }
 }
 
-fn log_availability(section: &str, name: &str, before: Option<Availability>, now: &Availability) {
+fn log_availability(
+    source: &ConfigSource,
+    (section, name): (&str, &str),
+    before: Option<Availability>,
+    now: &Availability,
+) {
     if now.nodes.is_empty()
         && before
             .as_ref()
@@ -401,6 +408,7 @@ fn log_availability(section: &str, name: &str, before: Option<Availability>, now
                 section,
                 name,
                 error,
+                remedy = source.advice(error, true),
                 "this node cannot use a config item and leaves it to other nodes"
             ),
             None => tracing::info!(

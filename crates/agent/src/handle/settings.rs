@@ -33,8 +33,10 @@ pub struct Settings {
     pub token: Option<Secret>,
     /// The named tokens.
     pub tokens: Vec<Token>,
-    /// The credentials for reads. Without them, reads are open.
+    /// The file's credentials for reads. See [`Self::closes_reads`] for whether reads need any.
     pub readers: Option<ReadCredentials>,
+    /// Whether the file has `api.read: open`.
+    pub is_read_open: bool,
     /// The provider for single sign-on.
     pub oidc: Option<Arc<Oidc>>,
     /// The TLS settings of the API port.
@@ -47,7 +49,7 @@ pub struct Settings {
     pub metrics: Metrics,
     /// The modules for `/probe`.
     pub modules: Option<Arc<Modules>>,
-    /// The external URL of the UI. Defaults to the listen address.
+    /// The file's `api.url`. [`NodeHandle::url`](super::NodeHandle::url) has the address in effect.
     pub url: Option<Arc<str>>,
     /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
@@ -72,6 +74,7 @@ impl Settings {
             token: api.token.clone(),
             tokens: api.tokens.clone(),
             readers: api.readers.clone(),
+            is_read_open: api.is_read_open,
             oidc: api.oidc.clone(),
             secured: api.tls.clone(),
             allow_targets: api.allow_targets.clone(),

@@ -1,7 +1,7 @@
 //! The operations on sinks, maintenance windows and the status page settings.
 
 use crate::openapi::Operation;
-use crate::{Accepted, Item, ItemSettings, Items};
+use crate::{Accepted, Item, ItemSettings, Items, Settings};
 
 const READ_ONLY: &str = "The item is defined in a config file, or a node runs an older release.";
 
@@ -108,4 +108,26 @@ pub fn put_status_page() -> Operation {
 pub fn delete_status_page() -> Operation {
     delete("deleteStatusPage", "Reset the settings of the status page")
         .error(404, "The defaults apply.")
+}
+
+pub fn get_settings() -> Operation {
+    Operation::read("getSettings", "Get who may read, and the public address")
+        .json::<Settings>(200, "The settings in effect on this node.")
+}
+
+pub fn put_settings() -> Operation {
+    Operation::write("putSettings", "Replace the settings 'read' and 'url'")
+        .body::<ItemSettings>()
+        .json::<Settings>(200, "The settings apply to all nodes.")
+        .error(409, READ_ONLY)
+        .error(422, "The settings are invalid.")
+}
+
+pub fn delete_settings() -> Operation {
+    Operation::write("deleteSettings", "Open reads and clear the public address")
+        .empty(
+            204,
+            "The defaults apply, except for the keys of a config file.",
+        )
+        .error(404, "Nothing was set through the API.")
 }

@@ -166,7 +166,7 @@ impl Boot {
                 tracing::warn!(
                     target: "roundsman_agent::run::boot", event = "config_not_given",
                     "this node checks only itself; to use the config in this directory, run \
-                     `roundsman run roundsman.yaml`"
+                     `roundsman run roundsman.yaml` with the same flags"
                 );
             }
             vec![self_check(handle)].into()

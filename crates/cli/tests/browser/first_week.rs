@@ -135,6 +135,12 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     );
     browser.open(&invitation);
     browser.follow("#accept");
+    let key = browser.text("#key code");
+    browser.screenshot(&artifacts().join("week-key.png"));
+    browser.follow("#continue");
+    browser.follow("header button");
+    browser.fill("#token", &key);
+    browser.follow("main button.primary");
     browser.until_text("header", "colleague");
     assert_eq!(browser.eval("document.querySelector('#add')"), json!(null));
     browser.open(&format!("{url}/new-target"));
@@ -150,7 +156,7 @@ fn audit(browser: &mut Browser, url: &str) -> Vec<String> {
     };
     let axe = std::fs::read_to_string(axe).expect("a script");
     let pages = "/ /targets/shop /targets/heartbeat /new-target /new-targets /targets/shop/edit /incidents /notifications \
-        /notifications/new?kind=mail /maintenance /maintenance/new /reports?objective=99.9 /page /notices /nodes /access /status /sign-in";
+        /notifications/new?kind=mail /maintenance /maintenance/new /reports?objective=99.9 /page /notices /nodes /access /access/account /status /sign-in";
     let mut found = Vec::new();
     for (width, scheme) in [(1280, "light"), (375, "dark")] {
         browser.set_screen(width, 900, scheme);

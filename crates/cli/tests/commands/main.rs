@@ -351,6 +351,29 @@ fn help_manual_and_completions_name_every_subcommand() {
 }
 
 #[test]
+fn the_help_has_each_subcommand_in_exactly_one_group() {
+    let manual = roundsman(&["man"]).out.to_lowercase();
+    let titles = manual
+        .lines()
+        .filter_map(|it| it.strip_prefix(".sh \"roundsman "));
+    let mut expected = Vec::from_iter(titles.map(|it| it.trim_end_matches('"')).chain(["help"]));
+    expected.sort_unstable();
+    for help in ["--help", "-h", "help"].map(|it| roundsman(&[it]).success()) {
+        let (_, groups) = help
+            .split_once("\nGet started:\n")
+            .expect("the first group");
+        let (groups, _) = groups.split_once("\nOptions:\n").expect("the options");
+        let lines = groups
+            .lines()
+            .filter_map(|it| it.strip_prefix("  ")?.split(' ').next());
+        let mut listed = Vec::from_iter(lines.filter(|it| !it.is_empty()));
+        listed.sort_unstable();
+        assert_eq!(listed, expected);
+    }
+    assert!(!roundsman(&["notice", "--help"]).out.contains("  list "));
+}
+
+#[test]
 fn help_and_manual_list_every_url_scheme_that_check_accepts() {
     // The error for an unsupported scheme lists the supported ones.
     let error = roundsman(&["check", "ldap://x"]).err;

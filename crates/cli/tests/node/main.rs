@@ -43,6 +43,7 @@ mod repair;
 mod reports;
 mod secrets;
 mod sections;
+mod settings;
 mod signals;
 mod sinks;
 mod status_pages;

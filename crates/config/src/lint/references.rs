@@ -237,7 +237,8 @@ impl<'a> Known<'a> {
         if page.access != Access::Open && self.config.api.readers.is_none() {
             warn(format!(
                 "{subject} has a password, but the web UI and the API show its targets and notices \
-                 without one; set 'api.read'"
+                 without one; {}",
+                crate::CLOSE_READS
             ));
         }
         for target in page.targets.keys().filter(|it| !self.may_be_target(it)) {

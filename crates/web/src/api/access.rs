@@ -1,11 +1,13 @@
 //! Identifies the caller of a request by a bearer token, Basic credentials or a session.
 
 pub(crate) mod credentials;
+pub(crate) mod keys;
 pub(crate) mod links;
 pub(crate) mod named;
+pub(crate) mod reads;
 pub(crate) mod tokens;
 
-use agent::handle::{NodeHandle, Settings};
+use agent::handle::NodeHandle;
 use axum::http::{HeaderMap, StatusCode, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -35,11 +37,20 @@ impl Caller {
     /// Reads the `Authorization` header.
     pub(crate) fn of(tokens: &Tokens, headers: &HeaderMap) -> Self {
         let readers = tokens.settings.readers.as_ref();
+        let are_reads_open = !tokens.settings.closes_reads(&tokens.items);
         Self {
             token: bearer_token(headers).and_then(|given| tokens.find(given)),
             session: None,
-            is_reader: readers.is_none_or(|readers| is_reader(readers, headers)),
-            are_reads_open: readers.is_none(),
+            is_reader: are_reads_open || readers.is_some_and(|readers| is_reader(readers, headers)),
+            are_reads_open,
+        }
+    }
+
+    /// The same caller, on a node that does not know yet whether reads are open.
+    pub(crate) fn undecided(self) -> Self {
+        Self {
+            is_reader: self.is_reader && !self.are_reads_open,
+            ..self
         }
     }
 
@@ -66,8 +77,11 @@ impl Caller {
         }
     }
 
-    /// Whether the token has been removed or changed since the request began.
+    /// Whether the token has been removed or changed, or open reads have been closed, since the request began.
     pub(crate) fn is_revoked(&self, handle: &NodeHandle) -> bool {
+        if self.token.is_none() && self.are_reads_open {
+            return handle.are_reads_closed() || handle.are_reads_undecided();
+        }
         if let Some(is_valid) = self
             .session
             .as_ref()
@@ -110,8 +124,8 @@ pub(super) fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
     }
 }
 
-/// Whether a browser sent the request on behalf of another origin.
-pub(crate) fn is_cross_site(settings: &Settings, headers: &HeaderMap) -> bool {
+/// Whether a browser sent the request on behalf of another origin. `url` is the public address.
+pub(crate) fn is_cross_site(url: Option<&str>, headers: &HeaderMap) -> bool {
     // Browsers send this header only to HTTPS and loopback origins.
     if let Some(site) = headers.get("sec-fetch-site") {
         return site != "same-origin" && site != "none";
@@ -123,10 +137,7 @@ pub(crate) fn is_cross_site(settings: &Settings, headers: &HeaderMap) -> bool {
     let host = headers.get(header::HOST);
     let is_host = (origin.split_once("://").zip(host)).is_some_and(|((_, it), host)| host == it);
     // A proxy may have replaced the Host header.
-    let external = settings
-        .url
-        .as_deref()
-        .and_then(|it| url::Url::parse(it).ok());
+    let external = url.and_then(|it| url::Url::parse(it).ok());
     !is_host && external.is_none_or(|url| url.origin().ascii_serialization() != origin)
 }
 
@@ -171,6 +182,7 @@ pub(super) fn constant_time_eq(given: &[u8], token: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use agent::handle::Settings;
     use config_reader::secret::Secret;
 
     #[test]

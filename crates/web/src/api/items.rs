@@ -53,6 +53,12 @@ pub(crate) const NAMED_PAGES: Section = Section {
     noun: "status page",
     limit: config::status_page::PAGES_MAX,
 };
+/// Its only item is `access`.
+pub(crate) const SETTINGS: Section = Section {
+    key: agent::handle::access::SECTION,
+    noun: "setting",
+    limit: 1,
+};
 /// The name of the only item of [`PAGES`].
 pub(crate) const PAGE: &str = "page";
 
@@ -138,6 +144,8 @@ impl Section {
         }
         if self.key == ALERTS {
             (_, settings) = super::sinks::validate(handle, name, &settings).await?;
+        } else if self.key == SETTINGS.key {
+            settings = super::settings::validate(handle, &settings)?;
         } else {
             let resolved = parse(self.key, name, node_of(&settings)).map_err(|errors| {
                 Problem::refused(errors.into_iter().map(|error| error.message).collect())

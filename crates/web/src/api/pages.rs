@@ -25,15 +25,24 @@ pub(super) fn admit(handle: &NodeHandle, page: &StatusPage) -> Result<(), Proble
     // Unlike the pages in effect, the items already include a write that has just completed.
     let items = NAMED_PAGES.list(handle).into_iter();
     let mut others = items.map(|it| StatusPage::unavailable(&it.name, &it.settings.into()));
-    let (settings, default) = (handle.settings.load(), handle.status_page.load());
+    let (url, default) = (handle.url(), handle.status_page.load());
     let error = match page.name {
         None => others.find_map(|it| it.displacement(None, page)),
         Some(_) => others
             .filter(|it| it.name != page.name)
             .find_map(|it| page.collision(&it))
-            .or_else(|| page.displacement(settings.url.as_deref(), &default)),
+            .or_else(|| page.displacement(url.as_deref(), &default)),
     };
     error.map_or(Ok(()), |error| Err(Problem::refused(vec![error])))
+}
+
+/// The named page that would hide the web UI at the address `url`.
+pub(super) fn displaced_by(handle: &NodeHandle, url: &str) -> Option<String> {
+    let (mut items, default) = (NAMED_PAGES.list(handle).into_iter(), StatusPage::default());
+    items.find_map(|it| {
+        let page = StatusPage::unavailable(&it.name, &it.settings.into());
+        page.displacement(Some(url), &default).map(|_| it.name)
+    })
 }
 
 /// Why a page is not served at one of its addresses. Concurrent writes and reloads can cause this.

@@ -8,12 +8,14 @@ use axum::response::{IntoResponse, Response};
 use config_reader::error::ConfigError;
 
 /// Why a request failed. Unless the detail states otherwise, nothing was changed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Problem {
     status: StatusCode,
     detail: String,
     errors: Vec<ValidationError>,
     missing: Option<Box<Missing>>,
+    /// The target that does not exist.
+    unknown: Option<Box<str>>,
     /// An extra response header: its lower-case name and its value.
     header: Option<(&'static str, &'static str)>,
 }
@@ -29,6 +31,7 @@ impl Problem {
             detail: detail.into(),
             errors: Vec::new(),
             missing: None,
+            unknown: None,
             header: None,
         }
     }
@@ -46,7 +49,27 @@ impl Problem {
     }
 
     pub(crate) fn no_target(name: &str) -> Self {
-        Self::not_found(format!("there is no target '{name}'"))
+        Self {
+            unknown: Some(name.into()),
+            ..Self::not_found(format!("there is no target '{name}'"))
+        }
+    }
+
+    pub(super) fn unknown_target(&self) -> Option<&str> {
+        self.unknown.as_deref()
+    }
+
+    /// Appends to each message the hint that `hint` returns for it. Returns `None` if there is none.
+    pub(super) fn with_hints(mut self, hint: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        let errors = self.errors.iter_mut().map(|it| &mut it.message);
+        let mut has_hint = false;
+        for message in errors.chain([&mut self.detail]) {
+            if let Some(hint) = hint(message) {
+                *message += &format!("; {hint}");
+                has_hint = true;
+            }
+        }
+        has_hint.then_some(self)
     }
 
     /// The body is valid JSON but not a valid definition.
@@ -131,6 +154,8 @@ impl From<RequestError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
+        // `hints` may replace the response.
+        let problem = self.clone();
         let body = api::Problem {
             r#type: "about:blank".into(),
             title: self.status.canonical_reason().unwrap_or("Error").into(),
@@ -147,6 +172,7 @@ impl IntoResponse for Problem {
             response.headers_mut().insert(name, value);
         }
         response.extensions_mut().insert(ErrorText(body.detail));
+        response.extensions_mut().insert(problem);
         response
     }
 }

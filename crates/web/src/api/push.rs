@@ -114,10 +114,10 @@ fn expected(
     name: &str,
     headers: &HeaderMap,
 ) -> Result<(Option<SecretSource>, Source), Problem> {
-    let settings = handle.settings.load();
     let is_reader = || {
         // A browser adds cached Basic credentials to the requests of other sites too.
-        let is_forged = settings.readers.is_some() && is_cross_site(&settings, headers);
+        let is_forged =
+            handle.are_reads_closed() && is_cross_site(handle.url().as_deref(), headers);
         !is_forged && Caller::of(&Tokens::of(handle), headers).may(Role::Read)
     };
     let view = handle.view.load();

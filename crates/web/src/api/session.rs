@@ -5,7 +5,10 @@
 //! changes. Cookies do not distinguish ports, so the cookie's name is derived from the token too:
 //! otherwise two nodes on one host would overwrite each other's session.
 //!
-//! With single sign-on, the cookie is `EXPIRY.ID.USER.TAG`, and the token that signs it is derived
+//! A session in use is renewed with a later expiry. `ID` then becomes `ID~FIRST`, with the first expiry,
+//! so that its forms and its sign-out stay valid.
+//!
+//! With single sign-on, there is no renewal. The cookie is `EXPIRY.ID.USER.TAG`, and the token that signs it is derived
 //! from the client secret.
 
 use std::collections::VecDeque;
@@ -29,8 +32,12 @@ const LEFT_MAX_MS: i64 = Lifetime::Month.millis() + Lifetime::Day.millis();
 const COOKIE_PREFIX: &str = "roundsman-";
 /// The number of sign-outs that a node remembers. Beyond it, the oldest is forgotten.
 const ENDED_MAX: usize = 4_096;
+/// The least time by which a renewal extends a session.
+const RENEW_AFTER_MS: i64 = 3_600_000;
+/// The start of the ID of a session that lasts a month. Other IDs start with a hex digit.
+const MONTH: &str = "m";
 
-/// How long a session lasts.
+/// How long a session lasts without use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Lifetime {
     /// For a user who has the token, and can sign in again with it.
@@ -51,7 +58,7 @@ impl Lifetime {
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub(crate) token: Token,
-    /// `EXPIRY.ID`.
+    /// `EXPIRY.ID`, with the first expiry.
     claim: String,
     expiry: Wall,
     cookie_name: String,
@@ -98,12 +105,11 @@ pub(crate) fn open<'v>(
 
 /// The value of the cookie of a new session.
 fn cookie_value(token: &Token, lifetime: Lifetime, now: Wall) -> String {
-    seal(
-        token,
-        "session",
-        Wall(now.0 + lifetime.millis()),
-        &fresh_id(),
-    )
+    let id = match lifetime {
+        Lifetime::Day => fresh_id().to_string(),
+        Lifetime::Month => format!("{MONTH}{}", fresh_id()),
+    };
+    seal(token, "session", Wall(now.0 + lifetime.millis()), &id)
 }
 
 /// The names and values of a request's cookies.
@@ -155,13 +161,52 @@ impl Session {
             Some((id, user)) => (id, Some(User::decode(user)?)),
             None => (content, None),
         };
+        let claim = match id.split_once('~') {
+            Some((id, first)) => format!("{first}.{id}"),
+            None => format!("{}.{id}", expiry.0),
+        };
         Some(Self {
             token: token.clone(),
-            claim: format!("{}.{id}", expiry.0),
+            claim,
             expiry,
             cookie_name: cookie_name(token),
             user,
         })
+    }
+
+    /// Whether the session comes from single sign-on.
+    pub(crate) const fn is_sso(&self) -> bool {
+        self.user.is_some()
+    }
+
+    /// The `Set-Cookie` value that extends the session, if that is due.
+    pub(crate) fn renewal(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
+        let (now, lifetime) = (handle.clock.wall(), self.lifetime(handle.clock.wall()));
+        let is_due = now.0 + lifetime.millis() - self.expiry.0 >= RENEW_AFTER_MS;
+        (is_due && !self.is_sso()).then(|| self.extended(now, &attributes(handle, headers)))
+    }
+
+    /// The `Set-Cookie` value that keeps the session valid below any prefix.
+    pub(crate) fn for_all_paths(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
+        let attributes = attributes_at("/", handle, headers);
+        (!self.is_sso()).then(|| self.extended(handle.clock.wall(), &attributes))
+    }
+
+    fn lifetime(&self, now: Wall) -> Lifetime {
+        let id = self.claim.split_once('.').unwrap_or_default().1;
+        // An older release does not mark the ID.
+        match id.starts_with(MONTH) || self.expiry.0 - now.0 > 2 * Lifetime::Day.millis() {
+            true => Lifetime::Month,
+            false => Lifetime::Day,
+        }
+    }
+
+    fn extended(&self, now: Wall, attributes: &str) -> String {
+        let (first, id) = self.claim.split_once('.').unwrap_or_default();
+        let (name, millis) = (&self.cookie_name, self.lifetime(now).millis());
+        let content = format!("{id}~{first}");
+        let value = seal(&self.token, "session", Wall(now.0 + millis), &content);
+        format!("{name}={value}; Max-Age={}; {attributes}", millis / 1_000)
     }
 
     /// Whether the session still grants its user the same role. `None` without single sign-on.
@@ -183,14 +228,34 @@ impl Session {
 
 /// The attributes of the web UI's cookies.
 pub(crate) fn attributes(handle: &NodeHandle, headers: &HeaderMap) -> String {
+    let prefix = handle.prefix();
+    let path = if prefix.is_empty() { "/" } else { &prefix };
+    attributes_at(path, handle, headers)
+}
+
+/// Whether the browser uses a public address with HTTPS.
+///
+/// One from the Access page may be wrong, and a `Secure` cookie over HTTP would keep the administrator from
+/// correcting it. Browsers send `Sec-Fetch-Site` only where they accept such a cookie.
+fn has_https_address(handle: &NodeHandle, headers: &HeaderMap) -> bool {
+    let page = handle.page();
+    let host = page
+        .strip_prefix("https://")
+        .and_then(|it| it.split('/').next());
+    host.is_some_and(|host| {
+        handle.settings.load().url.is_some()
+            || headers.contains_key("sec-fetch-site")
+            || headers.get(header::HOST).is_some_and(|it| it == host)
+    })
+}
+
+fn attributes_at(path: &str, handle: &NodeHandle, headers: &HeaderMap) -> String {
     // A proxy may terminate TLS, so the browser's own view of the scheme comes first.
     // After a redirect from another site, the origin may be `null`.
     let is_https = match headers.get(header::ORIGIN).filter(|it| *it != "null") {
         Some(origin) => origin.as_bytes().starts_with(b"https://"),
-        None => handle.settings.load().secured.is_some() || handle.page().starts_with("https://"),
+        None => handle.settings.load().secured.is_some() || has_https_address(handle, headers),
     };
-    let prefix = handle.prefix();
-    let path = if prefix.is_empty() { "/" } else { &prefix };
     let secure = if is_https { "; Secure" } else { "" };
     // With `Strict`, a link in a notification would open the page signed out.
     format!("Path={path}; HttpOnly; SameSite=Lax{secure}")
@@ -209,6 +274,11 @@ impl Sessions {
         for session in self.all(handle, headers) {
             let (name, attributes) = (&session.cookie_name, attributes(handle, headers));
             cookies.push(format!("{name}=; Max-Age=0; {attributes}"));
+            // The session may be older than the prefix.
+            if !handle.prefix().is_empty() {
+                let attributes = attributes_at("/", handle, headers);
+                cookies.push(format!("{name}=; Max-Age=0; {attributes}"));
+            }
             let mut ended = self.ended();
             ended.truncate(ENDED_MAX - 1);
             ended.push_front(session.claim);

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use agent::handle::{NodeHandle, NodeRequest, found_by};
+use agent::handle::{ConfigSource, NodeHandle, NodeRequest, found_by};
 use api::{Accepted, Reloaded, SectionChanges, Written};
 use axum::Json;
 use axum::body::Body;
@@ -244,15 +244,17 @@ pub(super) async fn reload(
             removed: strings(&changes.removed),
             differing: strings(&changes.differing),
         });
-    let warnings = app.handle.applied.config_warnings.load();
+    let warnings = app.handle.config_warnings();
     let warnings = warnings.iter().filter_map(|it| it.show(query.audience()));
+    let source = &app.handle.config_source;
+    let no_file = (source.instructions(true)).filter(|_| matches!(source, ConfigSource::Flags(_)));
     let body = Reloaded {
         sections: sections.collect(),
         added: strings(&diff.added),
         changed: strings(&diff.changed),
         removed: strings(&diff.removed),
         unchanged: diff.unchanged,
-        warnings: warnings.map(String::from).collect(),
+        warnings: warnings.map(String::from).chain(no_file).collect(),
     };
     Ok((StatusCode::ACCEPTED, Json(body)).into_response())
 }

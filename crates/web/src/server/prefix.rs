@@ -24,6 +24,16 @@ pub(super) fn route(prefix: &str, uri: &Uri, rejoin: &dyn Fn(Uri) -> Uri) -> Opt
     public_route(&rejoin(uri.clone())).or_else(|| public_route(&rejoin(short?)))
 }
 
+/// Whether this is the Access page below another prefix than `prefix`. A proxy that does not strip its
+/// prefix must still reach the form that corrects a wrong public address.
+pub(super) fn is_access(prefix: &str, uri: &Uri) -> bool {
+    let path = segments(uri.path());
+    uri.path().ends_with("/access")
+        && !starts_route(uri)
+        && shortened(prefix, uri).is_none()
+        && !(0..path.len()).any(|at| is_public(&path[at..]))
+}
+
 fn starts_route(uri: &Uri) -> bool {
     let first = uri.path().split('/').nth(1);
     PATHS.iter().any(|it| it.split('/').nth(1) == first)

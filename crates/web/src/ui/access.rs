@@ -1,6 +1,8 @@
-//! `/access`: lists the tokens, invites people and revokes their tokens.
+//! `/access`: lists the tokens, invites people and revokes their tokens, and has the settings for access.
 //!
 //! Names are passed in forms and queries, because browsers would drop the name `..` from a path.
+
+pub(super) mod settings;
 
 use api::SignInLink;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -40,28 +42,20 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             header.page {
                 h1 { "Access" }
                 p.quiet { "Each person or program has a token with a role." }
+                @if viewer.caller.session.is_some() { div.buttons { a.button href="/access/account" { "Your account" } } }
             }
             section.card {
                 h2 { "Invite a person or program" }
                 (invite_form(&viewer, &Form::default()))
             }
+            (settings::card(&viewer, query.get("saved").is_some()))
             @if let Some(oidc) = &settings.oidc { (single_sign_on(&viewer, oidc)) }
-            @if settings.readers.is_none() {
-                section.card #open-reads {
-                    h2 { "Reading needs no sign-in" }
-                    p {
-                        "Anyone who can reach this node can view its targets. To require a token, add this to the config "
-                        "file of every node and reload. The status page stays public."
-                    }
-                    (parts::copyable("Copy", "api:\n  read: tokens\n"))
-                }
-            }
             section.card {
                 h2 { "Tokens" }
                 @if !settings.has_credentials() {
                     p.quiet #first-token {
-                        "Any credential in the config file of any node disables the generated one. If you add one there, add a token "
-                        "with the role admin too."
+                        "Any credential in a config file of any node disables the generated one, so such a file needs a token "
+                        "with the role admin."
                     }
                 }
                 ul.rows data-live="tokens" {
@@ -159,8 +153,21 @@ fn in_file(token: &api::Token, is_named: bool) -> Value {
     json!({ "api": api })
 }
 
-/// `POST /access`. The response shows secrets, so it cannot redirect.
-pub(super) async fn create(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
+/// `POST /access`.
+pub(super) async fn submit(
+    viewer: Viewer,
+    headers: HeaderMap,
+    query: Query,
+    form: Form,
+) -> Response {
+    match settings::is_submitted(&query) {
+        true => settings::save(&viewer, &headers, form).await,
+        false => create(viewer, headers, form).await,
+    }
+}
+
+/// The response shows secrets, so it cannot redirect.
+async fn create(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
     let (name, role) = (form.get(NAME.name), form.get(ROLE.name));
     let role = if role.is_empty() {
         Role::Read.name()
@@ -197,23 +204,24 @@ async fn invitation(
     let is_loopback = ["//localhost:", "//127.", "//[::1]"]
         .iter()
         .any(|it| url.contains(it));
-    // `api.url` may be an internal name, as it is by default in the Helm chart.
+    // The public address may be an internal name, as it is by default in the Helm chart.
     let origin_of = |url: &str| Some(url::Url::parse(url).ok()?.origin().ascii_serialization());
     let browser = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
     let browser = browser.and_then(origin_of);
     let other_origin = browser.filter(|it| origin_of(&url).as_ref() != Some(it));
+    let address = html! { a href="/access#access-settings" { "public address" } };
     let content = html! {
         p { "Copy what you need now, because this page is shown only once." }
         section.secret #link {
             h2 { "Link for a person" }
             (parts::copyable("Copy link", &url))
             p.quiet {
-                "It signs one browser in for 30 days."
+                "It signs one browser in, and gives its user a key for signing in again."
                 @if let Some(at) = parse_rfc3339(&expires_at) { " Use it before " (parts::moment(at)) "." }
                 @if let Some(origin) = &other_origin {
-                    " The link starts with " code { "api.url" } ", but you use " code { (origin) } ". If it does not open for others, "
-                    "change its start, and correct " code { "api.url" } "."
-                } @else if is_loopback { " This address works only on the node's machine. For others, set " code { "api.listen" } " and " code { "api.url" } "." }
+                    " The link starts with the public address, but you use " code { (origin) } ". If it does not open for others, "
+                    "change its start, and correct the " (address) "."
+                } @else if is_loopback { " This address works only on the node's machine. For others, set the " (address) ", and use a proxy or start the node with " code { "--listen" } "." }
             }
         }
         @if let Some(value) = value {
@@ -243,7 +251,7 @@ pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
         p.buttons { button.danger #revoke { "Revoke" } a.button href="/access" { "Cancel" } }
     };
     let content = html! {
-        p { "The token, its sessions and its invitations stop working on all nodes. This cannot be undone." }
+        p { "The token and its sessions, sign-in keys and links stop working on all nodes. This cannot be undone." }
         @if !token.shadowed && name == viewer.author() {
             p.why.unknown { "You are signed in with this token, so you will be signed out." }
         }

@@ -2,6 +2,7 @@
 
 pub(super) mod assets;
 mod banners;
+mod config_advice;
 pub(super) mod document;
 pub(super) mod form;
 pub(super) mod format;

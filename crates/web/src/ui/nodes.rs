@@ -125,11 +125,13 @@ fn standalone(handle: &NodeHandle, overview: &Overview) -> Markup {
                 li { "Create a key, copy the file to every machine, and make it readable only by the user that runs the node." (parts::copyable("Copy", "roundsman keygen > cluster.key")) }
                 li { "Open port 7718 between the machines, for TCP and preferably for UDP." }
                 li {
-                    "Add this section to each node's config file, with your own addresses. Set " code { "node.zone" }
-                    " to the name of the node's site."
+                    p {
+                        "Add this section to this node's config file and to that of the new node, with your own addresses. Set "
+                        code { "node.zone" } " to the name of the node's site."
+                    }
                     (parts::copyable("Copy as YAML", CLUSTER))
                 }
-                li { "Restart this node and start the new one." (parts::copyable("Copy", "roundsman run roundsman.yaml")) }
+                li { "Restart this node with the same data directory, and start the new one." (parts::copyable("Copy", "roundsman run FILE")) }
             }
         }
     }

@@ -123,7 +123,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
                 p.why.unknown {
                     b { "Nobody is notified of outages yet." } " "
                     @if may_add { "Choose a service below. It applies to all targets unless you add a filter." }
-                    @else { "An administrator can add a notification here, or under " code { "alerts" } " in the config file." }
+                    @else { "An administrator can add a notification here." }
                 }
             } @else {
                 section.card aria-label="Configured notifications" {

@@ -1,5 +1,6 @@
 //! `/sign-in`, `/invitation` and `/sign-out`.
 
+pub(super) mod account;
 pub(crate) mod kept;
 pub(super) mod oidc;
 
@@ -12,6 +13,7 @@ use maud::{Markup, html};
 use super::common::form::Field;
 use super::common::parts;
 use super::{Form, Viewer, access};
+use crate::api::access::keys;
 use crate::api::access::links::{Kind, Link};
 use crate::api::access::named::for_browsers;
 use crate::api::access::tokens::Tokens;
@@ -20,9 +22,9 @@ use crate::api::{Problem, Query};
 
 const TOKEN: Field = Field::new(
     "token",
-    "Token",
+    "Token or sign-in key",
     "",
-    "From an administrator, or from the node's token file.",
+    "From your password manager, an administrator, or the node's token file.",
 );
 
 /// A link to the sign-in page, which then returns to the path `next`.
@@ -59,7 +61,7 @@ pub(super) async fn invitation(viewer: Viewer, query: Query) -> Response {
     };
     let content = html! {
         p {
-            "This invitation signs one browser in for 30 days, with the role " b { (token.role.name()) } ": "
+            "This invitation signs this browser in with the role " b { (token.role.name()) } ": "
             (access::permissions(token.role)) "."
         }
         @if let Some(session) = &viewer.caller.session {
@@ -83,6 +85,11 @@ async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) ->
         link.redeem(&viewer.app).await
     };
     match token.await {
+        Ok(token) if kind == Kind::Invitation => {
+            let (next, cookie) = account::showing(viewer, headers, account::KEY);
+            let response = start(viewer, headers, &token, Lifetime::Month, next);
+            with_cookies(vec![cookie], response)
+        }
         Ok(token) => start(viewer, headers, &token, Lifetime::Month, "/"),
         Err(problem) => unusable(viewer, kind, code, &problem),
     }
@@ -106,7 +113,7 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
             "; get a new one as shown below"
         }
         (StatusCode::GONE | StatusCode::BAD_REQUEST, Kind::Invitation) => {
-            "; ask an administrator for a new invitation"
+            "; use your sign-in key, or ask an administrator for a new invitation"
         }
         // Using a link is a write, but signing in with a token is not.
         (StatusCode::SERVICE_UNAVAILABLE, Kind::SignIn) if !viewer.app.handle.is_catching_up() => {
@@ -144,20 +151,17 @@ fn reason<'a>(viewer: &Viewer, problem: &'a Problem) -> &'a str {
 
 /// `POST /sign-in`.
 pub(super) async fn submit(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
-    let Some(token) = Tokens::of(&viewer.app.handle).find_signer(form.get("token")) else {
+    let (tokens, given) = (Tokens::of(&viewer.app.handle), form.get("token"));
+    let by_token = tokens.find_signer(given).map(|it| (it, Lifetime::Day));
+    let by_key = || Some((keys::signer(&tokens, given)?, Lifetime::Month));
+    let Some((token, lifetime)) = by_token.or_else(by_key) else {
         tracing::info!(target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed", "sign-in with an invalid token");
         form.fail("token", "this node has no such token");
         return page(&viewer, form.status(), &form);
     };
     let token = for_browsers(&viewer.app.handle, token).await;
     let next = Some(form.get("next")).filter(|next| is_local(next));
-    start(
-        &viewer,
-        &headers,
-        &token,
-        Lifetime::Day,
-        next.unwrap_or("/"),
-    )
+    start(&viewer, &headers, &token, lifetime, next.unwrap_or("/"))
 }
 
 fn start(
@@ -230,7 +234,7 @@ fn with_link(command: &str) -> Markup {
         (parts::copyable("Copy", command))
         p.quiet {
             "For a container, begin with " code { "docker exec CONTAINER /roundsman" }
-            ". Without access to the machine, ask an administrator for an invitation."
+            ". A browser that is signed in can also get a link, on its account page. Otherwise, ask an administrator for an invitation."
         }
     }
 }

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 
 use crate::browser::serve;
 use crate::fake::TOKEN;
-use crate::schema::{send_as, visit};
+use crate::schema::{send, send_as, visit};
 use crate::user::{node, private};
 
 #[tokio::test]
@@ -46,6 +46,27 @@ async fn read_authentication_covers_the_ui_api_and_metrics() {
     }
     let write = send_as(&router, "Bearer reader", "DELETE", "/v1/targets/x", "").await;
     assert_eq!(write.status, StatusCode::UNAUTHORIZED);
+}
+
+#[tokio::test]
+async fn the_access_page_is_reached_below_a_proxys_prefix_while_the_public_address_is_wrong() {
+    let (handle, router) = node(|_| {});
+    send(
+        &router,
+        "PUT",
+        "/v1/settings",
+        r#"{"url": "http://ops.example/typo"}"#,
+    )
+    .await;
+    let address = serve(handle);
+    for (path, status) in [
+        ("/up/access", "401"),
+        ("/typo/nodes", "200"),
+        ("/up/nodes", "404"),
+        ("/up/status/access", "404"),
+    ] {
+        assert_eq!(&fetch(address, path).await[9..12], status, "{path}");
+    }
 }
 
 async fn fetch(address: std::net::SocketAddr, path: &str) -> String {

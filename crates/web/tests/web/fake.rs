@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
-use agent::handle::{Identity, NodeHandle, NodeRequest, OwnerStatsResult, RequestQueue, Settings};
+use agent::handle::{
+    ConfigSource, Identity, NodeHandle, NodeRequest, OwnerStatsResult, RequestQueue, Settings,
+};
 use base::{Duration, Origin, Slot, Time, Version, Wall};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
@@ -35,6 +37,10 @@ pub(crate) const ODD: [&str; 8] = [
 
 /// A handle with `rows` and a fake driver.
 pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
+    started_with(ConfigSource::File("/etc/checks.yaml".into()), rows)
+}
+
+pub(crate) fn started_with(source: ConfigSource, rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     let me = Arc::new(OnceLock::new());
     let driver = Driver {
         me: Arc::clone(&me),
@@ -54,12 +60,9 @@ pub(crate) fn handle(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
 
         ..Settings::default()
     };
-    let handle = Arc::new(NodeHandle::new(
-        Clock::start(),
-        identity,
-        settings,
-        Box::new(driver),
-    ));
+    let mut handle = NodeHandle::new(Clock::start(), identity, settings, Box::new(driver));
+    handle.config_source = source;
+    let handle = Arc::new(handle);
     let slots: Vec<Slot> = rows.iter().map(|row| row.slot).collect();
     let version = Version {
         origin: ORIGIN,

@@ -2,9 +2,11 @@
 //! promtool, and pages in a real browser.
 
 mod access;
+mod account;
 mod browser;
 mod editor;
 mod fake;
+mod hints;
 mod layers;
 mod maintenance;
 mod metrics;
@@ -24,6 +26,7 @@ mod roles;
 mod routes;
 mod schema;
 mod sessions;
+mod settings;
 mod sockets;
 mod target;
 mod tokens;

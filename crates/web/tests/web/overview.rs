@@ -59,7 +59,7 @@ async fn the_bar_marks_the_current_page_and_shows_each_visitor_only_their_links(
     }
     ada.assert_sees("/", ">Add target<").await;
     let page = User::sign_in(&router, "rita-token").await.get("/").await;
-    let hidden = ["/access", "/new-target", "checkbox", "/selection/"];
+    let hidden = ["/access\"", "/new-target", "checkbox", "/selection/"];
     assert_text(&page.text, &[], &hidden);
     assert!(page.text.contains("href=\"/incidents\""));
     let page = User::anonymous(&router).get("/").await.text;
@@ -77,7 +77,8 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
         "/notifications",
         "/page",
         "/access",
-        "import kuma",
+        "Require sign-in to read",
+        "/new-targets",
     ] {
         assert!(steps.contains(text) && !steps.contains("(done)"), "{text}");
     }
@@ -112,6 +113,8 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
     handle.board.store(Arc::new(AlertStatus { quiet, sinks }));
     assert_eq!(done(&admin).await, 3);
     user::configure(&handle, |_| {});
+    assert_eq!(done(&admin).await, 4);
+    admin.post("/access?form=settings", &[("read", "on")]).await;
     let page = admin.get("/").await.text;
     assert!(page.contains("Sign out") && !page.contains("First steps"));
     assert!(!page.contains("Nobody is notified"));

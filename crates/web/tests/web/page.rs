@@ -136,7 +136,7 @@ async fn the_pages_of_a_filter_list_the_same_targets_as_the_api_also_after_chang
 #[tokio::test]
 async fn an_empty_node_shows_first_steps() {
     let page = html(&web::router(fake::handle(Vec::new())), "/").await;
-    assert!(page.contains("No targets yet") && page.contains("roundsman run"));
+    assert!(page.contains("No targets yet") && page.contains("Add a target"));
 }
 
 #[tokio::test]

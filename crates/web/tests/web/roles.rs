@@ -19,7 +19,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
     match (method, action) {
         (_, "healthz" | "readyz" | "healthy" | "sign-in" | "invitation") => None,
         _ if is_under(&["/sign-in/oidc"]) => None,
-        (_, "sign-in-links") => Some(Role::Read),
+        (_, "sign-in-links" | "account") => Some(Role::Read),
         _ if is_under(&["/access", "/v1/tokens"]) => Some(Role::Admin),
         _ if is_under(&["/status", "/v1/push/"]) => None,
         (_, "backup" | "new-target" | "new-targets" | "edit" | "rename" | "delete")

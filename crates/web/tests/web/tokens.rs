@@ -246,7 +246,7 @@ async fn used_links_are_bounded_for_each_token_and_deleted_after_their_expiry() 
 async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
     let (handle, router) = node(|_| {});
     let admin = User::sign_in(&router, "ada-token").await;
-    admin.assert_sees("/access", "read: tokens").await;
+    admin.assert_sees("/access", "Anyone who can reach").await;
     configure(&handle, |it| it.readers = Some(ReadCredentials::default()));
     let taken = admin.post("/access", &[("name", "otto")]).await;
     assert!(taken.status == 409 && taken.text.contains("value=\"otto\""));
@@ -264,7 +264,7 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
     let value = between(between(&page, "id=\"value\"", "</pre>"), "<code>", "<");
     assert_eq!(status(&router, value, "/metrics").await, 200);
     let list = admin.get("/access").await.text;
-    assert!(!list.contains(value) && !list.contains("ada-token") && !list.contains("read: tokens"));
+    assert!(!list.contains(value) && !list.contains("ada-token") && !list.contains("Anyone who"));
     assert_eq!(list.matches("/access/revoke?").count(), 1);
 
     let (link, ben) = (format!("/invitation?code={code}"), User::anonymous(&router));

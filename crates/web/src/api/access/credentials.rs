@@ -1,14 +1,15 @@
 //! Decides whether generated tokens are valid: only while no member's config has a credential.
 //!
 //! Each member declares in the replicated store whether it has one. The declaration outlasts the member's
-//! downtime, and ends when the member is forgotten.
+//! downtime, and ends when the member is forgotten. It also identifies the member's process, which shows that
+//! its release applies the settings of the Access page.
 
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use agent::handle::items::{ApiItems, StoredItem};
-use health::ApiItem;
-use serde_json::json;
+use health::{ApiItem, MemberView, View};
+use serde_json::{Value, json};
 
 use super::named::{OWNER, revoke};
 use super::tokens;
@@ -18,6 +19,29 @@ use crate::api::items::store;
 const SECTION: &str = "credentials";
 /// The key that marks a token `owner` of a release that has declarations.
 pub(super) const DECLARED: &str = "declared";
+
+/// A member's incarnation starts as its boot time in milliseconds, and then rises by one at a time. One
+/// that is this far above the declared one belongs to a later process, as after a rollback.
+const INCARNATIONS_MAX: u64 = 200;
+
+/// Whether the declaration of `member` lags at most `limit` behind its incarnation.
+fn is_current(items: &ApiItems, member: &MemberView, limit: u64) -> bool {
+    let declared = items.get(SECTION, &member.name);
+    let declared = declared.and_then(|it| it.settings["incarnation"].as_u64());
+    declared.is_some_and(|it| member.incarnation.saturating_sub(it) <= limit)
+}
+
+/// The other members that are not known to apply the settings of the Access page.
+pub(crate) fn ignoring_settings<'v>(
+    handle: &NodeHandle,
+    view: &'v View,
+) -> impl Iterator<Item = &'v MemberView> + use<'v> {
+    let (items, me) = (handle.items.load_full(), Arc::clone(&handle.identity.name));
+    let members = view.members().iter();
+    members.filter(move |it| {
+        it.name != me && it.state != "left" && !is_current(&items, it, INCARNATIONS_MAX)
+    })
+}
 
 /// `None` if another node has recorded that the member runs an older release.
 fn is_configured(declaration: &StoredItem) -> Option<bool> {
@@ -73,9 +97,15 @@ pub(crate) fn allow_owner(handle: &NodeHandle) -> bool {
 pub(crate) async fn reconcile(handle: &NodeHandle) {
     let (items, name) = (handle.items.load_full(), &*handle.identity.name);
     let own = Some(handle.settings.load().has_credentials());
-    let is_member = handle.view.load().cluster_view().is_some();
-    if is_member && items.get(SECTION, name).and_then(|it| is_configured(it)) != own {
-        declare(handle, &items, name, own).await;
+    let me = (handle.view.load().members().iter())
+        .find(|it| *it.name == *name)
+        .cloned();
+    if let Some(me) = me
+        && (items.get(SECTION, name).and_then(|it| is_configured(it)) != own
+            || !is_current(&items, &me, INCARNATIONS_MAX / 2))
+    {
+        let declaration = json!({ "configured": own, "incarnation": me.incarnation });
+        declare(handle, &items, name, &declaration).await;
     }
     if !handle.is_ready() {
         return;
@@ -86,16 +116,16 @@ pub(crate) async fn reconcile(handle: &NodeHandle) {
         }
     } else if let Some(older) = undeclared(handle, &items).filter(|_| !is_inherited(&items)) {
         // A restarted node does not remember a member that has stopped.
-        declare(handle, &items, &older, None).await;
+        declare(handle, &items, &older, &json!({ "configured": null })).await;
     }
 }
 
-async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, configured: Option<bool>) {
+async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, declaration: &Value) {
     if let Some(former) = surplus(handle, items) {
         withdraw(handle, &former).await;
     }
-    let (declaration, by) = (json!({ "configured": configured }), &*handle.identity.name);
-    drop(store(handle, SECTION, node, Some((&declaration, by))).await);
+    let by = &*handle.identity.name;
+    drop(store(handle, SECTION, node, Some((declaration, by))).await);
 }
 
 /// The former member whose declaration makes room, in a cluster whose nodes keep changing their names.

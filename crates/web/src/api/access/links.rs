@@ -80,14 +80,14 @@ pub(crate) fn issue(
     }
 }
 
-/// `api.url`, or else the address at which the client has reached this node.
+/// The public address, or else the address at which the client has reached this node.
 fn base_url(handle: &NodeHandle, headers: &HeaderMap) -> String {
     let (settings, address) = (handle.settings.load(), handle.identity.address);
     let text = |name| headers.get(name).and_then(|it| it.to_str().ok());
     let scheme = settings.secured.as_ref().map_or("http", |_| "https");
     let origin = text(header::ORIGIN).filter(|it| it.starts_with("http"));
     match (origin, text(header::HOST)) {
-        _ if settings.url.is_some() => handle.page().to_string(),
+        _ if handle.url().is_some() => handle.page().to_string(),
         (Some(origin), _) => origin.to_owned(),
         (None, Some(host)) => format!("{scheme}://{host}"),
         // The name of a container leads nowhere, but its published port does.

@@ -2,22 +2,26 @@
 
 use agent::handle::NodeHandle;
 use health::alerting::AlertStatus;
-use health::{Audience, ClusterView, Private};
+use health::{Audience, ClusterView, MemberView, Private, View};
 use maud::{Markup, html};
 
 use super::parts;
+use crate::api::access::credentials::ignoring_settings;
+use crate::api::settings::{READ, stored};
 
 /// The most nodes, sinks or addresses that are named.
 const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
+/// The time that a starting member has to declare its release.
+const STARTING_MS: u64 = 60_000;
 
 pub(crate) fn show(handle: &NodeHandle, audience: Audience) -> Markup {
     let view = handle.view.load();
     html! {
         section.banners data-live="banners" aria-label="Problems" {
-            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) }
+            @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) (older(handle, &view)) }
             (sinks(&handle.board.load(), audience))
-            (config(&handle.applied.config_warnings.load(), audience))
+            (config(&handle.config_warnings(), audience))
         }
     }
 }
@@ -65,6 +69,23 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
         @if !differing.is_empty() {
             (banner("warning", &html! { b { "The config file of " (some(&differing)) " is not in effect." } }, link))
         }
+    }
+}
+
+/// The members that have joined or were rolled back after the settings of the Access page were saved.
+fn older(handle: &NodeHandle, view: &View) -> Markup {
+    let (settings, now) = (stored(handle), handle.clock.wall().0.unsigned_abs());
+    // An incarnation starts as the boot time.
+    let is_starting =
+        |it: &MemberView| it.is_draining && now.abs_diff(it.incarnation) < STARTING_MS;
+    let older = ignoring_settings(handle, view).filter(|it| it.state != "dead" && !is_starting(it));
+    let older = Vec::from_iter(older.map(|it| &*it.name));
+    let text = html! {
+        b { "An older release on " (some(&older)) " ignores the settings of the Access page." }
+        @if settings.contains_key(READ) { " Reading there may need no sign-in." }
+    };
+    html! {
+        @if !older.is_empty() && !settings.is_empty() { (banner("warning", &text, Some(("/nodes", "Show nodes")))) }
     }
 }
 

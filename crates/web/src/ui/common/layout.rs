@@ -48,6 +48,7 @@ impl Frame<'_> {
         let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
         let banners =
             html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience())) } };
+        let content = super::config_advice::add(viewer, content);
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
         }
@@ -100,7 +101,7 @@ impl Frame<'_> {
                         @if viewer.may(Role::Admin) {
                             a.user href="/access" aria-current=[current("/access", &["/access/"])] { span { (name) } " " b { "Access" } }
                         } @else {
-                            span.user { span { (name) } @if name != role { " " span.badge title="Role" { (role) } } }
+                            a.user href="/access/account" title={ "Role: " (role) } aria-current=[current("/access/account", &[])] { span { (name) } " " b { "Account" } }
                         }
                         (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
                     } @else {

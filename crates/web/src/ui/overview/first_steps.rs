@@ -16,12 +16,9 @@ use crate::ui::common::parts;
 /// A node with more targets is not new, and looking for a public target would take too long.
 const TARGETS_MAX: usize = 1_000;
 const COOKIE: &str = "roundsman_first_steps=hidden";
-const IMPORTS: &str = "\
-roundsman import kuma /opt/uptime-kuma/data > imported.yaml
-roundsman import gatus config.yaml > imported.yaml";
 
 /// The path, title and explanation of each step.
-const STEPS: [(&str, &str, &str); 4] = [
+const STEPS: [(&str, &str, &str); 5] = [
     (
         "/new-target",
         "Add a target",
@@ -38,6 +35,11 @@ const STEPS: [(&str, &str, &str); 4] = [
         "Show your users what works.",
     ),
     (
+        "/access#access-settings",
+        "Require sign-in to read",
+        "Otherwise, anyone who can reach this node sees its targets.",
+    ),
+    (
         "/access",
         "Invite a colleague",
         "Send a link that lets them read, operate or administer.",
@@ -45,12 +47,13 @@ const STEPS: [(&str, &str, &str); 4] = [
 ];
 
 /// Which of [`STEPS`] are done.
-fn progress(handle: &NodeHandle, view: &View) -> [bool; 4] {
+fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
     let (page, tokens) = (handle.status_page.load(), Tokens::of(handle));
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),
         !handle.board.load().sinks.is_empty(),
         view.rows(None).any(|row| public_name(&page, row).is_some()),
+        handle.are_reads_closed() || tokens.settings.is_read_open,
         // The owner is the user of the generated token.
         tokens.all().filter(|it| *it.name != *OWNER).count() > 1,
     ]
@@ -60,7 +63,7 @@ fn progress(handle: &NodeHandle, view: &View) -> [bool; 4] {
 pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Markup {
     let done = match view.len() {
         ..=TARGETS_MAX => progress(&viewer.app.handle, view),
-        _ => [true; 4],
+        _ => [true; 5],
     };
     let mut cookies = headers.get_all(header::COOKIE).iter();
     let is_hidden = cookies.any(|it| it.to_str().is_ok_and(|it| it.contains(COOKIE)));
@@ -84,7 +87,7 @@ pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Markup 
     }
 }
 
-fn steps(done: [bool; 4]) -> Markup {
+fn steps(done: [bool; 5]) -> Markup {
     html! {
         ul {
             @for ((path, title, text), is_done) in STEPS.into_iter().zip(done) {
@@ -96,10 +99,10 @@ fn steps(done: [bool; 4]) -> Markup {
             li.import {
                 details {
                     summary { "Import from Uptime Kuma or Gatus" }
-                    p { "Convert your checks and notifications with one of these commands:" }
-                    pre tabindex="0" { code { (IMPORTS) } }
-                    p { "Then restart the node with " code { "roundsman run imported.yaml" } ", or merge that file into your config." }
-                    p { "You can also " a href="/new-targets" { "paste a list of addresses or a spreadsheet" } "." }
+                    p {
+                        a href="/new-targets" { "Upload your Kuma database or Gatus file" }
+                        ", or paste a list of addresses or a spreadsheet there."
+                    }
                 }
             }
         }

@@ -211,12 +211,12 @@ fn as_file(subject: &Subject, item: &api::Item) -> Value {
 }
 
 fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
-    let (handle, settings) = (&*viewer.app.handle, viewer.app.handle.settings.load());
+    let handle = &*viewer.app.handle;
     let known = [
         &page.url,
         &page.host,
         &handle.status_page.load().url,
-        &settings.url,
+        &handle.url(),
     ]
     .map(Option::is_some);
     // The node only knows the address that it listens on. The script knows the browser's.
@@ -228,9 +228,9 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
             (parts::copyable("Copy", &handle.url_of(page)))
             @match page.access {
                 Access::Open => p.quiet { "Visitors do not need to sign in." },
-                Access::Password(_) if settings.readers.is_none() => p.why.unknown {
-                    "Visitors need the password, but this web UI and the API show all targets and notices without one. Set "
-                    code { "api.read" } " in the config file."
+                Access::Password(_) if !handle.are_reads_closed() => p.why.unknown {
+                    "Visitors need the password, but this web UI and the API show all targets and notices without one. "
+                    a href="/access#access-settings" { "Require sign-in to read" } "."
                 },
                 Access::Password(_) => p.quiet { "Visitors need the password of the page." },
                 Access::Unavailable => p.quiet { "This node refuses all visitors." },

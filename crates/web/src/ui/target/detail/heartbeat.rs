@@ -18,7 +18,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
     let settings = handle.settings.load();
     let scheme = settings.secured.as_ref().map_or("http", |_| "https");
     let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
-    let base = match host.filter(|_| settings.url.is_none()) {
+    let base = match host.filter(|_| handle.url().is_none()) {
         Some(host) => format!("{scheme}://{host}"),
         None => handle.page().to_string(),
     };
@@ -39,7 +39,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
     }
     html! {
         // A proxy may have replaced the Host header, so the script prefers the browser's origin.
-        section.card #heartbeat aria-label="Heartbeat URL" data-origin=[settings.url.is_none().then_some(&base)] {
+        section.card #heartbeat aria-label="Heartbeat URL" data-origin=[handle.url().is_none().then_some(&base)] {
             h2 { "Heartbeat URL" }
             p { "Have the job call this URL at the end of each run." }
             (parts::copyable("Copy URL", &url))
@@ -48,7 +48,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
                 @if push.token.is_some() && token.is_none() {
                     "Replace " code { "TOKEN" } " with the target's token"
                     @if is_editable(row) { ", which an admin sees here. " } @else { " from the config. " }
-                } @else if push.token.is_none() && settings.readers.is_some() {
+                } @else if push.token.is_none() && handle.are_reads_closed() {
                     "The target has no token, so the job needs credentials with read access. "
                 }
                 "To report a failure, add the parameter " code { "status=down" } ". For a message, add " code { "msg=TEXT" } "."

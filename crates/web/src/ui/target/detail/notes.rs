@@ -13,7 +13,7 @@ use crate::api::{TargetDetails, suppression, warnings};
 use crate::ui::common::parts;
 use crate::ui::{Viewer, maintenance};
 
-/// The most silences to show. `roundsman silence list` shows all.
+/// The most silences to show. `roundsman silences` shows all.
 const SHOWN: usize = 20;
 const PATTERNS: Patterns = Patterns(notify::pattern_matches);
 

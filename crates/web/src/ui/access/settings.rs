@@ -1,0 +1,158 @@
+//! The form on the Access page for who may read, and for the public address.
+//!
+//! A wrong address changes the prefix of all links and the origin that forms may have. This form depends on
+//! neither, so that it can correct the address.
+
+use agent::handle::NodeHandle;
+use agent::handle::access::NAME;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, header};
+use axum::response::{AppendHeaders, IntoResponse, Response};
+use maud::{Markup, html};
+
+use crate::api::access::is_cross_site;
+use crate::api::items::SETTINGS;
+use crate::api::settings::{self, address, is_in_file, stored};
+use crate::api::{Problem, Query};
+use crate::ui::common::form::Field;
+use crate::ui::{Form, Viewer};
+
+const TITLE: &str = "Settings for all nodes";
+/// Relative to the Access page, whatever its prefix.
+const ACTION: &str = "?form=settings";
+const READ: Field = Field::new(
+    settings::READ,
+    "Require sign-in to read",
+    "",
+    "Prometheus, the CLI on other machines and other API clients then need a token, and so do the jobs of \
+     heartbeats that have no token of their own. Status pages stay public.",
+);
+const URL: Field = Field::new(
+    settings::URL,
+    "Public address",
+    "https://checks.example.org",
+    "Where people reach this web UI. Links in notifications, invitations and heartbeat commands start with it.",
+);
+/// The values that the form was opened with. Only the changed ones are saved, so that an old tab does not
+/// open reads again.
+const WAS_READ: &str = "was_read";
+const WAS_URL: &str = "was_url";
+
+pub(super) fn is_submitted(query: &Query) -> bool {
+    query.get("form") == Some("settings")
+}
+
+pub(super) fn card(viewer: &Viewer, is_saved: bool) -> Markup {
+    let (handle, mut form) = (&*viewer.app.handle, Form::default());
+    let read = if handle.are_reads_closed() { "on" } else { "" };
+    let url = handle.url().unwrap_or_default();
+    for (name, value) in [
+        (READ.name, read),
+        (WAS_READ, read),
+        (URL.name, &url),
+        (WAS_URL, &url),
+    ] {
+        form.set(name, value);
+    }
+    html! {
+        section.card #access-settings {
+            h2 { (TITLE) }
+            @if is_saved { p.why.up role="status" { "Saved." } }
+            (fields(viewer, &form))
+        }
+    }
+}
+
+fn fields(viewer: &Viewer, form: &Form) -> Markup {
+    let handle = &*viewer.app.handle;
+    let [has_read, has_url] = [READ, URL].map(|it| !is_in_file(handle, it.name));
+    let is_closed = handle.are_reads_closed();
+    let content = html! {
+        (form.alert())
+        div.settings {
+            @if !is_closed { p #open-reads { "Anyone who can reach this node can view its targets." } }
+            @if has_read {
+                (form.checkbox(READ))
+                input type="hidden" name=(WAS_READ) value=(form.get(WAS_READ));
+            } @else { (from_file(READ, if is_closed { "yes" } else { "no" })) }
+            @if has_url {
+                (form.input(URL))
+                input type="hidden" name=(WAS_URL) value=(form.get(WAS_URL));
+            } @else { (from_file(URL, &handle.url().unwrap_or_default())) }
+            @if has_read || has_url { p.buttons { button #save-settings { "Save" } } }
+        }
+    };
+    viewer.form(ACTION, &content)
+}
+
+fn from_file(field: Field, value: &str) -> Markup {
+    html! {
+        div {
+            p { b { (field.label) ":" } " " (value) }
+            p.quiet { "This node's config file sets " code { "api." (field.name) } ", which overrides this page. Change it there and reload." }
+        }
+    }
+}
+
+/// `POST /access?form=settings`.
+pub(super) async fn save(viewer: &Viewer, headers: &HeaderMap, form: Form) -> Response {
+    let handle = &*viewer.app.handle;
+    let prefix = handle.prefix();
+    let write = async |form: &mut Form| {
+        let _lock = viewer.app.editing.lock().await;
+        write(handle, form, viewer.author()).await
+    };
+    let page = |form: &Form| viewer.page(form.status(), TITLE, &fields(viewer, form));
+    let response = viewer.submit(form, write, page).await;
+    // The browser would not send the session's cookie to another prefix.
+    let session = (viewer.caller.session.as_ref()).filter(|_| handle.prefix() != prefix);
+    let cookie = session.and_then(|it| it.for_all_paths(handle, headers));
+    (
+        AppendHeaders(cookie.map(|it| (header::SET_COOKIE, it))),
+        response,
+    )
+        .into_response()
+}
+
+async fn write(handle: &NodeHandle, form: &mut Form, by: &str) -> Result<Option<String>, Problem> {
+    let (before, mut after) = (stored(handle), stored(handle));
+    let is_closed = !form.get(READ.name).is_empty();
+    if is_closed == form.get(WAS_READ).is_empty() {
+        after.insert(
+            READ.name.to_owned(),
+            if is_closed { "tokens" } else { "open" }.into(),
+        );
+    }
+    match form.get(URL.name) {
+        url if url == form.get(WAS_URL) => {}
+        "" => drop(after.remove(URL.name)),
+        url => match address(handle, url) {
+            Ok(url) => drop(after.insert(URL.name.to_owned(), url.into())),
+            Err(why) => {
+                form.fail(URL.name, why);
+                return Ok(None);
+            }
+        },
+    }
+    if after != before {
+        SETTINGS.put(handle, NAME, after.into(), by).await?;
+    }
+    Ok(Some("/access?saved=1".to_owned()))
+}
+
+/// Whether a request that looks cross-site is this form, from a page of the session, with the browser's own
+/// address. Behind a proxy that replaces the `Host` header, all forms look so until that address is set.
+pub(crate) async fn corrects_address(viewer: &Viewer, request: Request) -> (Request, bool) {
+    let query = Query::read(request.uri().query().unwrap_or_default());
+    let is_settings = viewer.path == "/access" && is_submitted(&query);
+    let Some(session) = viewer.caller.session.as_ref().filter(|_| is_settings) else {
+        return (request, false);
+    };
+    let (parts, body) = request.into_parts();
+    let text = Form::read_body(body).await.unwrap_or_default();
+    let form = Form::parse(&text);
+    let is_correction = session.is_form_token(form.get(Form::TOKEN))
+        && !is_cross_site(Some(form.get(URL.name)), &parts.headers);
+    (Request::from_parts(parts, Body::from(text)), is_correction)
+}
