@@ -44,6 +44,7 @@ mod repair;
 mod reports;
 mod secrets;
 mod sections;
+mod settings;
 mod signals;
 mod sinks;
 mod status_pages;

@@ -2,11 +2,13 @@
 //! promtool, and pages in a real browser.
 
 mod access;
+mod account;
 mod browser;
 mod changes;
 mod editor;
 mod fake;
 mod forms;
+mod hints;
 mod layers;
 mod maintenance;
 mod metrics;
@@ -26,6 +28,7 @@ mod roles;
 mod routes;
 mod schema;
 mod sessions;
+mod settings;
 mod sockets;
 mod target;
 mod tokens;
