@@ -14,6 +14,7 @@
 mod alerts;
 mod checks;
 mod config;
+mod import;
 mod incidents;
 mod items;
 mod node;
@@ -30,6 +31,7 @@ mod uptime;
 pub use alerts::*;
 pub use checks::*;
 pub use config::*;
+pub use import::*;
 pub use incidents::*;
 pub use items::*;
 pub use node::*;

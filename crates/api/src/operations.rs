@@ -5,6 +5,7 @@
     reason = "they are only used as function pointers"
 )]
 
+mod import;
 mod items;
 mod reports;
 mod tokens;
@@ -14,6 +15,7 @@ use serde_json::{Map, Value, json};
 use crate::openapi::Operation;
 use crate::*;
 
+pub use import::*;
 pub use items::*;
 pub use reports::*;
 pub use tokens::*;

@@ -101,13 +101,27 @@ pub(crate) enum Command {
     /// The converted config is written to standard output. Settings that cannot be converted
     /// exactly are listed on standard error. The exit status is 2 if the result is not a valid
     /// config.
-    Import {
-        /// Tool to import from
-        #[arg(value_enum, value_name = "TOOL")]
-        from: crate::run::Origin,
-        /// Files to convert. For prometheus, also specify the blackbox_exporter module files
-        #[arg(required = true, value_name = "FILE")]
-        files: Vec<PathBuf>,
+    ///
+    /// With --apply, the items are saved on a running node instead, where they can be edited. Items
+    /// that already exist are left as they are. The exit status is 1 if an item cannot be saved.
+    Import(crate::import::Import),
+    /// Print the targets, sinks, windows and pages of a node as one config file (requires the API token)
+    ///
+    /// What the file lacks is listed on standard error and in its first comment.
+    Export {
+        /// Include passwords and tokens. Otherwise each becomes an environment variable
+        #[arg(long)]
+        secrets: bool,
+    },
+    /// Add a target to a running node (requires the API token)
+    ///
+    /// Example: roundsman add https://shop.example/health --name shop
+    Add(crate::targets::Add),
+    /// Delete targets that are not from a config file (requires the API token)
+    Delete {
+        /// Names of targets
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
     },
     /// Check a URL or configured targets once and print the duration of each phase
     ///

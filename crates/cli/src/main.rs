@@ -10,7 +10,9 @@ mod client;
 mod diff;
 mod events;
 mod explain;
+mod export;
 mod failure;
+mod import;
 mod incidents;
 mod leave;
 mod liveness;
@@ -31,6 +33,7 @@ mod silence;
 mod simulate;
 mod status;
 mod table;
+mod targets;
 mod uptime;
 
 use std::process::ExitCode;
@@ -78,7 +81,10 @@ fn execute(
             strict,
         } => run::validate(config, *no_secrets, *strict),
         Command::Diff(diff) => return diff::diff(&node()?, diff),
-        Command::Import { from, files } => run::import(*from, files),
+        Command::Import(options) => import::import(node, options),
+        Command::Export { secrets } => export::export(&node()?, *secrets),
+        Command::Add(options) => targets::add(&node()?, options),
+        Command::Delete { names } => targets::delete(&node()?, names),
         Command::Check(check) => return check::check(check),
         Command::Status(status) => return status::status(&node()?, status),
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),

@@ -1,13 +1,12 @@
-//! Subcommands that read a config file: `run`, `validate` and `import`.
+//! Subcommands that read a config file: `run` and `validate`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use agent::telemetry::log::Log;
+use clap::Args;
 use clap::builder::TypedValueParser;
-use clap::{Args, ValueEnum};
 use config::PartialConfig;
-use import::Source;
 use transport::Address;
 
 use crate::failure::Failure;
@@ -54,21 +53,6 @@ pub(crate) struct Run {
 
 fn wire_version() -> impl TypedValueParser<Value = u8> {
     clap::value_parser!(u8).range(i64::from(health::WIRE_OLDEST)..=i64::from(health::WIRE))
-}
-
-/// The tool whose configuration is imported.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum Origin {
-    /// Gatus YAML config
-    Gatus,
-    /// Uptime Kuma database (kuma.db), data directory or JSON backup
-    Kuma,
-    /// blackbox_exporter module file
-    Blackbox,
-    /// Prometheus scrape configs
-    Prometheus,
-    /// URLs and host:port lines, or a spreadsheet saved as CSV
-    List,
 }
 
 pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<(), Failure> {
@@ -149,32 +133,5 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
             "the config has warnings, which --strict rejects".to_owned(),
         )),
         false => Ok(()),
-    }
-}
-
-pub(crate) fn import(from: Origin, files: &[PathBuf]) -> Result<(), Failure> {
-    let source = match from {
-        Origin::Gatus => Source::Gatus,
-        Origin::List => Source::List,
-        Origin::Kuma => Source::Kuma,
-        Origin::Blackbox => Source::Blackbox,
-        Origin::Prometheus => Source::Prometheus,
-    };
-    let imported = import::import(source, files).map_err(Failure::Config)?;
-    out::bytes(imported.config.as_bytes());
-    // The text comes from the input files, and may contain terminal escape sequences.
-    let print = |line: String| out::eprint_line(line.replace(char::is_control, " "));
-    for cause in &imported.causes {
-        print(format!("warning: {}", cause.text));
-        if let Some(items) = cause.first_items() {
-            print(format!("  affects {items}"));
-        }
-    }
-    if source != Source::Blackbox {
-        out::eprint_line(format!("checks: {}", imported.counts));
-    }
-    match imported.errors.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Config(imported.errors)),
     }
 }

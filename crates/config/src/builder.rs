@@ -133,6 +133,7 @@ impl<'a> Builder<'a> {
             self.decoder.error(at, message);
         }
         self.discover();
+        crate::export::warn_about_placeholders(&mut self.decoder, self.text);
         let mut errors = std::mem::take(&mut self.decoder.errors).into_sorted(file);
         if let Some(first) = errors.first_mut() {
             let at = Position {

@@ -115,7 +115,7 @@ pub fn without_secrets(section: &str, settings: &Value) -> Value {
 }
 
 impl Tree {
-    fn into_json(self) -> Value {
+    pub(crate) fn into_json(self) -> Value {
         match self {
             Self::Text(text) => text.into(),
             Self::Plain(text) => {

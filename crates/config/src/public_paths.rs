@@ -26,7 +26,7 @@ pub fn is_public(segments: &[impl AsRef<str>]) -> bool {
     matches!(
         segments[..],
         ["status" | "static", ..]
-            | ["v1", "push", ..]
+            | ["v1" | "api", "push", ..]
             | ["v1", "targets", _, "badge.svg"]
             | ["healthz" | "readyz"]
             | ["-", "healthy"]

@@ -214,6 +214,11 @@ impl SharedSections {
         }
     }
 
+    /// The withheld value with this fingerprint in the item `name`, if this file has it.
+    pub(crate) fn secret(&self, name: &Arc<str>, fingerprint: u32) -> Option<&Tree> {
+        self.secrets.get(&(Arc::clone(name), fingerprint))
+    }
+
     /// Whether this file has a section, which may be empty.
     pub fn has(&self, section: &str) -> bool {
         self.sections.contains_key(section)
@@ -331,7 +336,7 @@ impl SharedSections {
                 Kind::Map(pairs.collect::<Result<_, _>>()?)
             }
             Tree::Withheld(fingerprint) => {
-                let secret = self.secrets.get(&(Arc::clone(name), fingerprint)).ok_or_else(|| {
+                let secret = self.secret(name, fingerprint).ok_or_else(|| {
                     format!("'{key}' may hold a secret and is not replicated; set the same value in this node's config file")
                 })?;
                 return self.node(name, key, secret.clone());

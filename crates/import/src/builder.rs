@@ -3,6 +3,7 @@
 //! [`Builder::finish`] validates each entry, and then runs the passes that all importers share.
 
 mod defaults;
+mod items;
 mod names;
 mod output;
 mod pages;
@@ -17,6 +18,7 @@ use config_reader::expand::escape;
 use crate::Imported;
 use crate::input::Input;
 use crate::render::pair;
+pub use items::{Item, Items};
 pub(crate) use names::{Taken, unique_name};
 pub(crate) use pages::{Page, Service, check_section};
 pub use warnings::Cause;
@@ -283,6 +285,8 @@ pub(crate) struct Builder {
     /// The page at `/status`.
     pub(crate) page: Option<Page>,
     pub(crate) named_pages: Vec<Page>,
+    /// The largest JSON of a page, if the API's limit applies.
+    page_bytes_max: Option<usize>,
     /// The sections that follow the targets, because they list them.
     final_sections: Keys,
     /// The warnings that belong to no entry.

@@ -28,6 +28,9 @@ use alerts::Providers;
 use endpoint::{INTERVAL, Span, TIMEOUT};
 use switch::Switch;
 
+/// The keys that list checks.
+pub(crate) const LISTS: [&str; 3] = ["endpoints", "external-endpoints", "suites"];
+
 /// The differences that cannot hide an outage, each with the keys of the targets that it concerns.
 const STRICTER: [(&[&str], &str); 5] = [
     (
@@ -75,7 +78,19 @@ const HEADERS_NOTE: &str = "HTTP checks do not send their headers along a redire
     check the final URL instead";
 
 pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
-    let (document, warnings) = load::load(paths)?;
+    import_document(load::load(paths)?)
+}
+
+/// Converts `text`, which errors refer to as `file`.
+pub(crate) fn import_text(file: &str, text: &str) -> Result<Builder, Vec<ConfigError>> {
+    let mut warnings = Vec::new();
+    let tree = load::parse(file, text, &mut warnings)?;
+    import_document((Document::new(file, tree.into()), warnings))
+}
+
+fn import_document(
+    (document, warnings): (Document, Vec<String>),
+) -> Result<Builder, Vec<ConfigError>> {
     let mut builder = crate::convert(&[document], convert)?;
     for warning in warnings {
         builder.skip(warning);
@@ -100,7 +115,7 @@ struct Importer<'a> {
 
 fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
     let (file, root) = (documents[0].file(), documents[0].root());
-    let lists = ["endpoints", "external-endpoints", "suites"].map(|key| root.get(key));
+    let lists = LISTS.map(|key| root.get(key));
     if !lists.iter().any(|list| list.peek().is_array()) {
         let message = "not a Gatus config: the list 'endpoints' is missing";
         return Err(file_error(file, message));

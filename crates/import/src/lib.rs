@@ -2,7 +2,8 @@
 //!
 //! Each value of the input is converted, declared irrelevant or reported (`input.rs`). Warnings
 //! are grouped by cause, become comments in the output and are also returned. Each generated entry is validated, and an
-//! invalid one is commented out. [`import`] is the entry point.
+//! invalid one is commented out. [`import`] is the entry point. [`items`] and [`upload`] yield items
+//! for a running node instead.
 
 mod apprise;
 mod builder;
@@ -15,6 +16,7 @@ mod prometheus;
 mod render;
 #[cfg(test)]
 mod tests;
+mod upload;
 
 use std::path::{Path, PathBuf};
 
@@ -24,9 +26,10 @@ use config_reader::source;
 use config_reader::yaml::{self, Reader, SyntaxError};
 use serde_json::Value;
 
-pub use builder::Cause;
 use builder::{Builder, Node};
+pub use builder::{Cause, Item, Items};
 use input::Document;
+pub use upload::upload;
 
 const LOGO_REMEDY: &str = "save the image as a file and set 'status_page.logo_file'";
 const PING_NOTE: &str = "a ping tries further addresses of a name if the first one does not reply";
@@ -98,6 +101,20 @@ pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigE
     Ok(build(source, files)?.finish())
 }
 
+/// Like [`import`], but yields items in the form that the API accepts.
+pub fn items(source: Source, files: &[PathBuf]) -> Result<Items, Vec<ConfigError>> {
+    let mut builder = build(source, files)?;
+    match source {
+        Source::Kuma if files.iter().any(|it| kuma::may_lack_log(it)) => {
+            builder.skip(kuma::LOG_NOTE);
+        }
+        // As in the web UI, a slow site must not count as down.
+        Source::List => builder.section("defaults", Node::single("timeout", Node::plain("10s"))),
+        _ => {}
+    }
+    Ok(builder.into_items())
+}
+
 fn build(source: Source, files: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     match source {
         Source::Gatus => gatus::import(files),
@@ -120,9 +137,13 @@ fn documents(files: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
 /// Parses a JSON or YAML file without losing any of its values.
 fn tree(path: &Path) -> Result<Value, Vec<ConfigError>> {
     let (file, text) = source::read_named(path)?;
+    tree_of(&file, &text)
+}
+
+fn tree_of(file: &str, text: &str) -> Result<Value, Vec<ConfigError>> {
     let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
     let is_duplicate = |error: &ConfigError| error.message.starts_with("duplicate key");
-    match (json, yaml(&file, &text)) {
+    match (json, yaml(file, text)) {
         // The JSON parser keeps only the last value of a duplicate key.
         (Ok(_), Err(errors)) if errors.iter().any(is_duplicate) => Err(errors),
         (Ok(tree), _) => Ok(tree),

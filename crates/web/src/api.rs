@@ -10,9 +10,12 @@ pub(crate) mod badge;
 mod detail;
 mod diff;
 mod events;
+mod export;
 mod extract;
 mod failure;
 mod filter;
+pub(crate) mod hosts;
+pub(crate) mod import;
 pub(crate) mod incidents;
 pub(crate) mod inventory;
 pub(crate) mod items;
@@ -41,6 +44,7 @@ mod token;
 mod uptime;
 pub(crate) mod windows;
 pub(crate) mod writes;
+pub(crate) mod yaml;
 pub(crate) mod zones;
 
 use std::sync::Arc;
@@ -78,8 +82,11 @@ pub(crate) struct AppState {
     pub(crate) trials: Arc<Semaphore>,
     /// Limits the concurrent searches of the journal and of the targets.
     pub(crate) searches: Arc<Semaphore>,
-    /// Lets one report run at a time.
+    /// Lets one report or export run at a time.
     reports: Arc<Semaphore>,
+    /// Lets one import be in memory at a time.
+    imports: Arc<Semaphore>,
+    push_tokens: push::kuma::TokenCache,
     pub(crate) survey: sinks::survey::SurveyCache,
     pub(crate) inventories: inventory::InventoryCache,
     overview: overview::OverviewCache,
@@ -99,6 +106,8 @@ impl AppState {
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             searches: Arc::new(Semaphore::new(2)),
             reports: Arc::new(Semaphore::new(1)),
+            imports: Arc::new(Semaphore::new(1)),
+            push_tokens: push::kuma::TokenCache::default(),
             survey: sinks::survey::SurveyCache::default(),
             inventories: inventory::InventoryCache::default(),
             overview: overview::OverviewCache::default(),

@@ -143,7 +143,8 @@ async fn check_form(
     request: Request,
 ) -> Result<Request, Box<Response>> {
     let error = |problem| Box::new(viewer.error(&problem));
-    let (parts, body) = request.into_parts();
+    let request = ui::unpack(viewer, refused.is_none(), request).await;
+    let (parts, body) = request.map_err(error)?.into_parts();
     let text = Form::read_body(body).await.map_err(error)?;
     let form = Form::parse(&text);
     let restored = kept::restore(&parts, &form).map_err(error)?;

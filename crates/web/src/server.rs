@@ -213,7 +213,8 @@ impl Site {
             return Box::pin(async { Ok(super::harden(response).await) });
         };
         *request.uri_mut() = uri;
-        let is_heartbeat = request.uri().path().starts_with("/v1/push/");
+        let path = request.uri().path();
+        let is_heartbeat = path.starts_with("/v1/push/") || path.starts_with("/api/push/");
         let response: Responding = Box::pin(self.router.clone().oneshot(request));
         match is_heartbeat {
             true => detach(response, Arc::clone(permit)),

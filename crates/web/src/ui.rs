@@ -8,6 +8,7 @@
 
 mod access;
 mod common;
+mod import;
 mod incidents;
 mod maintenance;
 mod nodes;
@@ -33,6 +34,7 @@ use crate::route::{Route, routes};
 pub(crate) use common::assets::is_asset;
 pub(crate) use common::form::Form;
 pub(crate) use common::viewer::Viewer;
+pub(crate) use import::upload::unpack;
 pub(crate) use sign_in::{kept, refused};
 pub(crate) use status_page::public::{FEED, File, LOGO, PublicPages, Visit};
 
@@ -86,6 +88,8 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/new-target"                   ADMIN   editor::create,
         GET    "/new-targets"                  ADMIN   editor::list::show,
         POST   "/new-targets"                  ADMIN   editor::list::submit,
+        GET    "/new-targets/import"           ADMIN   import::show,
+        POST   "/new-targets/import"           ADMIN   import::submit,
         GET    "/targets/{name}/edit"          ADMIN   editor::edit,
         POST   "/targets/{name}/edit"          ADMIN   editor::update,
         GET    "/targets/{name}/rename"        ADMIN   editor::edit,

@@ -77,7 +77,8 @@ const ALLOWED: [(&str, &[&str]); 32] = [
     (
         WEB,
         &[
-            AGENT, API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+            AGENT, API, IMPORT, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH,
+            BASE,
         ],
     ),
     ("roundsman-sim", &[HEALTH, LINKS, WORLD, BASE]),

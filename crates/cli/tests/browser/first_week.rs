@@ -149,7 +149,7 @@ fn audit(browser: &mut Browser, url: &str) -> Vec<String> {
         return Vec::new();
     };
     let axe = std::fs::read_to_string(axe).expect("a script");
-    let pages = "/ /targets/shop /targets/heartbeat /new-target /new-targets /targets/shop/edit /incidents /notifications \
+    let pages = "/ /targets/shop /targets/heartbeat /new-target /new-targets /new-targets/import /targets/shop/edit /incidents /notifications \
         /notifications/new?kind=mail /maintenance /maintenance/new /reports?objective=99.9 /page /notices /nodes /access /status /sign-in";
     let mut found = Vec::new();
     for (width, scheme) in [(1280, "light"), (375, "dark")] {

@@ -1,6 +1,7 @@
 //! Tests the real binary's web UI in Chromium, directly and through nginx.
 
 mod first_week;
+mod import;
 mod list;
 mod reports;
 mod sso;

@@ -75,6 +75,7 @@ fn access(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bool) 
         Some(password) if password.expose().is_empty() => {
             decoder.fail(fields.at, "'password' is empty; set one or remove the key")
         }
+        Some(password) if password.expose() == crate::export::UNSET => Some(Access::Unavailable),
         Some(password) => Some(Access::Password(password)),
         None => (!is_protected).then_some(Access::Open),
     }

@@ -54,7 +54,7 @@ impl Builder {
     }
 
     /// All warnings, and the entry that each belongs to.
-    fn warnings(&self) -> (Vec<Warning>, Vec<Option<Place>>) {
+    pub(super) fn warnings(&self) -> (Vec<Warning>, Vec<Option<Place>>) {
         let mut all = Vec::from_iter(self.warnings.iter().map(|it| (it.clone(), None)));
         for (section, (_, entries)) in self.lists().into_iter().enumerate() {
             for (at, entry) in entries.iter().enumerate() {
@@ -151,7 +151,7 @@ impl Builder {
         item
     }
 
-    fn counts(&self) -> Counts {
+    pub(super) fn counts(&self) -> Counts {
         let mut counts = Counts::default();
         for entry in self.targets.iter().chain(&self.discover) {
             if !entry.is_valid || entry.is_unusable {

@@ -97,14 +97,25 @@ impl Builder {
     /// `valid` has the index of each target.
     fn publish_default(&mut self, mut page: Page, valid: &HashMap<String, usize>) {
         // The section's lists are limited, whereas any number of targets may have the labels.
-        if check_section("status_page", &self.escaped(&page.node())).is_err() {
+        let node = self.escaped(&page.node());
+        let is_large = |limit| node.to_json().to_string().len() > limit;
+        if self.page_bytes_max.is_some_and(is_large) || check_section("status_page", &node).is_err()
+        {
             for service in page.services.drain(..) {
                 let target = &mut self.targets[valid[&service.target]];
                 if target.labels().count() + 2 > Definition::LABELS_MAX {
                     target.warn("it is not on the status page because it has too many labels");
                     continue;
                 }
-                target.label(LABEL, "true".to_owned());
+                let is_renamed = service.name != service.target;
+                target.label(
+                    LABEL,
+                    if is_renamed {
+                        service.name
+                    } else {
+                        "true".to_owned()
+                    },
+                );
                 if let Some(group) = service.group {
                     target.label(GROUP_LABEL, group);
                 }

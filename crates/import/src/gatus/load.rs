@@ -48,7 +48,8 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<String>), Vec<Con
             return Err(file_error(path, message));
         }
         for file in files {
-            let (mut conflicts, tree) = (Vec::new(), read(&file, &mut warnings)?);
+            let (name, text) = source::read_named(&file)?;
+            let (mut conflicts, tree) = (Vec::new(), parse(&name, &text, &mut warnings)?);
             merge(&mut merged, tree, "", &mut conflicts);
             let file = file.display();
             let warn = |key| format!("'{key}' of {file}: an earlier file already sets this key");
@@ -79,17 +80,23 @@ fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Vec<ConfigErro
     Ok(())
 }
 
-fn read(path: &Path, warnings: &mut Vec<String>) -> Result<Map<String, Value>, Vec<ConfigError>> {
-    let (file, text) = source::read_named(path)?;
+pub(super) fn parse(
+    file: &str,
+    text: &str,
+    warnings: &mut Vec<String>,
+) -> Result<Map<String, Value>, Vec<ConfigError>> {
     let mut variables = Variables::default();
     let text = variables.hide(text.trim_start_matches('\u{feff}'));
-    let tree = crate::yaml(&file, &text)?.map(|node| variables.value(node));
+    let tree = crate::yaml(file, &text)?.map(|node| variables.value(node));
     warnings.append(&mut variables.warnings);
     let mut sections = match tree {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(sections)) => sections,
         Some(_) => {
-            return Err(file_error(path, "not a Gatus config: expected a mapping"));
+            return Err(file_error(
+                Path::new(file),
+                "not a Gatus config: expected a mapping",
+            ));
         }
     };
     // A key that only defines anchors is accounted for where the anchors are used.

@@ -22,20 +22,84 @@ const IRRELEVANT: &str = "heartbeat stat_minutely stat_hourly stat_daily monitor
 pub(super) const OTHER_TABLES: &str = "other tables";
 
 const ROWS_MAX: usize = 1_000_000;
+/// The memory that the rows of an upload may take. A monitor takes about 12 KiB.
+const UPLOAD_MEMORY: usize = 256 << 20;
+/// The memory of a value apart from its text and the name of its column.
+const CELL_BYTES: usize = 96;
+
+/// The start of every SQLite database.
+pub(crate) const MAGIC: &[u8] = b"SQLite format 3\0";
+/// The header up to its two format versions, which are 2 with a write-ahead log and otherwise 1.
+const HEADER: usize = 20;
+
+#[derive(Debug)]
+enum ReadError {
+    Sqlite(rusqlite::Error),
+    TooLarge,
+}
+
+impl From<rusqlite::Error> for ReadError {
+    fn from(error: rusqlite::Error) -> Self {
+        Self::Sqlite(error)
+    }
+}
+
+impl From<ReadError> for String {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Sqlite(error) => format!("cannot read the database: {error}"),
+            ReadError::TooLarge => {
+                "the database has too many settings for an upload; use `roundsman import --apply`"
+                    .to_owned()
+            }
+        }
+    }
+}
+
+fn header(path: &Path) -> Option<[u8; HEADER]> {
+    let mut header = [0; HEADER];
+    // Reading from a pipe would consume its first bytes.
+    let mut file = path.is_file().then(|| File::open(path).ok())??;
+    file.read_exact(&mut header).ok()?;
+    header.starts_with(MAGIC).then_some(header)
+}
 
 pub(super) fn is_database(path: &Path) -> bool {
-    let mut header = [0; 16];
-    // Reading from a pipe would consume its first bytes.
-    path.is_file()
-        && File::open(path).is_ok_and(|mut file| file.read_exact(&mut header).is_ok())
-        && &header == b"SQLite format 3\0"
+    header(path).is_some()
+}
+
+pub(super) fn uses_log(bytes: &[u8]) -> bool {
+    bytes.get(HEADER - 1) == Some(&2)
+}
+
+/// Whether `path` is a database whose write-ahead log may have been left behind.
+pub(crate) fn may_lack_log(path: &Path) -> bool {
+    header(path).is_some_and(|it| uses_log(&it)) && !has_sibling(path, "-wal")
+}
+
+fn has_sibling(path: &Path, suffix: &str) -> bool {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    Path::new(&name).exists()
 }
 
 /// A mapping from the name of each table to its rows.
 pub(super) fn read(path: &Path) -> Result<Value, String> {
     let path = path.canonicalize().map_err(|error| error.to_string())?;
-    let tables = open(&path).and_then(|database| tables(&database));
-    let tables = tables.map_err(|error| format!("cannot read the database: {error}"))?;
+    let database = open(&path).map_err(ReadError::from)?;
+    checked(tables(&database, usize::MAX)?)
+}
+
+/// Like [`read`], for the content of a file from anyone.
+pub(super) fn read_untrusted(bytes: &[u8]) -> Result<Value, String> {
+    let database = open_bytes(bytes).map_err(ReadError::from)?;
+    if computes_values(&database).map_err(ReadError::from)? {
+        return Err("not an Uptime Kuma database: it has computed tables or columns".to_owned());
+    }
+    checked(tables(&database, UPLOAD_MEMORY)?)
+}
+
+fn checked(tables: Map<String, Value>) -> Result<Value, String> {
     if !["monitor", "notification"]
         .iter()
         .all(|name| tables.contains_key(*name))
@@ -53,13 +117,32 @@ pub(super) fn read(path: &Path) -> Result<Value, String> {
     }
 }
 
+fn open_bytes(bytes: &[u8]) -> rusqlite::Result<Connection> {
+    let mut database = Connection::open_in_memory()?;
+    database.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
+    database.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
+    database.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
+    // SQLite opens no database in memory that claims to have a write-ahead log.
+    let start = bytes.get(..HEADER - 2).unwrap_or(bytes);
+    let content = start.chain(&[1, 1][..]);
+    let content = content.chain(bytes.get(HEADER..).unwrap_or_default());
+    database.deserialize_read_exact(rusqlite::MAIN_DB, content, bytes.len(), true)?;
+    database.execute_batch("PRAGMA cell_size_check = ON")?;
+    Ok(database)
+}
+
+/// Whether reading a table would run expressions of the file, which can take any time and memory.
+fn computes_values(database: &Connection) -> rusqlite::Result<bool> {
+    let is_virtual =
+        "SELECT 1 FROM sqlite_master WHERE type = 'table' AND sql NOT LIKE 'CREATE TABLE %'";
+    let is_generated = "SELECT 1 FROM sqlite_master AS t, pragma_table_xinfo(t.name) AS c \
+        WHERE t.type = 'table' AND c.hidden <> 0";
+    Ok(database.prepare(is_virtual)?.exists([])? || database.prepare(is_generated)?.exists([])?)
+}
+
 /// By default, even a read-only connection creates and writes the `-wal` and `-shm` files.
 fn open(path: &Path) -> rusqlite::Result<Connection> {
-    let has = |suffix: &str| {
-        let mut name = path.as_os_str().to_owned();
-        name.push(suffix);
-        Path::new(&name).exists()
-    };
+    let has = |suffix| has_sibling(path, suffix);
     let (parameter, setup) = match (has("-wal"), has("-shm")) {
         (false, _) => ("immutable=1", "BEGIN"),
         // Kuma may be running, so its locks and its index of the log apply.
@@ -76,17 +159,19 @@ fn open(path: &Path) -> rusqlite::Result<Connection> {
     Ok(database)
 }
 
-fn tables(database: &Connection) -> rusqlite::Result<Map<String, Value>> {
+/// `memory` is the number of bytes that the rows may take.
+fn tables(database: &Connection, mut memory: usize) -> Result<Map<String, Value>, ReadError> {
     let names = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'";
     let (mut tables, mut others) = (Map::new(), Vec::new());
-    for table in rows(database, names)? {
+    let mut rows = |query: &str| rows(database, query, &mut memory);
+    for table in rows(names)? {
         let name = table["name"].as_str().unwrap_or_default();
         let from = format!("FROM \"{}\"", name.replace('"', "\"\""));
         if super::is_listed(LOADED, name) {
-            let rows = rows(database, &format!("SELECT * {from} LIMIT {}", ROWS_MAX + 1))?;
+            let rows = rows(&format!("SELECT * {from} LIMIT {}", ROWS_MAX + 1))?;
             tables.insert(name.to_owned(), rows.into());
         } else if !super::is_listed(IRRELEVANT, name)
-            && !rows(database, &format!("SELECT 1 {from} LIMIT 1"))?.is_empty()
+            && !rows(&format!("SELECT 1 {from} LIMIT 1"))?.is_empty()
         {
             others.push(name.to_owned());
         }
@@ -95,11 +180,12 @@ fn tables(database: &Connection) -> rusqlite::Result<Map<String, Value>> {
     Ok(tables)
 }
 
-fn rows(database: &Connection, query: &str) -> rusqlite::Result<Vec<Value>> {
+fn rows(database: &Connection, query: &str, memory: &mut usize) -> Result<Vec<Value>, ReadError> {
     let mut statement = database.prepare(query)?;
     let columns = statement.column_names().map(str::to_owned);
     let columns: Vec<String> = columns.collect();
-    let rows = statement.query_map([], |row| {
+    let (mut found, mut rows) = (Vec::new(), statement.query([])?);
+    while let Some(row) = rows.next()? {
         let mut object = Map::new();
         for (index, column) in columns.iter().enumerate() {
             let value: Value = match row.get_ref(index)? {
@@ -108,9 +194,11 @@ fn rows(database: &Connection, query: &str) -> rusqlite::Result<Vec<Value>> {
                 ValueRef::Real(number) => number.into(),
                 ValueRef::Text(text) | ValueRef::Blob(text) => String::from_utf8_lossy(text).into(),
             };
+            let bytes = CELL_BYTES + column.len() + value.as_str().map_or(0, str::len);
+            *memory = memory.checked_sub(bytes).ok_or(ReadError::TooLarge)?;
             object.insert(column.clone(), value);
         }
-        Ok(Value::Object(object))
-    })?;
-    rows.collect()
+        found.push(Value::Object(object));
+    }
+    Ok(found)
 }

@@ -19,14 +19,20 @@ mod source;
 mod tests;
 
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use config_reader::error::ConfigError;
+use serde_json::Value;
 
 use crate::builder::{Builder, Entry, Keys, Node, Taken};
 use crate::domain::Domains;
 use crate::input::{Document, Input};
+pub(crate) use database::{MAGIC, may_lack_log};
 use monitor::Monitor;
+
+/// Nothing in a database shows whether its write-ahead log was empty.
+pub(crate) const LOG_NOTE: &str = "if Uptime Kuma was running when kuma.db was copied, its latest \
+    changes are missing, because they are still in kuma.db-wal; stop it and copy the file again";
 
 /// Settings of Kuma's own web server, accounts and storage.
 const IRRELEVANT_SETTINGS: &str = "apiKeysEnabled checkBeta checkUpdate chromeExecutable \
@@ -55,6 +61,22 @@ const WEAKER: [(&[&str], &str); 3] = [
 
 pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     crate::convert(&source::documents(paths)?, convert)
+}
+
+/// Converts the content of a database, which errors refer to as `file`.
+pub(crate) fn import_database(file: &Path, bytes: &[u8]) -> Result<Builder, Vec<ConfigError>> {
+    let note = database::uses_log(bytes).then_some(LOG_NOTE);
+    let tree = database::read_untrusted(bytes).map_err(|error| {
+        let parts = Vec::from_iter([&*error].into_iter().chain(note));
+        crate::file_error(file, &parts.join("; "))
+    })?;
+    let mut builder = import_tree(file, tree)?;
+    note.into_iter().for_each(|note| builder.skip(note));
+    Ok(builder)
+}
+
+pub(crate) fn import_tree(file: &Path, tree: Value) -> Result<Builder, Vec<ConfigError>> {
+    crate::convert(&[source::document(file, tree)?], convert)
 }
 
 fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {

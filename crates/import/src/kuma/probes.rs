@@ -125,7 +125,7 @@ pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
         "grace",
         seconds(retries.saturating_mul(pause).saturating_add(1)),
     );
-    probe.put_text("token", token.clone());
+    probe.put_text("token", token);
     monitor.entry.keys.put("push", probe.map());
     // Kuma notices a late heartbeat at once, whereas a node evaluates the deadline once per interval.
     let interval = (monitor.interval / 20).max(1);
@@ -133,10 +133,10 @@ pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
         monitor.entry.keys.put("interval", seconds(interval));
         monitor.entry.keys.put("timeout", seconds(1));
     }
-    let token = token.map_or_else(String::new, |token| format!("token={token}&"));
     let name = &monitor.entry.name;
     monitor.entry.warn(format!(
-        "{name} is a push target: send its heartbeats to /v1/push/{}?{token}status=up",
+        "{name} is a push target: put a node's address in its push URL, or send its \
+         heartbeats with its token to /v1/push/{}",
         encode_segment(name)
     ));
     None

@@ -31,13 +31,17 @@ pub(super) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigEr
                 true => database::read(&file).map_err(|error| file_error(&file, &error))?,
                 false => crate::tree(&file)?,
             };
-            let message = "expected kuma.db, Uptime Kuma's data directory, a JSON backup, or the \
-                 table 'monitor' as JSON";
-            let tables = tables(tree).ok_or_else(|| file_error(&file, message))?;
-            documents.push(Document::new(file, tables));
+            documents.push(document(&file, tree)?);
         }
     }
     Ok(documents)
+}
+
+pub(super) fn document(file: &Path, tree: Value) -> Result<Document, Vec<ConfigError>> {
+    let message = "expected kuma.db, Uptime Kuma's data directory, a JSON backup, or the table \
+        'monitor' as JSON";
+    let tables = tables(tree).ok_or_else(|| file_error(file, message))?;
+    Ok(Document::new(file, tables))
 }
 
 fn files(path: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {

@@ -113,7 +113,7 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     ] {
         found.assert_contains(part);
     }
-    found.assert_reports("/v1/push/my%20job?token=abc&status=up");
+    found.assert_reports("with its token to /v1/push/my%20job");
     found.assert_reports("Box is skipped because its type (docker) is not supported");
     found.assert_reports("no maintenance");
     assert_eq!(found.left_out.len(), 3, "{:?}", found.left_out);

@@ -92,6 +92,13 @@ impl ProbeKind for Exec {
         out
     }
 
+    fn reveal(&self, json: &mut serde_json::Value) {
+        json["command"] = match &self.command[..] {
+            [only] => json!(only),
+            all => json!(all),
+        };
+    }
+
     fn encode(&self, w: &mut Writer) {
         for part in &self.command {
             w.field_bytes(1, part.as_bytes());

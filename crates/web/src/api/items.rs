@@ -30,7 +30,7 @@ pub(crate) struct Section {
     /// What messages call one item.
     noun: &'static str,
     /// The most items from the API.
-    limit: usize,
+    pub(crate) limit: usize,
 }
 
 pub(crate) const SINKS: Section = Section {

@@ -5,6 +5,7 @@
 
 mod excerpt;
 mod fields;
+pub(super) mod kuma;
 mod report;
 
 use agent::handle::{NodeHandle, RequestError};
@@ -17,7 +18,7 @@ use base::Duration;
 use config::Role;
 use config_reader::expand::expand;
 use config_reader::secret;
-use health::{Answer, SecretSource, Source};
+use health::{Answer, Heartbeat, SecretSource, Source};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
@@ -54,12 +55,17 @@ pub(super) async fn push(
     if !is_complete {
         warnings.push("the body was cut off or too slow; only its beginning was read".to_owned());
     }
-    match handle.heartbeat(&name, heartbeat).await {
-        Ok(Answer::NotFound) => Err(Problem::no_target(&name)),
-        Ok(_) => Ok(Json(HeartbeatAccepted {
-            status: "heard".into(),
-            warnings,
-        })),
+    submit(handle, &name, heartbeat).await?;
+    Ok(Json(HeartbeatAccepted {
+        status: "heard".into(),
+        warnings,
+    }))
+}
+
+async fn submit(handle: &NodeHandle, name: &str, heartbeat: Heartbeat) -> Result<(), Problem> {
+    match handle.heartbeat(name, heartbeat).await {
+        Ok(Answer::NotFound) => Err(Problem::no_target(name)),
+        Ok(_) => Ok(()),
         Err(RequestError::Disk) => {
             let detail = "the heartbeat was accepted, but the store file cannot be written (disk full?), so a restart may lose it";
             Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, detail).with("retry-after", "1"))
@@ -157,7 +163,21 @@ fn authorize(
     if Caller::of(&Tokens::of(handle), headers).may(Role::Admin) {
         return Ok(());
     }
-    let expected = match (source, token) {
+    let expected = resolve(token, source).map_err(|why| {
+        Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            format!("this node cannot resolve the target's token: {why}"),
+        )
+    })?;
+    let given = given.unwrap_or_default();
+    match constant_time_eq(given.as_bytes(), expected.expose().as_bytes()) {
+        true => Ok(()),
+        false => Err(unauthorized()),
+    }
+}
+
+fn resolve(token: &SecretSource, source: Source) -> Result<secret::Secret, String> {
+    let token = match (source, token) {
         (Source::File, token) => {
             secret::resolve(token, &|name| std::env::var(name).ok()).map_err(|why| why.to_string())
         }
@@ -168,17 +188,10 @@ fn authorize(
         (Source::Api, SecretSource::File(_)) => {
             Err("targets created through the API cannot use a token file".to_owned())
         }
-    };
-    let expected = expected.map_err(|why| {
-        Problem::new(
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("this node cannot resolve the target's token: {why}"),
-        )
-    })?;
-    let given = given.unwrap_or_default();
-    match constant_time_eq(given.as_bytes(), expected.expose().as_bytes()) {
-        true => Ok(()),
-        false => Err(unauthorized()),
+    }?;
+    match token.expose() == config::export::UNSET {
+        true => Err("it is the placeholder of an export; set its variable".to_owned()),
+        false => Ok(token),
     }
 }
 

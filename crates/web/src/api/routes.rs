@@ -31,6 +31,13 @@ pub(crate) fn routes() -> Vec<Route> {
         // The handler checks the target's own token.
         GET    "/v1/push/{name}"               OPEN    push::push => push_by_get,
         POST   "/v1/push/{name}"               OPEN    push::push => push,
+        // The name is the token of a target.
+        GET    "/api/push/{name}"              OPEN    push::kuma::push => kuma_push_by_get,
+        POST   "/api/push/{name}"              OPEN    push::kuma::push => kuma_push_by_post,
+        PUT    "/api/push/{name}"              OPEN    push::kuma::push => kuma_push_by_put,
+        PATCH  "/api/push/{name}"              OPEN    push::kuma::push => kuma_push_by_patch,
+        POST   "/v1/import"                    ADMIN   super::import::post => import,
+        GET    "/v1/export"                    ADMIN   super::export::get => export,
         GET    "/v1/pauses"                    READ    pauses::list => list_pauses,
         POST   "/v1/pauses"                    OPERATE pauses::post => pause,
         POST   "/v1/resume"                    OPERATE pauses::end => resume,

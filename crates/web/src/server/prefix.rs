@@ -50,6 +50,7 @@ pub(super) fn below_page(prefix: &str, uri: &Uri, is_root_public: bool) -> Optio
         path if is_root_public && path.starts_with("/status/v1/") => {
             path_of_badge(&shortened("/status", &short)?)
         }
+        path if path.starts_with("/api/") => None,
         path if path.starts_with("/v1/") && !path.ends_with("/badge.svg") => None,
         _ => public_route(&short).or_else(|| path_of_badge(&short)),
     }
@@ -71,8 +72,8 @@ fn public_route(uri: &Uri) -> Option<Uri> {
         ["status", "static" | "status", _] => return public_route(&shortened("/status", uri)?),
         ["status", ..] => [ui::FEED, ui::LOGO].contains(&path),
         ["static", ..] => ui::is_asset(path),
-        ["v1", "push", name] | ["v1", "targets", name, "badge.svg"] => !name.is_empty(),
-        ["v1", ..] => false,
+        ["v1" | "api", "push", name] | ["v1", "targets", name, "badge.svg"] => !name.is_empty(),
+        ["v1" | "api", ..] => false,
         _ => is_public(&segments),
     };
     exists.then(|| uri.clone())

@@ -11,4 +11,5 @@ pub(super) mod period;
 pub(super) mod picker;
 pub(super) mod timeline;
 pub(super) mod viewer;
-pub(super) mod yaml;
+
+pub(super) use crate::api::yaml;

@@ -5,6 +5,7 @@ mod access;
 mod browser;
 mod editor;
 mod fake;
+mod import;
 mod layers;
 mod maintenance;
 mod metrics;

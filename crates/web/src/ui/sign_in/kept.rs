@@ -22,7 +22,7 @@ use crate::ui::{Form, Viewer};
 const FIELD: &str = "kept_input";
 const COOKIE: &str = "roundsman_input";
 
-type Key = [u8; 32];
+pub(crate) type Key = [u8; 32];
 
 /// The page for a refused form. `body` is its input.
 pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &str) -> Response {
@@ -85,7 +85,7 @@ fn cipher(key: &Key) -> LessSafeKey {
 }
 
 /// Encrypts `body` for a request to `action`.
-fn seal(key: &Key, action: &str, body: &str) -> String {
+pub(crate) fn seal(key: &Key, action: &str, body: &str) -> String {
     let (nonce, mut bytes) = (random::<NONCE_LEN>(), body.as_bytes().to_vec());
     let unique = Nonce::assume_unique_for_key(nonce);
     let sealed = cipher(key).seal_in_place_append_tag(unique, Aad::from(action), &mut bytes);
@@ -93,7 +93,7 @@ fn seal(key: &Key, action: &str, body: &str) -> String {
     URL_SAFE_NO_PAD.encode([&nonce[..], &bytes].concat())
 }
 
-fn open(key: &Key, action: &str, sealed: &str) -> Option<String> {
+pub(crate) fn open(key: &Key, action: &str, sealed: &str) -> Option<String> {
     let mut bytes = URL_SAFE_NO_PAD.decode(sealed).ok()?;
     let (nonce, rest) = bytes.split_first_chunk_mut()?;
     let nonce = Nonce::assume_unique_for_key(*nonce);

@@ -9,11 +9,11 @@ use maud::{Markup, html};
 use net::Guard;
 use tokio::task::JoinSet;
 
-use super::{prefill, restricted};
-use crate::api::{Problem, writes};
+use super::prefill;
+use crate::api::{Problem, hosts, writes};
 use crate::ui::common::form::Field;
 use crate::ui::common::format;
-use crate::ui::{Form, Viewer};
+use crate::ui::{Form, Viewer, import};
 
 const LIMIT: usize = 1_000;
 /// The most errors and notes that are shown.
@@ -83,7 +83,7 @@ async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), Li
         definitions.push(definition);
     }
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
-    let denied = restricted::find(&guard, &definitions).await.into_iter();
+    let denied = hosts::restricted(&guard, &definitions).await.into_iter();
     let denied = Vec::from_iter(denied.map(|(at, why)| (list.targets[at].line, why)));
     match denied.is_empty() {
         true => Ok((list, definitions)),
@@ -149,6 +149,10 @@ fn page(viewer: &Viewer, form: &Form, preview: &Markup) -> Response {
             a.button href="/" { "Cancel" }
         }
     };
-    let content = viewer.form("/new-targets", &fields);
+    let content = html! {
+        (viewer.form("/new-targets", &fields))
+        h2.import { (import::TITLE) }
+        (import::file_form(viewer, &Form::default()))
+    };
     viewer.page(form.status(), "Add targets from a list", &content)
 }

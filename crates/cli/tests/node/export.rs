@@ -1,0 +1,216 @@
+//! `export`: an empty node that starts from the file has the same setup.
+
+use serde_json::{Value, json};
+use testkit::http::{Server, empty};
+
+use crate::support::assert_has;
+use crate::support::client::{TOKEN, list};
+use crate::support::node::Node;
+use crate::support::process::{roundsman, roundsman_with};
+
+const ODD: &str = "Büro #1: \"a\" 'b' $${HOME} ☕";
+
+/// A node with items of every section, from its file and from the API. Each secret contains `zq`.
+fn original(server: &Server) -> Node {
+    let (at, mut node) = (server.address, Node::prepare(&[], &[], ""));
+    let found = node.write("found.json", json!([{ "targets": [at] }]).to_string());
+    let file = format!(
+        r#"node: {{ exec: true, retention_months: 3 }}
+metrics: {{ labels: [team] }}
+defaults: {{ interval: 30s, timeout: 7s, confirm: 1 }}
+alerts:
+  - {{ name: hook, webhook: {{ url: "http://{at}/zq-path", headers: {{ X-Version: 1.10 }} }} }}
+  - {{ name: script, exec: [/bin/true, zq-argument] }}
+maintenance: [{{ name: nightly, cron: "0 3 * * *", for: 1h, match: {{ target: filed }} }}]
+status_pages: [{{ name: staff, targets: [filed], password: zq-staff }}]
+discover: [{{ name: found, file_sd: {{ files: "{found}" }}, probe: tcp }}]
+targets:
+  - {{ name: filed, http: "http://bob:zq-login@{at}/?key=zq-query", labels: {{ team: pay }} }}
+  - {{ name: plugin, exec: [/bin/true, zq-argument] }}
+  - {{ name: talk, tcp: {{ address: "{at}", dialogue: [{{ send_hex: "00 01 02 03 04" }}] }}, paused: true }}
+  - {{ name: db, postgres: "postgres://app:zq-db@{at}/shop", paused: true }}
+"#
+    );
+    node.write_api_config(
+        &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]"),
+        &file,
+    );
+    node.boot();
+    let url = format!("http://{at}/zq-sink");
+    let http =
+        json!({ "url": format!("http://{at}/"), "auth": { "bearer": { "token": "zq-$${A}#'" } } });
+    let quiet = |mut sink: Value| {
+        sink["match"] = json!({ "target": "job" });
+        sink
+    };
+    for (path, body) in [
+        (
+            "targets/shop",
+            json!({ "title": ODD, "http": http, "group": ODD, "depends_on": "filed" }),
+        ),
+        (
+            "targets/job",
+            json!({ "push": { "every": "1d", "token": "zq-push" } }),
+        ),
+        (
+            "sinks/chat",
+            quiet(json!({ "slack": url, "message": { "title": "${not expanded} ***" } })),
+        ),
+        (
+            "sinks/topic",
+            quiet(json!({ "ntfy": { "url": format!("http://{at}"), "topic": "zq-topic" } })),
+        ),
+        (
+            "sinks/pager",
+            quiet(json!({ "pagerduty": { "url": url, "key": "zq-key" } })),
+        ),
+        (
+            "sinks/custom",
+            quiet(json!({ "webhook": { "url": url, "body": { "key": "zq-body" } } })),
+        ),
+        (
+            "maintenance/move",
+            json!({ "start": "2099-01-01T00:00:00Z", "for": "1h", "text": ODD }),
+        ),
+        ("status-page", json!({ "title": ODD, "targets": ["shop"] })),
+        (
+            "status-pages/vip",
+            json!({ "title": "VIP", "targets": ["job"], "password": "zq-vip" }),
+        ),
+    ] {
+        let response = node.send("PUT", &format!("/v1/{path}"), &body.to_string());
+        assert_eq!(response.status, 201, "{path}: {}", response.text);
+    }
+    node.cli(&["pause", "shop"]).success();
+    node.wait("discovery", || node.targets().len() == 7);
+    node
+}
+
+/// A new node with the exported `text` and the token of the tests.
+fn copy(text: &str) -> Node {
+    let mut node = Node::prepare(&[], &[], "");
+    let api = format!("\napi:\n  listen: \"{}\"\n  token: {TOKEN}\n", node.address);
+    node.replace_config(&text.replacen("\napi:\n", &api, 1));
+    node.boot();
+    node.wait("discovery", || node.targets().len() == 7);
+    node
+}
+
+/// What the API shows of the setup, without the origin of each item.
+fn views(node: &Node) -> Vec<Value> {
+    let targets = node.targets().into_iter().map(|it| {
+        let keys = [
+            "name",
+            "title",
+            "probe",
+            "address",
+            "interval_ms",
+            "timeout_ms",
+            "group",
+            "labels",
+        ];
+        json!([keys.map(|key| &it[key]), it["state"] == "paused"])
+    });
+    let items = |path| list(&node.get(path)["items"]);
+    let sinks = items("/v1/sinks").into_iter();
+    let sinks = sinks.map(|it| {
+        json!([
+            it["name"],
+            it["error"],
+            it["settings"]["match"],
+            it["settings"]["message"]
+        ])
+    });
+    let others = [
+        items("/v1/maintenance"),
+        items("/v1/status-pages"),
+        vec![node.get("/v1/status-page")],
+    ];
+    let others = others
+        .into_iter()
+        .flatten()
+        .map(|it| json!([it["name"], it["settings"]]));
+    targets.chain(sinks).chain(others).collect()
+}
+
+#[test]
+fn an_export_with_secrets_reproduces_the_setup() {
+    let server = Server::start(|_| empty(200));
+    let node = original(&server);
+    let text = node.cli(&["export", "--secrets"]).success();
+    assert_has(
+        &text,
+        &[
+            "zq-path",
+            "zq-argument",
+            "zq-body",
+            "zq-vip",
+            "\"1.10\"",
+            "retention_months: 3",
+        ],
+    );
+    assert!(
+        !text.contains("ROUNDSMAN_SECRET") && !text.contains(TOKEN),
+        "{text}"
+    );
+    roundsman(&["validate", &node.write("export.yaml", &text)]).success();
+
+    let copy = copy(&text);
+    assert_eq!(copy.cli(&["export", "--secrets"]).success(), text);
+    for node in [&node, &copy] {
+        node.wait("the pauses apply", || node.count("paused") == 3);
+    }
+    assert_eq!(views(&copy), views(&node));
+    assert_eq!(
+        copy.visit("/v1/push/job?token=zq-push").unwrap().status,
+        200
+    );
+}
+
+#[test]
+fn an_export_without_secrets_is_valid_and_no_placeholder_is_a_password() {
+    let server = Server::start(|_| empty(200));
+    let node = original(&server);
+    node.cli(&["pause", "filed", "--for", "1h"]).success();
+    let exported = node.cli(&["export"]);
+    let notes = [
+        "Not exported: the pause of 'filed'",
+        "the body of the sink 'custom'",
+        "secrets are left out",
+    ];
+    assert_has(&exported.err, &notes);
+    let text = exported.success();
+    assert_has(&text, &notes);
+    assert!(!text.contains("zq") && !text.contains("00 01"), "{text}");
+
+    let file = node.write("export.yaml", &text);
+    let warning = "exported secrets are missing";
+    assert_has(&roundsman(&["validate", &file]).success(), &[warning]);
+    let listed = text
+        .lines()
+        .filter_map(|it| it.strip_prefix("#   ")?.split(':').next());
+    let defaults = Vec::from_iter(listed.map(|name| {
+        let rest = text
+            .split_once(&format!("${{{name}:-"))
+            .expect("a default")
+            .1;
+        (name, rest.split('}').next().expect("an end"))
+    }));
+    assert!(
+        !roundsman_with(&["validate", &file], &defaults)
+            .success()
+            .contains(warning)
+    );
+
+    // Sinks that lack their secrets would look up the placeholder's host.
+    let (start, rest) = text.split_once("\nalerts:\n").unwrap();
+    let copy = copy(&format!(
+        "{start}\n{}",
+        &rest[rest.find("\nmaintenance:").unwrap()..]
+    ));
+    let unset = "secret-not-set.invalid";
+    let status = |path: &str| copy.visit(path).unwrap().status;
+    assert_eq!(status(&format!("/v1/push/job?token={unset}")), 503);
+    assert_eq!(status(&format!("/api/push/{unset}")), 404);
+    assert_eq!(status("/status/vip"), 503);
+}

@@ -1,0 +1,79 @@
+//! What an export needs from a loaded config, and the placeholders that it writes for secrets.
+
+use std::collections::BTreeMap;
+
+use config_reader::Decoder;
+use model::redact::HIDDEN;
+use model::section::Item;
+use serde_json::Value;
+
+use crate::shared::Tree;
+use crate::status_page::named::IMAGE;
+use crate::{Outline, SharedSections};
+
+/// The start of the name of each variable that stands for a secret.
+pub const VARIABLE_PREFIX: &str = "ROUNDSMAN_SECRET_";
+/// The default of such a variable. It is public, so no node accepts it as a token or a password.
+pub const UNSET: &str = "secret-not-set.invalid";
+
+/// Warns about the variables of an export whose placeholders are in effect in the file `text`.
+pub(crate) fn warn_about_placeholders(decoder: &mut Decoder<'_>, text: &str) {
+    // Without the environment, every variable would seem to be unset.
+    if decoder.stand_ins().is_some() {
+        return;
+    }
+    let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
+    let references = lines.flat_map(|line| line.split("${").skip(1));
+    for (name, _) in references.filter_map(|it| it.split('}').next()?.split_once(":-")) {
+        if name.starts_with(VARIABLE_PREFIX) && decoder.env()(name).is_none_or(|it| it.is_empty()) {
+            let message =
+                "exported secrets are missing, so their items do not work; set these variables";
+            decoder.warnings.add(message, name);
+        }
+    }
+}
+
+impl Outline {
+    /// A section as it is written, with its secrets; null if the file lacks it.
+    #[must_use]
+    pub fn section(&self, name: &str) -> Value {
+        let tree = self.sections.get(name);
+        tree.map_or(Value::Null, |tree| to_json(tree, &|_| None))
+    }
+}
+
+impl SharedSections {
+    /// The keys of a replicated item, except for its name. A literal secret is `***` unless it is `revealed`
+    /// and this file has it. The result must not be displayed or logged.
+    #[must_use]
+    pub fn written(&self, item: &Item, revealed: bool) -> Value {
+        let mut fields: BTreeMap<String, Tree> =
+            serde_json::from_slice(&item.content).unwrap_or_default();
+        fields.remove("name");
+        fields.remove(IMAGE);
+        // A discovery source carries the `defaults` of its file.
+        if let Some(Tree::Map(defaults)) = fields.remove("defaults") {
+            for (key, value) in defaults {
+                fields.entry(key).or_insert(value);
+            }
+        }
+        let secret = |fingerprint| self.secret(&item.name, fingerprint).filter(|_| revealed);
+        to_json(&Tree::Map(fields), &secret)
+    }
+}
+
+fn to_json<'a>(tree: &Tree, secret: &dyn Fn(u32) -> Option<&'a Tree>) -> Value {
+    match tree {
+        Tree::Text(text) => text.as_str().into(),
+        Tree::Plain(text) => match tree.clone().into_json() {
+            // A password or a header such as `1.10` must keep its digits.
+            Value::Number(number) if number.to_string() != *text => text.as_str().into(),
+            value => value,
+        },
+        Tree::List(items) => items.iter().map(|it| to_json(it, secret)).collect(),
+        Tree::Map(fields) => (fields.iter().map(|(key, it)| (key, to_json(it, secret)))).collect(),
+        Tree::Withheld(fingerprint) => {
+            secret(*fingerprint).map_or(HIDDEN.into(), |it| to_json(it, secret))
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Turns the entries into items for the API, which have no `defaults`, variables or files.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config::status_page::{GROUP_LABEL, LABEL, labelled_name};
+use config_reader::expand::{Piece, Pieces, escape, expand};
+use model::section::MAINTENANCE;
+use serde_json::{Map, Value};
+
+use super::{Builder, Cause, Entry, Keys, Node, Service, warnings};
+use crate::{Counts, LOGO_REMEDY};
+
+/// A little less than the store accepts for one item.
+const PAGE_BYTES_MAX: usize = 56 << 10;
+
+/// The result of an import for a running node.
+#[derive(Debug)]
+pub struct Items {
+    /// The valid targets, sinks, maintenance windows and status pages.
+    pub items: Vec<Item>,
+    /// The warnings, grouped by cause.
+    pub causes: Vec<Cause>,
+    /// The outcome for the checks of the input.
+    pub counts: Counts,
+}
+
+/// A target, sink, maintenance window or status page.
+#[derive(Debug)]
+pub struct Item {
+    /// Its section in a config file.
+    pub section: &'static str,
+    /// Empty for the page at `/status`.
+    pub name: String,
+    /// Its other keys, with literal secrets.
+    pub settings: Map<String, Value>,
+}
+
+impl Builder {
+    pub(crate) fn into_items(mut self) -> Items {
+        if self.has_variables {
+            self.apply_variable_defaults();
+        }
+        self.drop_inputs();
+        self.list_published();
+        self.page_bytes_max = Some(PAGE_BYTES_MAX);
+        self.resolve();
+        let mut warnings = self.warnings().0;
+        for warning in &mut warnings {
+            warning.text =
+                (warning.text).replace(LOGO_REMEDY, "add it in the settings of the page");
+        }
+        let causes = warnings::group(&warnings).into_iter();
+        Items {
+            items: self.entries().chain(self.pages()).collect(),
+            causes: causes.map(|(cause, _)| cause).collect(),
+            counts: self.counts(),
+        }
+    }
+
+    /// Gives each variable its default, as a node would whose environment is empty.
+    fn apply_variable_defaults(&mut self) {
+        let used = RefCell::new(BTreeSet::new());
+        let fill = |text: &str| {
+            let Ok(value) = expand(text, &|_| None) else {
+                return text.to_owned();
+            };
+            used.borrow_mut().extend(variables(text).map(str::to_owned));
+            escape(&value).into_owned()
+        };
+        let fill_keys = |keys: &mut Keys| {
+            for (_, value) in &mut keys.0 {
+                *value = value.map_text(&fill);
+            }
+        };
+        let entries = self.targets.iter_mut().chain(&mut self.sinks);
+        for entry in entries.chain(&mut self.windows) {
+            entry.name = fill(&entry.name);
+            entry.group = entry.group.as_deref().map(fill);
+            fill_keys(&mut entry.keys);
+            if let Some(condition) = entry.condition.take().filter(|it| fill(it) != "true") {
+                entry.keys = Keys::default();
+                entry.warn(format!("is skipped because {condition} switches it off"));
+            }
+        }
+        if let Some(page) = &mut self.page {
+            fill_keys(&mut page.keys);
+            for service in &mut page.services {
+                (service.target, service.name) = (fill(&service.target), fill(&service.name));
+            }
+        }
+        for name in used.into_inner() {
+            self.skip(format!(
+                "the variable '{name}' is not read, so its default applies"
+            ));
+        }
+    }
+
+    /// Removes what needs a variable or a file. A target is kept, but paused, so that it can be completed.
+    fn drop_inputs(&mut self) {
+        let has_variables = self.has_variables;
+        let needs = |text: &str| {
+            let name = variables(text).next().filter(|_| has_variables)?;
+            Some(format!("the variable '{name}'"))
+        };
+        for target in self.targets.iter_mut().filter(|it| !it.keys.is_empty()) {
+            if let Some(input) = needs(&target.name) {
+                skip(target, &input);
+                continue;
+            }
+            let mut dropped = Vec::new();
+            if let Some(input) = target.group.as_deref().and_then(needs) {
+                dropped.push(("group".to_owned(), input));
+                target.group = None;
+            }
+            let probe = target.keys.0[0].0.clone();
+            prune("", &mut target.keys.0, &needs, &mut dropped);
+            let is_address = |key: &str| key == probe || ["url", "address", "name"].contains(&key);
+            if let Some((_, input)) = dropped.iter().find(|(key, _)| is_address(key)) {
+                skip(target, input);
+                continue;
+            }
+            for (key, input) in dropped {
+                // A target may have only one of `enabled` and `paused`.
+                target.keys.remove("enabled");
+                target.pause(&format!(
+                    "'{key}' needs {input}, which is not read; edit the target and set the value"
+                ));
+            }
+        }
+        for entry in self.sinks.iter_mut().chain(&mut self.windows) {
+            let mut dropped = Vec::new();
+            prune("", &mut entry.keys.0, &needs, &mut dropped);
+            if let Some((_, input)) = dropped.first() {
+                skip(entry, input);
+            }
+        }
+        let mut dropped = Vec::new();
+        if let Some(page) = &mut self.page {
+            prune("", &mut page.keys.0, &needs, &mut dropped);
+        }
+        for (key, input) in dropped {
+            self.skip(format!("'{key}' of the status page, which needs {input}"));
+        }
+    }
+
+    /// Publishes targets through the page instead of labels, so that the page's settings show them.
+    fn list_published(&mut self) {
+        let Some(page) = &mut self.page else { return };
+        for target in &mut self.targets {
+            let labels = target.keys.0.iter_mut().find(|(key, _)| key == "labels");
+            let Some((_, Node::Map(labels))) = labels else {
+                continue;
+            };
+            let mut take = |name: &str| {
+                let (_, value) = labels.extract_if(.., |(key, _)| key == name).next()?;
+                Some(value.strings().concat())
+            };
+            let Some(value) = take(LABEL) else { continue };
+            let group = take(GROUP_LABEL);
+            let service = labelled_name(&target.name, &value).map(|name| Service {
+                target: target.name.clone(),
+                name: name.to_owned(),
+                group,
+            });
+            page.services.extend(service);
+        }
+    }
+
+    fn entries(&self) -> impl Iterator<Item = Item> {
+        let lists = [
+            ("targets", &self.targets),
+            (ALERTS, &self.sinks),
+            (MAINTENANCE, &self.windows),
+        ];
+        lists.into_iter().flat_map(move |(section, entries)| {
+            let valid = entries.iter().filter(|it| it.is_valid);
+            valid.map(move |entry| self.api_item(section, entry))
+        })
+    }
+
+    fn api_item(&self, section: &'static str, entry: &Entry) -> Item {
+        let mut keys = entry.keys.clone();
+        keys.put_text("name", Some(entry.name.clone()));
+        keys.put_text("group", entry.group.clone());
+        if let ("targets", Some(Node::Map(defaults))) = (section, self.sections.get("defaults")) {
+            for (key, value) in defaults {
+                let is_ineffective = key == "timeout" && keys.has("push");
+                if !keys.has(key) && !is_ineffective {
+                    keys.put(key, value.clone());
+                }
+            }
+        }
+        item(section, &self.escaped(&keys.map()))
+    }
+
+    fn pages(&self) -> impl Iterator<Item = Item> {
+        let named = match self.final_sections.get(STATUS_PAGES) {
+            Some(Node::List(pages)) => &pages[..],
+            _ => &[],
+        };
+        let default = self.final_sections.get(STATUS_PAGE);
+        let default = default.map(|page| item(STATUS_PAGE, page));
+        (default.into_iter()).chain(named.iter().map(|page| item(STATUS_PAGES, page)))
+    }
+}
+
+/// `node` is in the syntax of a config file, whereas the name of an item is literal.
+fn item(section: &'static str, node: &Node) -> Item {
+    let mut settings = match node.to_json() {
+        Value::Object(settings) => settings,
+        _ => Map::new(),
+    };
+    let name = settings.remove("name").unwrap_or_default();
+    let name = name.as_str().unwrap_or_default();
+    Item {
+        section,
+        name: expand(name, &|_| None).unwrap_or_else(|_| name.to_owned()),
+        settings,
+    }
+}
+
+fn skip(entry: &mut Entry, input: &str) {
+    entry.keys = Keys::default();
+    entry.warn(format!(
+        "is skipped because it needs {input}, which is not read; add it by hand"
+    ));
+}
+
+fn variables(text: &str) -> impl Iterator<Item = &str> {
+    Pieces(text).filter_map(|piece| match piece {
+        Ok(Piece::Variable { name, .. }) => Some(name),
+        _ => None,
+    })
+}
+
+/// Removes each key of the mapping `parent` that needs an input, and adds both to `dropped`.
+fn prune(
+    parent: &str,
+    pairs: &mut Vec<(String, Node)>,
+    needs: &dyn Fn(&str) -> Option<String>,
+    dropped: &mut Vec<(String, String)>,
+) {
+    let has_own_keys = ["headers", "labels", "match"].contains(&parent);
+    pairs.retain_mut(|(key, value)| {
+        let input = match value {
+            _ if key.ends_with("_file") && !has_own_keys => Some("a file".to_owned()),
+            // Part of a login or of a list of rules would be invalid.
+            Node::Map(inner) if key != "auth" => {
+                prune(key, inner, needs, dropped);
+                return !inner.is_empty();
+            }
+            _ => value.strings().into_iter().chain([&**key]).find_map(needs),
+        };
+        let is_kept = input.is_none();
+        dropped.extend(input.map(|input| (key.clone(), input)));
+        is_kept
+    });
+}
+
+impl Node {
+    pub(super) fn to_json(&self) -> Value {
+        match self {
+            Self::Text(text) => text.as_str().into(),
+            Self::Plain(text) => {
+                serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into())
+            }
+            Self::List(items) => items.iter().map(Self::to_json).collect(),
+            Self::Map(pairs) => pairs.iter().map(|(key, it)| (key, it.to_json())).collect(),
+        }
+    }
+}

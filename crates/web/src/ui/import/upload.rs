@@ -1,0 +1,159 @@
+//! Reads the multipart forms of the import page, which are too large for other forms' limit.
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes};
+use axum::extract::Request;
+use axum::http::{StatusCode, header};
+use tokio::time::timeout;
+use tokio_stream::StreamExt as _;
+use url::form_urlencoded::Serializer;
+
+use crate::api::Problem;
+use crate::api::import::{Turn, turn};
+use crate::ui::{Form, Viewer};
+
+/// Most of a database is its history.
+pub(super) const FILE_MAX: usize = 256 << 20;
+/// Leaves room for the other parts of the form.
+const BODY_MAX: usize = FILE_MAX + (64 << 10);
+const PARTS_MAX: usize = 16;
+/// An upload ends after a pause this long, or after this time in all.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+const TIME_MAX: Duration = Duration::from_mins(15);
+/// How long the body of a visitor who may not upload is discarded.
+const VISITOR_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The fields of a multipart form, as an extension of its request.
+#[derive(Clone)]
+pub(in crate::ui) struct Upload {
+    fields: Vec<(String, Bytes)>,
+    pub(super) turn: Turn,
+}
+
+impl Upload {
+    pub(super) fn get(&self, name: &str) -> Bytes {
+        let found = self.fields.iter().find(|it| it.0 == name);
+        found.map(|it| it.1.clone()).unwrap_or_default()
+    }
+}
+
+/// Turns an upload into an ordinary form with only the form token, and an [`Upload`]. Unless the viewer
+/// `may_upload`, nothing is kept. Other requests are returned as they are.
+pub(crate) async fn unpack(
+    viewer: &Viewer,
+    may_upload: bool,
+    request: Request,
+) -> Result<Request, Problem> {
+    let Some(boundary) = boundary(&request).filter(|_| viewer.path == super::PATH) else {
+        return Ok(request);
+    };
+    let (mut parts, body) = request.into_parts();
+    let mut body = body.into_data_stream();
+    if !may_upload {
+        discard(body, VISITOR_TIME_MAX);
+        return Ok(Request::from_parts(parts, Body::empty()));
+    }
+    let length = parts.headers.get(header::CONTENT_LENGTH);
+    let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
+    let received = receive(viewer, &mut body, length.unwrap_or(0)).await;
+    let (bytes, turn) = received.inspect_err(|_| discard(body, TIME_MAX))?;
+    let split = move || {
+        Some(Upload {
+            fields: split(&bytes, &boundary)?,
+            turn,
+        })
+    };
+    let upload = tokio::task::spawn_blocking(split).await.ok().flatten();
+    let upload = upload.ok_or_else(incomplete)?;
+    let token = upload.get(Form::TOKEN);
+    let token = String::from_utf8_lossy(&token[..token.len().min(256)]);
+    let form = Serializer::new(String::new())
+        .append_pair(Form::TOKEN, &token)
+        .finish();
+    parts.extensions.insert(upload);
+    Ok(Request::from_parts(parts, form.into()))
+}
+
+fn boundary(request: &Request) -> Option<String> {
+    let kind = request.headers().get(header::CONTENT_TYPE)?.to_str().ok()?;
+    let mut parameters = kind.strip_prefix("multipart/form-data")?.split(';');
+    let boundary = parameters.find_map(|it| it.trim().strip_prefix("boundary="))?;
+    // RFC 2046 allows 70 characters.
+    Some(boundary.trim_matches('"').to_owned()).filter(|it| it.len() <= 70)
+}
+
+/// A browser shows a response only after it has sent the whole request.
+fn discard(mut body: BodyDataStream, time: Duration) {
+    tokio::spawn(timeout(time, async move {
+        while let Ok(Some(Ok(_))) = timeout(IDLE_MAX, body.next()).await {}
+    }));
+}
+
+/// `length` is the announced size of the body.
+async fn receive(
+    viewer: &Viewer,
+    body: &mut BodyDataStream,
+    length: usize,
+) -> Result<(Bytes, Turn), Problem> {
+    if length > BODY_MAX {
+        return Err(too_large());
+    }
+    let turn = turn(&viewer.app).await?;
+    let read = async {
+        let mut bytes = Vec::with_capacity(length);
+        while let Some(piece) = timeout(IDLE_MAX, body.next())
+            .await
+            .map_err(|_| too_slow())?
+        {
+            let piece = piece.map_err(|_| incomplete())?;
+            if bytes.len() + piece.len() > BODY_MAX {
+                return Err(too_large());
+            }
+            bytes.extend_from_slice(&piece);
+        }
+        Ok(bytes)
+    };
+    let bytes = timeout(TIME_MAX, read).await.map_err(|_| too_slow())??;
+    Ok((bytes.into(), turn))
+}
+
+/// The name and content of each part; `None` unless the form is complete.
+fn split(body: &Bytes, boundary: &str) -> Option<Vec<(String, Bytes)>> {
+    let delimiter = format!("\r\n--{boundary}").into_bytes();
+    let (mut rest, mut fields) = (body.strip_prefix(&delimiter[2..])?, Vec::new());
+    while !rest.starts_with(b"--") {
+        let (part, next) = split_once(rest, &delimiter).filter(|_| fields.len() < PARTS_MAX)?;
+        let (head, content) = split_once(part, b"\r\n\r\n")?;
+        let (name, _) = split_once(split_once(head, b" name=\"")?.1, b"\"")?;
+        fields.push((
+            str::from_utf8(name).ok()?.to_owned(),
+            body.slice_ref(content),
+        ));
+        rest = next;
+    }
+    Some(fields)
+}
+
+fn split_once<'a>(bytes: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let at = (bytes.windows(mark.len())).position(|it| it[0] == mark[0] && it == mark)?;
+    Some((&bytes[..at], &bytes[at + mark.len()..]))
+}
+
+fn too_large() -> Problem {
+    let detail = format!(
+        "the file is too large (limit: {} MiB); run `roundsman import kuma kuma.db --apply`, which has \
+         no such limit, or clear the statistics of Uptime Kuma and shrink its database",
+        FILE_MAX >> 20
+    );
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
+}
+
+fn too_slow() -> Problem {
+    let detail = "the upload timed out; try again, or use `roundsman import --apply`";
+    Problem::new(StatusCode::REQUEST_TIMEOUT, detail)
+}
+
+fn incomplete() -> Problem {
+    Problem::bad_request("the upload is incomplete; choose the file again")
+}

@@ -1,0 +1,321 @@
+//! The upload of a file from Uptime Kuma or Gatus, `POST /v1/import`, and Kuma's push URLs.
+
+use axum::Router;
+use axum::body::Body;
+use axum::http::Request;
+use serde_json::{Value, json};
+
+use crate::schema::{Reply, assert_text, call, execute, get, put, send_as, visit};
+use crate::user::{User, between, node, private};
+
+const PATH: &str = "/new-targets/import";
+const SECRETS: [&str; 3] = ["hunter2", "hook-secret", "push-secret"];
+
+/// A database as Uptime Kuma leaves it, after the statements `more`.
+fn database(more: &str) -> Vec<u8> {
+    let directory = tempfile::tempdir().expect("a directory");
+    let path = directory.path().join("kuma.db");
+    let tables = r#"
+        PRAGMA journal_mode = WAL; PRAGMA synchronous = OFF;
+        CREATE TABLE monitor (id, name, type, url, interval, auth_method, basic_auth_user, basic_auth_pass, push_token);
+        INSERT INTO monitor VALUES
+            (1, 'Shop ${HOME}', 'http', 'https://192.0.2.1/', 60, 'basic', 'bob', 'hunter2$$', NULL),
+            (2, 'Backup', 'push', NULL, 3600, NULL, NULL, NULL, 'push-secret'),
+            (3, 'Box', 'docker', NULL, 60, NULL, NULL, NULL, NULL);
+        CREATE TABLE notification (id, name, config);
+        INSERT INTO notification VALUES (1, 'Team', '{"type":"slack","slackwebhookURL":"https://192.0.2.2/hook-secret"}');
+        CREATE TABLE monitor_notification (monitor_id, notification_id);
+        INSERT INTO monitor_notification VALUES (1, 1);
+        CREATE TABLE maintenance (id, title, active, strategy, cron, duration, timezone);
+        INSERT INTO maintenance VALUES (1, 'Patches', 1, 'cron', '0 2 * * 0', 3600, 'UTC');
+        CREATE TABLE monitor_maintenance (monitor_id, maintenance_id);
+        INSERT INTO monitor_maintenance VALUES (1, 1);
+        CREATE TABLE status_page (id, slug, title);
+        INSERT INTO status_page VALUES (1, 'default', 'Acme'), (2, 'office', 'Office');
+        CREATE TABLE "group" (id, name, public, status_page_id);
+        INSERT INTO "group" VALUES (1, 'Services', 1, 1), (2, 'Jobs', 1, 2);
+        CREATE TABLE monitor_group (monitor_id, group_id);
+        INSERT INTO monitor_group VALUES (1, 1), (2, 2);
+    "#;
+    let database = rusqlite::Connection::open(&path).expect("a new database");
+    database
+        .execute_batch(&format!("{tables}{more}"))
+        .expect("valid statements");
+    drop(database);
+    std::fs::read(path).expect("the database")
+}
+
+fn request(user: &User, field: &str, content: &[u8]) -> Request<Body> {
+    let head =
+        |name: &str| format!("--cut\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n");
+    let start = format!(
+        "{}{}\r\n{}",
+        head("form_token"),
+        user.form_token,
+        head(field)
+    );
+    let body = [start.as_bytes(), content, b"\r\n--cut--\r\n"].concat();
+    let request = Request::post(PATH)
+        .header("accept", "text/html")
+        .header("cookie", &user.cookie)
+        .header("content-type", "multipart/form-data; boundary=cut");
+    request.body(Body::from(body)).expect("a request")
+}
+
+async fn upload(user: &User, file: &[u8]) -> Reply {
+    execute(&user.router, request(user, "file", file)).await
+}
+
+async fn save(user: &User, preview: &Reply) -> Reply {
+    let items = between(&preview.text, "name=\"items\" value=\"", "\"");
+    execute(&user.router, request(user, "items", items.as_bytes())).await
+}
+
+async fn admin() -> (User, Router) {
+    let router = node(private).1;
+    (User::sign_in(&router, "ada-token").await, router)
+}
+
+async fn count(router: &Router, path: &str) -> usize {
+    let list = get(router, path).await.json();
+    list["items"].as_array().expect("a list").len()
+}
+
+#[tokio::test]
+async fn a_database_is_previewed_on_one_node_and_saved_on_another() {
+    let (user, first) = admin().await;
+    let preview = upload(&user, &database("")).await;
+    let shown = ["6 items will be added", "Box is skipped", "kuma.db-wal"];
+    assert_text(&preview.text, &shown, &SECRETS);
+    user.assert_sees("/new-targets", "256 MiB").await;
+    assert_eq!(
+        count(&first, "/v1/targets").await,
+        3,
+        "nothing is saved yet"
+    );
+
+    let (handle, router) = node(private);
+    let user = User {
+        router: router.clone(),
+        ..user
+    };
+    let saved = save(&user, &preview).await;
+    user.assert_sees(saved.header("location"), "6 items added")
+        .await;
+    let shop = handle.view.load().get("Shop ${HOME}").unwrap().definition();
+    let shop = probes::target::target_with_secrets(&shop);
+    assert_eq!(shop["http"]["auth"]["basic"]["password"], "hunter2$$$$");
+    assert_eq!(
+        (&shop["interval"], &shop["fall"]),
+        (&json!("1m"), &json!(1))
+    );
+    for path in [
+        "sinks/Team",
+        "maintenance/Patches",
+        "status-page",
+        "status-pages/office",
+    ] {
+        let item = get(&router, &format!("/v1/{path}")).await.json();
+        assert_eq!(
+            (&item["source"], &item["updated_by"]),
+            (&json!("api"), &json!("ada"))
+        );
+    }
+    let page = get(&router, "/v1/status-page").await.json();
+    assert_eq!(page["settings"]["targets"], json!(["Shop $${HOME}"]));
+}
+
+#[tokio::test]
+async fn a_second_import_adds_nothing_and_undoes_no_edit() {
+    let (user, router) = admin().await;
+    let preview = upload(&user, &database("")).await;
+    save(&user, &preview).await;
+    let edited = json!({ "title": "Nightly", "push": "2d" });
+    put(&router, "/v1/targets/Backup", &edited).await;
+    put(&router, "/v1/status-page", &json!({ "title": "Mine" })).await;
+
+    let again = upload(&user, &database("")).await;
+    assert_text(
+        &again.text,
+        &["0 items will", "Skipped 6", "Already exists"],
+        &["id=\"save\""],
+    );
+    let saved = save(&user, &preview).await;
+    assert!(saved.header("location").ends_with("added=0&existing=6"));
+    assert_eq!(count(&router, "/v1/targets").await, 5);
+    get(&router, "/v1/targets/Backup")
+        .await
+        .assert_is(200, "Nightly");
+    get(&router, "/v1/status-page").await.assert_is(200, "Mine");
+}
+
+#[tokio::test]
+async fn an_item_that_cannot_be_saved_is_explained_and_the_others_are_saved() {
+    let (user, router) = admin().await;
+    let more = "INSERT INTO monitor (id, name, type, url) VALUES \
+        (4, 'Local', 'http', 'http://127.0.0.1:9/'), (5, 'denied', 'http', 'http://192.0.2.3/')";
+    let preview = upload(&user, &database(more)).await;
+    assert_text(&preview.text, &["1 cannot be added", "allow_targets"], &[]);
+    let saved = save(&user, &preview).await;
+    assert_text(
+        &saved.text,
+        &["6 items added", "2 cannot be added", "a denied range"],
+        &SECRETS,
+    );
+    assert_eq!(count(&router, "/v1/targets").await, 5);
+}
+
+#[tokio::test]
+async fn a_preview_can_be_larger_than_other_forms() {
+    let (user, _) = admin().await;
+    let more = "INSERT INTO monitor (id, name, type, url) \
+        WITH RECURSIVE n(i) AS (SELECT 10 UNION ALL SELECT i + 1 FROM n WHERE i < 109) \
+        SELECT i, i, 'http', 'https://192.0.2.1/' || hex(zeroblob(1500)) FROM n";
+    let preview = upload(&user, &database(more)).await;
+    assert!(between(&preview.text, "name=\"items\"", ">").len() > 256 << 10);
+    let saved = save(&user, &preview).await;
+    assert!(saved.header("location").contains("added=106"));
+}
+
+#[tokio::test]
+async fn a_gatus_file_reads_no_variable_and_no_file() {
+    let (handle, router) = node(private);
+    let user = User::sign_in(&router, "ada-token").await;
+    let file = br#"
+alerting: { slack: { webhook-url: "https://192.0.2.2/${PATH}" } }
+endpoints:
+  - { name: host, url: "https://${PATH}/", conditions: ["[STATUS] == 200"] }
+  - name: header
+    url: https://192.0.2.1/
+    headers: { X-Key: "${PATH}" }
+    conditions: ["[STATUS] == 200"]
+    alerts: [{ type: slack }]
+  - name: file
+    url: https://192.0.2.1/
+    client: { tls: { certificate-file: /no/such.pem, private-key-file: /no/such.key } }
+    conditions: ["[STATUS] == 200"]
+  - { name: "${APP:-plain}", url: "https://192.0.2.1/${PATH:-health}", conditions: ["[STATUS] == 200"] }
+"#;
+    let preview = upload(&user, file).await;
+    let warnings = [
+        "skipped because it needs the variable 'PATH'",
+        "needs a file",
+        "its default applies",
+    ];
+    assert_text(&preview.text, &warnings, &[&std::env::var("PATH").unwrap()]);
+    assert_eq!(save(&user, &preview).await.status, 303);
+    let view = handle.view.load_full();
+    let target = |name| probes::target::target_with_secrets(&view.get(name).unwrap().definition());
+    assert!(view.get("host").is_none() && count(&router, "/v1/sinks").await == 0);
+    for name in ["header", "file"] {
+        assert_text(
+            &target(name).to_string(),
+            &["\"paused\":true"],
+            &["X-Key", "such"],
+        );
+    }
+    assert_eq!(target("plain")["http"]["url"], "https://192.0.2.1/health");
+    assert!(target("plain")["paused"].is_null());
+}
+
+#[tokio::test]
+async fn a_backup_is_recognized_and_other_files_are_refused_with_a_remedy() {
+    let (user, _) = admin().await;
+    let backup = json!({ "monitorList": [{ "id": 1, "name": "a", "type": "http", "url": "https://192.0.2.1/" }] });
+    upload(&user, backup.to_string().as_bytes())
+        .await
+        .assert_is(200, "1 item will be added");
+    let whole = database("");
+    for (file, message) in [
+        (&b""[..], "not empty"),
+        (b"\x89PNG\xff", "choose kuma.db"),
+        (b"\x37\x7f\x06\x82", "log of a database"),
+        (b"endpoints: [\n\n}", "Line 3"),
+        (&whole[..17], "Cannot read the database"),
+        (&whole[..whole.len() / 2], "kuma.db-wal"),
+        (&database("DROP TABLE monitor"), "kuma.db-wal"),
+        (
+            &database("ALTER TABLE monitor ADD x AS (id + 1)"),
+            "computed",
+        ),
+    ] {
+        upload(&user, file).await.assert_is(422, message);
+    }
+    let mut large = request(&user, "file", b"");
+    large
+        .headers_mut()
+        .insert("content-length", (257 << 20).into());
+    execute(&user.router, large).await.assert_is(413, "--apply");
+}
+
+#[tokio::test]
+async fn an_upload_needs_the_form_token_and_a_preview_its_user() {
+    let (user, router) = admin().await;
+    let preview = upload(&user, &database("")).await;
+    let stale = User {
+        form_token: "other".to_owned(),
+        ..user
+    };
+    let operator = User::sign_in(&router, "otto-token").await;
+    for user in [stale, operator] {
+        assert_eq!(upload(&user, &database("")).await.status, 403);
+        assert_eq!(save(&user, &preview).await.status, 403);
+    }
+    let other = User::sign_in(&router, crate::fake::TOKEN).await;
+    save(&other, &preview).await.assert_is(400, "another user");
+    assert_eq!(count(&router, "/v1/targets").await, 3);
+}
+
+#[tokio::test]
+async fn the_route_reports_each_item_and_a_dry_run_changes_nothing() {
+    let router = node(|_| {}).1;
+    let target = |name: &str, settings: Value| json!({ "section": "targets", "name": name, "settings": settings });
+    let items = [
+        (target("new", json!({ "tcp": "192.0.2.1:1" })), "added"),
+        (target("new", json!({ "tcp": "192.0.2.1:2" })), "failed"),
+        (target("shop-eu-0000", json!({ "push": "1h" })), "exists"),
+        (
+            target("variable", json!({ "http": "http://${PATH}/" })),
+            "failed",
+        ),
+        (target("program", json!({ "exec": "true" })), "failed"),
+        (
+            json!({ "section": "alerts", "name": "a", "settings": { "exec": "true" } }),
+            "failed",
+        ),
+        (json!({ "section": "api", "settings": {} }), "failed"),
+    ];
+    for (dry_run, targets) in [(true, 3), (false, 4)] {
+        let body =
+            json!({ "items": Vec::from_iter(items.iter().map(|it| &it.0)), "dry_run": dry_run });
+        let result = call(&router, "POST", "/v1/import", &body.to_string())
+            .await
+            .json();
+        for (at, (item, outcome)) in items.iter().enumerate() {
+            assert_eq!(result["items"][at]["outcome"], *outcome, "{item}");
+        }
+        assert_eq!(count(&router, "/v1/targets").await, targets);
+    }
+}
+
+#[tokio::test]
+async fn a_push_url_of_kuma_follows_its_token_while_reads_are_closed() {
+    let router = node(private).1;
+    let url = "/api/push/first?status=up&msg=OK&ping=";
+    let job = |token: &str| json!({ "push": { "every": "1h", "token": token } });
+    visit(&router, url).await.assert_is(404, "\"ok\":false");
+    put(&router, "/v1/targets/job", &job("first")).await;
+    for method in ["GET", "POST", "PUT", "PATCH"] {
+        assert_eq!(
+            send_as(&router, "", method, url, "").await.json(),
+            json!({ "ok": true })
+        );
+    }
+    put(&router, "/v1/targets/twin", &job("first")).await;
+    visit(&router, url).await.assert_is(404, "several");
+    for name in ["job", "twin"] {
+        put(&router, &format!("/v1/targets/{name}"), &job(name)).await;
+    }
+    assert_eq!(visit(&router, url).await.status, 404);
+    assert_eq!(visit(&router, "/api/push/twin").await.status, 200);
+}
