@@ -321,6 +321,12 @@ impl Builder {
         self.warnings.push(Warning { item: None, text });
     }
 
+    /// Adds a warning that matters more than those about single settings.
+    pub(crate) fn warn_first(&mut self, warning: &str) {
+        let text = warning.to_owned();
+        self.warnings.insert(0, Warning { item: None, text });
+    }
+
     /// Warns about a named item of the input, without affecting the counts of checks.
     pub(crate) fn warn_about(&mut self, item: &str, warning: impl Into<String>) {
         let (item, text) = (Some(item.to_owned()), warning.into());

@@ -2,7 +2,7 @@
 //!
 //! Each value of the input is converted, declared irrelevant or reported (`input.rs`). Warnings
 //! are grouped by cause, become comments in the output and are also returned. Each generated entry is validated, and an
-//! invalid one is commented out. [`import`] is the entry point. [`items`] and [`upload`] yield items
+//! invalid one is commented out. [`import`] is the entry point. [`items`] and [`upload()`] yield items
 //! for a running node instead.
 
 mod apprise;
@@ -106,7 +106,7 @@ pub fn items(source: Source, files: &[PathBuf]) -> Result<Items, Vec<ConfigError
     let mut builder = build(source, files)?;
     match source {
         Source::Kuma if files.iter().any(|it| kuma::may_lack_log(it)) => {
-            builder.skip(kuma::LOG_NOTE);
+            builder.warn_first(kuma::LOG_NOTE);
         }
         // As in the web UI, a slow site must not count as down.
         Source::List => builder.section("defaults", Node::single("timeout", Node::plain("10s"))),

@@ -23,7 +23,7 @@ alerts:
   - {{ name: script, exec: [/bin/true, zq-argument] }}
 maintenance: [{{ name: nightly, cron: "0 3 * * *", for: 1h, match: {{ target: filed }} }}]
 status_pages: [{{ name: staff, targets: [filed], password: zq-staff }}]
-discover: [{{ name: found, file_sd: {{ files: "{found}" }}, probe: tcp }}]
+discover: [{{ name: found, file_sd: {{ files: "{found}" }}, probe: {{ http: {{ path: "/?key=zq-found", auth: {{ bearer: {{ token: zq-found }} }} }} }} }}]
 targets:
   - {{ name: filed, http: "http://bob:zq-login@{at}/?key=zq-query", labels: {{ team: pay }} }}
   - {{ name: plugin, exec: [/bin/true, zq-argument] }}
@@ -182,6 +182,7 @@ fn an_export_without_secrets_is_valid_and_no_placeholder_is_a_password() {
     let text = exported.success();
     assert_has(&text, &notes);
     assert!(!text.contains("zq") && !text.contains("00 01"), "{text}");
+    assert!(!text.contains(" topic:"), "a placeholder is a public topic");
 
     let file = node.write("export.yaml", &text);
     let warning = "exported secrets are missing";

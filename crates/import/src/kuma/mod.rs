@@ -66,12 +66,18 @@ pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
 /// Converts the content of a database, which errors refer to as `file`.
 pub(crate) fn import_database(file: &Path, bytes: &[u8]) -> Result<Builder, Vec<ConfigError>> {
     let note = database::uses_log(bytes).then_some(LOG_NOTE);
-    let tree = database::read_untrusted(bytes).map_err(|error| {
+    let tree = database::read_untrusted(bytes).and_then(|tree| match tree["monitor"].get(0) {
+        Some(_) => Ok(tree),
+        None => Err("the database has no monitors".to_owned()),
+    });
+    let tree = tree.map_err(|error| {
         let parts = Vec::from_iter([&*error].into_iter().chain(note));
         crate::file_error(file, &parts.join("; "))
     })?;
     let mut builder = import_tree(file, tree)?;
-    note.into_iter().for_each(|note| builder.skip(note));
+    if let Some(note) = note {
+        builder.warn_first(note);
+    }
     Ok(builder)
 }
 

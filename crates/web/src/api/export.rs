@@ -108,6 +108,12 @@ impl Export<'_> {
         let (own, items) = (self.handle.settings.load(), self.handle.items.load());
         let access = items.get("settings", "access");
         let access = access.map_or(&Value::Null, |it| &it.settings);
+        let file = &self.handle.applied.running.load().file;
+        let read = match file.outline.section("api").get("read") {
+            Some(keyword) if keyword.is_string() => keyword.clone(),
+            Some(_) => "tokens".into(),
+            None => access["read"].clone(),
+        };
         let texts = |all: Vec<&str>| match all.is_empty() {
             true => Value::Null,
             false => all.into_iter().map(escape).collect(),
@@ -121,7 +127,7 @@ impl Export<'_> {
         });
         let api = json!({
             "url": own.url.as_deref().map_or(access["url"].clone(), |it| escape(it).into()),
-            "read": own.readers.as_ref().map_or(access["read"].clone(), |_| "tokens".into()),
+            "read": read,
             "allow_targets": texts(ranges.iter().map(|it| &**it).collect()),
         });
         let metrics = json!({
@@ -129,7 +135,6 @@ impl Export<'_> {
             "labels": texts(own.metrics.labels.iter().map(|it| &**it).collect()),
         });
         self.note_credentials();
-        let file = &self.handle.applied.running.load().file;
         let sections = [
             ("node", without_nulls(node)),
             ("api", without_nulls(api)),
@@ -177,10 +182,13 @@ impl Export<'_> {
             .iter()
             .flat_map(|it| &it.items)
         {
-            let forms = match section {
+            let mut forms = match section {
                 STATUS_PAGE => [(); 2].map(|()| settings_of(section, item)),
                 _ => [false, true].map(|revealed| running.file.shared.written(item, revealed)),
             };
+            if section == DISCOVER {
+                secrets::hide_in_probes(&mut forms[0]);
+            }
             if all.insert(Arc::clone(&item.name), forms.into()).is_some() {
                 self.note_overridden(section, &item.name);
             }

@@ -235,6 +235,10 @@ async fn a_backup_is_recognized_and_other_files_are_refused_with_a_remedy() {
         (&whole[..whole.len() / 2], "kuma.db-wal"),
         (&database("DROP TABLE monitor"), "kuma.db-wal"),
         (
+            &database("DELETE FROM monitor"),
+            "no monitors; if Uptime Kuma was running",
+        ),
+        (
             &database("ALTER TABLE monitor ADD x AS (id + 1)"),
             "computed",
         ),

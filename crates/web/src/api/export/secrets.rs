@@ -2,12 +2,13 @@
 //!
 //! Only the parser knows the form that a key requires, so it is asked about each default.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use config::export::{UNSET, VARIABLE_PREFIX};
 use config::shared::ALERTS;
 use config_reader::escape;
-use health::redact::HIDDEN;
+use config_reader::secret::is_public_header;
+use health::redact::{self, HIDDEN};
 use serde_json::{Value, json};
 
 use crate::api::yaml;
@@ -16,7 +17,8 @@ use crate::api::yaml;
 pub(super) struct Secrets {
     /// Whether the secrets that this node knows are written.
     is_literal: bool,
-    names: HashSet<String>,
+    /// How many variables begin with each text.
+    stems: HashMap<String, usize>,
     /// Each variable with the value that it stands for.
     pub(super) variables: Vec<String>,
     pub(super) omitted: Vec<String>,
@@ -70,6 +72,17 @@ impl Secrets {
         let mut found = Vec::new();
         self.find(&mut Vec::new(), shown, &real, &mut found);
         real["name"] = escape(name).into();
+        // Any placeholder for a topic would be a topic that everyone can read.
+        if found.iter().any(|(path, _)| *path == ["ntfy", "topic"]) {
+            real["ntfy"]
+                .as_object_mut()
+                .and_then(|it| it.remove("topic"));
+            found.retain(|(path, _)| *path != ["ntfy", "topic"] && *path != ["ntfy", "url"]);
+            found.push((
+                ["ntfy", "url"].map(String::from).into(),
+                "https://SERVER/TOPIC",
+            ));
+        }
         let mut secrets = Vec::new();
         for (path, shown) in found {
             if section == ALERTS && path == ["webhook", "body"] {
@@ -142,15 +155,47 @@ impl Secrets {
         let text = format!("{item} {}", key.map_or("", String::as_str)).to_ascii_uppercase();
         let words = text.split(|c: char| !c.is_ascii_alphanumeric());
         let stem = Vec::from_iter(words.filter(|it| !it.is_empty())).join("_");
-        let mut name = format!("{VARIABLE_PREFIX}{stem}");
-        // Names in another script all have the same stem, so counting from 2 could take long.
-        for number in self.names.len() + 1.. {
-            if self.names.insert(name.clone()) {
-                break;
-            }
-            name = format!("{VARIABLE_PREFIX}{stem}_{number}");
+        let uses = self.stems.entry(stem.clone()).or_default();
+        *uses += 1;
+        // No stem has two underscores in a row.
+        match *uses {
+            1 => format!("{VARIABLE_PREFIX}{stem}"),
+            number => format!("{VARIABLE_PREFIX}{stem}__{number}"),
         }
-        name
+    }
+}
+
+/// Hides the secrets in the probes of a discovery source. Unlike its other secrets, they are replicated.
+pub(super) fn hide_in_probes(source: &mut Value) {
+    for key in ["probe", "probes"] {
+        if let Some(probe) = source.get_mut(key) {
+            hide_in_probe("", key, probe);
+        }
+    }
+}
+
+fn hide_in_probe(parent: &str, key: &str, value: &mut Value) {
+    const SECRET: &str = "username password token client_secret body send send_hex command exec";
+    let text = match value {
+        Value::Object(_) if key == "expect" && parent != "probes" => return,
+        Value::Object(all) => {
+            return all.iter_mut().for_each(|(k, it)| hide_in_probe(key, k, it));
+        }
+        Value::Array(all) => return all.iter_mut().for_each(|it| hide_in_probe(parent, key, it)),
+        Value::String(text) => text.clone(),
+        Value::Number(number) => number.to_string(),
+        Value::Null | Value::Bool(_) => return,
+    };
+    let is_secret = match parent {
+        "headers" => !is_public_header(key),
+        "endpoint_params" => true,
+        _ => SECRET.split(' ').any(|it| it == key),
+    };
+    let credential = text.strip_prefix("Bearer ").unwrap_or(&text);
+    if is_secret && redact::hide(credential) != credential {
+        *value = HIDDEN.into();
+    } else if ["url", "path", "proxy", "token_url"].contains(&key) {
+        *value = redact::url(&text).into();
     }
 }
 
@@ -177,6 +222,7 @@ fn defaults(section: &str, path: &[String], shown: &str) -> Vec<String> {
     let url = format!("https://{UNSET}/unset");
     let mut all = vec![
         "00".to_owned(),
+        format!("/{UNSET}"),
         format!("postgres://unset@{UNSET}"),
         url.clone(),
         UNSET.to_owned(),
