@@ -6,6 +6,7 @@
 )]
 
 mod changes;
+mod import;
 mod items;
 mod reports;
 mod tokens;
@@ -16,6 +17,7 @@ use crate::openapi::Operation;
 use crate::*;
 
 pub use changes::*;
+pub use import::*;
 pub use items::*;
 pub use reports::*;
 pub use tokens::*;

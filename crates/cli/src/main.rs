@@ -11,8 +11,10 @@ mod client;
 mod diff;
 mod events;
 mod explain;
+mod export;
 mod failure;
 mod help;
+mod import;
 mod incidents;
 mod leave;
 mod liveness;
@@ -33,6 +35,7 @@ mod silence;
 mod simulate;
 mod status;
 mod table;
+mod targets;
 mod uptime;
 
 use std::process::ExitCode;
@@ -82,7 +85,10 @@ fn execute(
             strict,
         } => run::validate(config, *no_secrets, *strict),
         Command::Diff(diff) => return diff::diff(&node()?, diff),
-        Command::Import { from, files } => run::import(*from, files),
+        Command::Import(options) => import::import(node, options),
+        Command::Export { secrets } => export::export(&node()?, *secrets),
+        Command::Add(options) => targets::add(&node()?, options),
+        Command::Delete { names } => targets::delete(&node()?, names),
         Command::Check(check) => return check::check(check),
         Command::Status(status) => return status::status(&node()?, status),
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),

@@ -11,10 +11,13 @@ pub(crate) mod changes;
 mod detail;
 mod diff;
 mod events;
+mod export;
 mod extract;
 mod failure;
 mod filter;
 pub(crate) mod hints;
+pub(crate) mod hosts;
+pub(crate) mod import;
 pub(crate) mod incidents;
 pub(crate) mod inventory;
 pub(crate) mod items;
@@ -45,6 +48,7 @@ mod token;
 mod uptime;
 pub(crate) mod windows;
 pub(crate) mod writes;
+pub(crate) mod yaml;
 pub(crate) mod zones;
 
 use std::sync::Arc;
@@ -83,8 +87,11 @@ pub(crate) struct AppState {
     pub(crate) trials: Arc<Semaphore>,
     /// Limits the concurrent searches of the journal and of the targets.
     pub(crate) searches: Arc<Semaphore>,
-    /// Lets one report run at a time.
+    /// Lets one report or export run at a time.
     reports: Arc<Semaphore>,
+    /// Lets one import be in memory at a time.
+    imports: Arc<Semaphore>,
+    push_tokens: push::kuma::TokenCache,
     pub(crate) survey: sinks::survey::SurveyCache,
     pub(crate) inventories: inventory::InventoryCache,
     overview: overview::OverviewCache,
@@ -105,6 +112,8 @@ impl AppState {
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             searches: Arc::new(Semaphore::new(2)),
             reports: Arc::new(Semaphore::new(1)),
+            imports: Arc::new(Semaphore::new(1)),
+            push_tokens: push::kuma::TokenCache::default(),
             survey: sinks::survey::SurveyCache::default(),
             inventories: inventory::InventoryCache::default(),
             overview: overview::OverviewCache::default(),

@@ -15,4 +15,5 @@ pub(super) mod picker;
 pub(super) mod timeline;
 pub(super) mod undo;
 pub(super) mod viewer;
-pub(super) mod yaml;
+
+pub(super) use crate::api::yaml;

@@ -9,6 +9,7 @@ mod editor;
 mod fake;
 mod forms;
 mod hints;
+mod import;
 mod layers;
 mod maintenance;
 mod metrics;
