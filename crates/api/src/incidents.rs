@@ -17,6 +17,8 @@ pub struct Incidents {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct Incident {
+    /// Identifies the incident when its note is set. Opaque.
+    pub id: String,
     /// outage, gap (the target could not be checked), node (a lost node), zone (a lost zone) or uplink (a node
     /// lost a network path). An older node omits it, and lists only outages.
     #[serde(default = "outage")]
@@ -47,6 +49,23 @@ pub struct Incident {
     pub zones: Vec<Self>,
     pub notifications: Vec<IncidentNotification>,
     pub acknowledgements: Vec<IncidentAcknowledgement>,
+    /// The internal note; null if there is none, or if the request has no token.
+    pub note: Option<IncidentNote>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct IncidentNote {
+    pub text: String,
+    pub by: String,
+    pub at: Time,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct IncidentNoteDraft {
+    /// At most 2,000 characters. An empty text removes the note.
+    pub text: String,
 }
 
 fn outage() -> String {

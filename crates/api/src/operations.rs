@@ -441,6 +441,14 @@ pub fn list_incidents() -> Operation {
     .json::<Incidents>(200, "One page of incidents.")
 }
 
+pub fn put_incident_note() -> Operation {
+    Operation::write("putIncidentNote", "Set the internal note of an incident")
+        .named("The ID of the incident.", "No incident has this ID.")
+        .body::<IncidentNoteDraft>()
+        .empty(204, "The note is stored.")
+        .error(422, "The text is too long.")
+}
+
 pub fn list_notices() -> Operation {
     Operation::read("listNotices", "List incident notices, open ones first")
         .json::<Notices>(200, "All notices.")

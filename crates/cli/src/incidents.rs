@@ -197,6 +197,10 @@ fn details(it: &Incident) -> Vec<String> {
     if it.notifications.is_empty() && is_recorded {
         lines.push("  nobody was notified".to_owned());
     }
+    if let Some(note) = &it.note {
+        lines.push(format!("  note{}:", prefixed(" by ", &note.by)));
+        lines.extend(note.text.lines().map(|line| format!("    {line}")));
+    }
     if let Some(excerpt) = &it.excerpt {
         lines.push("  first failing response:".to_owned());
         lines.extend(excerpt.lines().map(|line| format!("    {line}")));

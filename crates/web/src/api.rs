@@ -30,7 +30,7 @@ mod push;
 mod query;
 pub mod report;
 mod routes;
-mod search;
+pub(crate) mod search;
 pub(crate) mod session;
 pub(crate) mod silences;
 pub(crate) mod sinks;

@@ -14,6 +14,10 @@ pub fn get_report() -> Operation {
         .query("by", "target, group or label:NAME. Default: target.")
         .query_of("target", "Only this target. May be repeated.", repeated())
         .query("group", "Only this group.")
+        .query(
+            "q",
+            "Only targets that have all these words in their name, title, group or labels.",
+        )
         .query_of(
             "label",
             "key=value. May be repeated; all labels must match.",

@@ -124,7 +124,16 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
             .to_string()
             .contains("secret-path")
     );
-    assert_eq!(audit(&mut browser, &url), [""; 0]);
+    browser.go_to("/incidents");
+    browser.follow("#past a.note");
+    let note = browser.eval("location.pathname");
+    browser.fill("#text", "The pool was too small.");
+    browser.follow("#save");
+    browser.until_text("#past", "The pool was too small.");
+    assert_eq!(
+        audit(&mut browser, &url, note.as_str().expect("a path")),
+        [""; 0]
+    );
 
     browser.call("Network.clearBrowserCookies", json!({}));
     browser.open(&format!("{url}/status"));
@@ -144,7 +153,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
 }
 
 /// The violations that axe-core finds on each page, and the pages that are too wide for their screen.
-fn audit(browser: &mut Browser, url: &str) -> Vec<String> {
+fn audit(browser: &mut Browser, url: &str, note: &str) -> Vec<String> {
     let Some(axe) = testkit::program("ROUNDSMAN_TEST_AXE", "axe-core") else {
         return Vec::new();
     };
@@ -154,7 +163,7 @@ fn audit(browser: &mut Browser, url: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (width, scheme) in [(1280, "light"), (375, "dark")] {
         browser.set_screen(width, 900, scheme);
-        for page in pages.split(' ') {
+        for page in pages.split(' ').chain([note]) {
             browser.open(&format!("{url}{page}"));
             browser.eval(&axe);
             let violations = browser.eval(

@@ -256,7 +256,7 @@ fn act_as_a_new_user(access: Access) {
     browser.until_text(".notes", "Silenced by ann until ");
     browser.screenshot(&artifacts().join("new-user-silence.png"));
 
-    browser.follow(".bar a[href$='/page']");
+    browser.follow(".bar a[href$='/incidents']");
     browser.follow("main a[href$='/notices']");
     browser.fill("#title", "Checkout is <b>unavailable");
     browser.fill("#text", "We are replacing a disk.");
@@ -275,6 +275,7 @@ fn act_as_a_new_user(access: Access) {
     browser.until_text(".why.paused", "by ann");
     browser.follow("#resume");
     browser.until("document.querySelector('.why.down')");
+    browser.click("#more summary");
     browser.follow("#delete");
     browser.follow("main button");
     browser.until_text("main", "No targets yet");

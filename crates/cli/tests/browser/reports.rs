@@ -31,6 +31,7 @@ fn a_report_is_chosen_downloaded_and_printed_behind_nginx() {
     browser.follow("header nav a[href$='/reports']");
     browser.until_text("#figures tfoot", "no data");
 
+    browser.click("form.report summary");
     browser.eval("from.value = '2020-01-01'; by.value = 'label:team'");
     browser.fill("#time_zone", "Europe/Berlin");
     browser.fill("#objective", "high");

@@ -16,6 +16,7 @@ use crate::support::targets::{Mode, Targets, shop};
 
 const ERROR: &str = "status 503: expected 200-299";
 const BODY: &str = "database pool exhausted";
+const NOTE: &str = "a migration held its locks";
 const ZONES: [(&str, &str); 2] = [("ap1", "ap"), ("eu1", "eu")];
 
 /// The text of a page, without its tags.
@@ -41,13 +42,18 @@ fn in_pages(node: &Node, limit: usize) -> Vec<Value> {
 
 /// Requires the whole story of the outage of `shop`, which `owner` first saw.
 fn assert_explains(node: &Node, owner: &str) {
-    node.wait("the node knows the end and both notifications", || {
-        let all = incidents(node, "target=shop");
-        all.first().is_some_and(|it| {
-            let sent = list(&it["notifications"]);
-            it["ending"] == "recovered" && sent.iter().any(|it| it["recovery"] == true)
-        })
-    });
+    node.wait(
+        "the node knows the end, the note and both notifications",
+        || {
+            let all = incidents(node, "target=shop");
+            all.first().is_some_and(|it| {
+                let sent = list(&it["notifications"]);
+                it["ending"] == "recovered"
+                    && it["note"].is_object()
+                    && sent.iter().any(|it| it["recovery"] == true)
+            })
+        },
+    );
     let found = node.get("/v1/incidents");
     let [it] = &list(&found["items"])[..] else {
         panic!("not one incident: {found}");
@@ -72,6 +78,7 @@ fn assert_explains(node: &Node, owner: &str) {
         "(resolved)",
         "by alice",
         "on it",
+        NOTE,
     ];
     for path in ["/incidents", "/targets/shop"] {
         assert_has(&visible(&node.text(path)), &common);
@@ -118,6 +125,14 @@ fn an_incident_survives_its_owner_a_restart_and_a_restore() {
     let ack = json!({ "by": "alice", "why": "on it" });
     let acknowledged = cluster.nodes[other].post_json("/v1/targets/shop/ack", &ack);
     assert_eq!(acknowledged.unwrap().status, 200);
+    let id = &column(&incidents(&cluster.nodes[other], ""), "id")[0];
+    let (path, note) = (format!("/v1/incidents/{id}/note"), json!({ "text": NOTE }));
+    assert_eq!(
+        cluster.nodes[other]
+            .send("PUT", &path, &note.to_string())
+            .status,
+        204
+    );
 
     cluster.nodes[at].kill();
     let survivor = &cluster.nodes[other];
@@ -143,6 +158,24 @@ fn an_incident_survives_its_owner_a_restart_and_a_restore() {
 
     nodes.iter_mut().for_each(Node::kill);
     assert_explains(&Node::restored(&config, &backup), owner);
+}
+
+#[test]
+fn the_reminders_to_a_sink_share_one_line() {
+    let ((server, is_up), (_webhook, hook)) = (shop(BODY), Webhook::start());
+    is_up.store(false, Relaxed);
+    let node = Node::start(&format!(
+        "alerts: [{{ name: pager, webhook: 'http://{hook}/', remind: 1s }}]\n\
+         targets: [{{ name: shop, http: 'http://{}/', interval: 1s, timeout: 1s, fall: 1 }}]\n",
+        server.address
+    ));
+    node.wait("two reminders are recorded", || {
+        (incidents(&node, "kind=outage").first())
+            .is_some_and(|it| it["notifications"][2].is_object())
+    });
+    let page = visible(&node.text("/incidents?kind=outage"));
+    assert_has(&page, &[" reminders until "]);
+    assert_eq!(page.matches("pager at ").count(), 1, "{page}");
 }
 
 #[test]

@@ -19,7 +19,7 @@ pub(crate) struct Filter {
     warning: Option<bool>,
     pub(crate) group: Option<String>,
     labels: Vec<(String, String)>,
-    search: Option<Search>,
+    pub(super) search: Option<Search>,
 }
 
 impl Filter {

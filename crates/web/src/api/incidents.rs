@@ -1,7 +1,10 @@
 //! `/v1/incidents`: the stored incidents. The web UI uses [`find`] too.
 
+pub(crate) mod notes;
+
 use std::sync::Arc;
 
+use agent::handle::items::ApiItems;
 use api::{
     IncidentAcknowledgement, IncidentNotification, IncidentObservation, IncidentVote, Incidents,
 };
@@ -61,7 +64,7 @@ pub(crate) enum Part {
     Past,
 }
 
-/// One page of incidents. Only a caller with a token gets excerpts.
+/// One page of incidents. Only a caller with a token gets excerpts and notes.
 pub(crate) async fn find(
     app: &AppState,
     caller: &Caller,
@@ -75,10 +78,18 @@ pub(crate) async fn find(
     let run = move || {
         let _permit = permit;
         let (found, next) = search(&handle.journal(), &overview.view, selection, part);
-        let (view, now) = (&overview.view, handle.clock.wall());
+        let (view, items, now) = (
+            &*overview.view,
+            handle.items.load_full(),
+            handle.clock.wall(),
+        );
         Incidents {
             next,
-            items: Vec::from_iter(found.iter().map(|it| describe(it, view, now, &caller))),
+            items: Vec::from_iter(
+                found
+                    .iter()
+                    .map(|it| describe(it, (view, &items), now, &caller)),
+            ),
         }
     };
     let found = tokio::task::spawn_blocking(run).await;
@@ -118,7 +129,12 @@ pub(crate) fn parse_cursor(text: &str) -> Option<Cursor> {
     Some((Wall(began), target.into(), zone.map(Arc::from)))
 }
 
-fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api::Incident {
+fn describe(
+    incident: &Incident,
+    (view, items): (&View, &ApiItems),
+    now: Wall,
+    caller: &Caller,
+) -> api::Incident {
     let audience = caller.audience();
     let excerpt = incident.excerpt().filter(|_| caller.token.is_some());
     let end = incident.ended.map_or(now, |(at, _)| at);
@@ -156,8 +172,10 @@ fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api
                 by: it.by.to_string(),
                 comment: it.comment.to_string(),
             });
-    let zones = incident.zones.iter();
+    let (zones, id) = (incident.zones.iter(), format_cursor(incident));
     api::Incident {
+        note: notes::get(items, &id).filter(|_| caller.token.is_some()),
+        id,
         kind: incident.kind.name().into(),
         target: incident.target.to_string(),
         title: super::titles::field(view, &incident.target)
@@ -171,7 +189,9 @@ fn describe(incident: &Incident, view: &View, now: Wall, caller: &Caller) -> api
         error: error(incident.cause(), audience),
         excerpt: excerpt.and_then(|it| it.show(audience)).map(String::from),
         observations: observations.collect(),
-        zones: zones.map(|it| describe(it, view, now, caller)).collect(),
+        zones: zones
+            .map(|it| describe(it, (view, items), now, caller))
+            .collect(),
         notifications: notifications.collect(),
         acknowledgements: acknowledgements.collect(),
     }

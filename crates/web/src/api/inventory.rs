@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use agent::handle::NodeHandle;
+use agent::handle::latency::recent;
+use agent::handle::recent::Mark;
 use base::{Duration, Time};
-use health::{Placement, View};
+use health::{CheckResult, Placement, Row, State, View};
 
 use super::alerts::is_flapping;
 
@@ -18,6 +20,8 @@ const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(200);
 const ALWAYS_CURRENT: usize = 500;
 /// The most targets whose kinds and labels are suggested. Decoding a million would take half a second.
 const SAMPLE_MAX: usize = 10_000;
+/// The most targets that are marked as failing. In a larger outage, the first page is soon full anyway.
+const FAILING_MAX: usize = 1_000;
 const LABEL_KEYS_MAX: usize = 20;
 const LABEL_VALUES_MAX: usize = 25;
 
@@ -25,6 +29,8 @@ const LABEL_VALUES_MAX: usize = 25;
 pub(crate) struct Inventory {
     /// The names of the targets that have a warning.
     pub(crate) warned: BTreeSet<Box<str>>,
+    /// The names of the targets that are still up although their last check failed.
+    pub(crate) failing: BTreeSet<Box<str>>,
     /// The kinds and labels in use, as search terms.
     pub(crate) terms: Arc<[String]>,
     placement: Placement,
@@ -81,9 +87,22 @@ impl Inventory {
         let names = handle.warned_targets();
         let warned = names.iter().filter_map(|name| view.get(name));
         let warned = warned.chain(flapping).filter(|row| row.zone().is_none());
+        let is_failing = |row: &&Row| match handle.statistics.last(row.slot) {
+            Some(last) => matches!(last.result, CheckResult::Failed(_)),
+            // The results that other nodes have reported are kept by name, so they cost more.
+            None => {
+                view.len() <= SAMPLE_MAX && recent(handle, row).marks().ends_with(&[Mark::Failed])
+            }
+        };
+        let up = view.all_rows().filter(|row| row.state() == State::Up);
+        let failing = up.filter(is_failing).filter(|row| row.zone().is_none());
         let unchanged = last.filter(|last| last.placement.is_same(view.placement()));
         Self {
             warned: warned.map(|row| row.name().into()).collect(),
+            failing: failing
+                .take(FAILING_MAX)
+                .map(|row| row.name().into())
+                .collect(),
             terms: unchanged.map_or_else(|| terms(view), |last| Arc::clone(&last.terms)),
             placement: view.placement().clone(),
             at: handle.clock.now(),

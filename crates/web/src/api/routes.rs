@@ -69,6 +69,7 @@ pub(crate) fn routes() -> Vec<Route> {
         // The handler requires a token even if reads are open.
         POST   "/v1/sign-in-links"             READ    links::post => post_sign_in_link,
         GET    "/v1/incidents"                 READ    incidents::list => list_incidents,
+        PUT    "/v1/incidents/{name}/note"     OPERATE incidents::notes::put => put_incident_note,
         GET    "/v1/notices"                   READ    notices::list => list_notices,
         POST   "/v1/notices"                   OPERATE notices::create => post_notice,
         GET    "/v1/notices/{name}"            READ    notices::one => get_notice,

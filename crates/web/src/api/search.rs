@@ -5,6 +5,7 @@ use std::cell::LazyCell;
 
 use agent::handle::NodeHandle;
 use base::Time;
+use health::history::ledger::Profile;
 use health::{Audience, CheckResult, Push, Row, State};
 
 use super::alerts::has_warning;
@@ -73,6 +74,26 @@ impl Search {
         }
     }
 
+    /// Whether [`Self::matches_profile`] can evaluate all terms.
+    pub(super) fn fits_profiles(&self) -> bool {
+        let mut terms = self.terms.iter();
+        terms.all(|it| matches!(it, Term::Text(_) | Term::Group(_)))
+    }
+
+    /// Like [`Self::matches`], for a target of the past. `title` is its present title.
+    pub(super) fn matches_profile(&self, profile: &Profile, title: &str) -> bool {
+        let (former, group) = (profile.title.as_deref(), profile.group.as_deref());
+        let texts = [Some(&*profile.name), Some(title), former, group];
+        self.terms.iter().all(|term| match term {
+            Term::Text(text) => {
+                texts.iter().flatten().any(|it| contains(it, text))
+                    || profile.labels.iter().any(|(k, v)| is_in_label(k, v, text))
+            }
+            Term::Group(wanted) => group.unwrap_or_default().to_lowercase() == *wanted,
+            Term::Kind(_) | Term::State(_) | Term::Stale | Term::Warning => false,
+        })
+    }
+
     /// `addresses` are by slot. A row is decoded only if its address is needed and missing there.
     pub(super) fn matches(
         &self,
@@ -125,7 +146,7 @@ fn is_in_label(key: &str, value: &str, lower: &str) -> bool {
 }
 
 /// Whether `lower`, already in lower case, occurs in `text` in any case.
-fn contains(text: &str, lower: &str) -> bool {
+pub(crate) fn contains(text: &str, lower: &str) -> bool {
     if !text.is_ascii() {
         return text.to_lowercase().contains(lower);
     }

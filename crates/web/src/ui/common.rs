@@ -2,6 +2,7 @@
 
 pub(super) mod assets;
 mod banners;
+pub(super) mod coverage;
 pub(super) mod document;
 pub(super) mod form;
 pub(super) mod format;

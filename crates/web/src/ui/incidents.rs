@@ -1,6 +1,8 @@
-//! `/incidents`: ongoing incidents, then past ones. `incidents/entry.rs` shows each of them.
+//! `/incidents`: ongoing incidents, the notices of the status pages, then past incidents.
+//! `incidents/entry.rs` shows each of them.
 
 mod entry;
+pub(super) mod note;
 pub(super) mod recent;
 
 use std::sync::Arc;
@@ -8,12 +10,14 @@ use std::sync::Arc;
 use api::Incidents;
 use axum::response::Response;
 use base::Wall;
+use config::Role;
 use health::journal::{IncidentKind, Selection};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
+use super::status_page::notices;
 use super::{Viewer, bad_request};
 use crate::api::incidents::{Part, find, parse_cursor, parse_kind};
 use crate::api::{Problem, Query};
@@ -39,13 +43,12 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         (Ok(ongoing), Ok(past)) => (ongoing, past),
         (Err(why), _) | (_, Err(why)) => return viewer.error(&why),
     };
-    let now = viewer.app.handle.clock.wall();
     let card = |id: &str, title: &str, found: &Incidents| {
         html! {
             @if !found.items.is_empty() || found.next.is_some() {
                 section.card id=(id) aria-label=(title) {
-                    h2 { (title) " " small { (time_zone()) } }
-                    (list(&found.items, now, true))
+                    h2 { (title) }
+                    (list(&viewer, &found.items, true))
                     @if let Some(next) = &found.next {
                         p.more { a rel="next" href=(link(&query, &[("only", id), ("after", next)])) { "Older " (id) " incidents" } }
                     }
@@ -58,11 +61,13 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         header.page {
             h1 { "Incidents" }
             p.quiet { "Outages, gaps in the checks, and lost nodes, zones and uplinks, each with its cause and who was notified." }
+            @if viewer.may(Role::Operate) { div.buttons { a.button #new-notice href="/notices" { "Post a notice" } } }
         }
         (filter(&query))
         div data-live="incidents" {
             @if only.is_some() { p.back { a href=(link(&query, &[])) { "← Newest incidents" } } }
             (card("ongoing", "Ongoing", &ongoing))
+            @if only.is_none() && !is_filtered(&query) { (notices::card(&viewer)) }
             (card("past", "Past", &past))
             @if is_empty { div.empty { p { (nothing(&viewer, &selection)) } } }
         }
@@ -70,9 +75,8 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
     viewer.live_page("Incidents", &content, query.get("fragment").is_some())
 }
 
-/// Names the time zone of the times in a list.
-pub(super) fn time_zone() -> Markup {
-    html! { "times in " span data-zone { "UTC" } }
+fn is_filtered(query: &Query) -> bool {
+    FILTER[..4].iter().any(|key| query.get(key).is_some())
 }
 
 /// The selection, and the only part to show on a later page.
@@ -140,7 +144,7 @@ fn filter(query: &Query) -> Markup {
             input type="hidden" name="tz" value=[query.get("tz")] data-zone-name;
             p.buttons {
                 button { "Filter" }
-                @if FILTER[..4].iter().any(|key| query.get(key).is_some()) { a.button href="/incidents" { "Clear" } }
+                @if is_filtered(query) { a.button href="/incidents" { "Clear" } }
             }
         }
     }

@@ -1,6 +1,5 @@
 //! `/maintenance`: the maintenance windows, followed by the silences and pauses.
 
-mod coverage;
 pub(super) mod editor;
 mod list;
 pub(super) mod quiet;

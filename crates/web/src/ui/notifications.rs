@@ -52,11 +52,9 @@ fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
             is_from_file,
         }
     };
-    SINKS
-        .list_for(handle, audience)
-        .into_iter()
-        .map(describe)
-        .collect()
+    let mut items = SINKS.list_for(handle, audience);
+    items.sort_by_cached_key(|it| it.name.to_lowercase());
+    items.into_iter().map(describe).collect()
 }
 
 /// The path of an action on a sink. The action comes last, so that no name collides with a page.

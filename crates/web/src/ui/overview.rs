@@ -14,7 +14,7 @@ use axum::Extension;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Role;
-use health::{Overview, Row, State};
+use health::{Row, State};
 use maud::{Markup, html};
 
 use super::common::parts;
@@ -113,47 +113,40 @@ async fn fetch_latencies(handle: &NodeHandle, fleet: &Fleet, filter: &Filter) ->
 
 fn tiles(fleet: &Fleet, options: &ListOptions) -> Markup {
     let (overview, counts) = (&fleet.overview, fleet.overview.counts);
-    let by_state = |it: State| tile(it.name(), counts.of(it), ("state", it.name()), options);
+    let by_state = |it: State| {
+        let word = (it.name(), it.name(), None);
+        tile(word, counts.of(it), ("state", it.name()), options)
+    };
+    let unconfirmed = format!("no result, {} unconfirmed", overview.unconfirmed);
+    // Stale targets count as unknown, unless they are down.
+    let unknown = match overview.unconfirmed {
+        0 => (
+            "unknown",
+            "no result",
+            Some("Not checked yet, overdue or inconclusive"),
+        ),
+        _ => (
+            "down",
+            &*unconfirmed,
+            Some("Failing, but too few members respond to confirm it"),
+        ),
+    };
+    let warning = "Slow, flapping, down from some zones, or the certificate or domain expires soon";
     html! {
         nav.tiles data-live="tiles" aria-label="Targets by state" {
-            @if !overview.view.is_empty() {
-                (by_state(State::Down))
-                @if overview.unconfirmed > 0 { (unconfirmed(overview, options)) } @else { (by_state(State::Unknown)) }
-                (tile("warning", fleet.inventory.warned.len(), ("warning", "true"), options))
-                (by_state(State::Up))
-                (by_state(State::Paused))
-                (tile("stale", overview.stale, ("stale", "true"), options))
-            }
+            (by_state(State::Down))
+            (tile(unknown, counts.unknown, ("state", "unknown"), options))
+            (tile(("warning", "warning", Some(warning)), fleet.inventory.warned.len(), ("warning", "true"), options))
+            (by_state(State::Up))
+            (by_state(State::Paused))
         }
     }
 }
 
-/// A count that links to its targets, or clears the filter if it is already selected.
-fn tile(name: &str, count: usize, chooses: (&str, &str), options: &ListOptions) -> Markup {
-    let title = match name {
-        "stale" => Some("The next check is overdue"),
-        "warning" => {
-            Some("Slow, flapping, down from some zones, or the certificate or domain expires soon")
-        }
-        _ => None,
-    };
-    let look = [name, if count == 0 { " none" } else { "" }];
-    let word = html! { (parts::shape(name)) (name) };
-    tile_of(&look.concat(), title, (count, &word), chooses, options)
-}
-
-/// The tile for unknown targets, styled as an outage because some of them are failing.
-fn unconfirmed(overview: &Overview, options: &ListOptions) -> Markup {
-    let title = Some("Failing, but too few members respond to confirm it");
-    let word = html! { (parts::shape("down")) "unknown, " (overview.unconfirmed) " unconfirmed" };
-    let count = overview.counts.unknown;
-    tile_of("down", title, (count, &word), ("state", "unknown"), options)
-}
-
-fn tile_of(
-    look: &str,
-    title: Option<&str>,
-    (count, word): (usize, &Markup),
+/// A count that links to its targets. A selected tile clears the filter, so it stays even at zero.
+fn tile(
+    (look, word, title): (&str, &str, Option<&str>),
+    count: usize,
     (key, value): (&str, &str),
     options: &ListOptions,
 ) -> Markup {
@@ -162,17 +155,19 @@ fn tile_of(
     let changes =
         ["state", "warning", "stale"].map(|it| (it, (it == key && !is_chosen).then_some(value)));
     html! {
-        a class={ "tile " (look) } href=(options.address(&changes))
-            aria-current=[is_chosen.then_some("true")] title=[title] {
-            span.number { (count) } " "
-            span.word { (word) }
+        @if count > 0 || is_chosen {
+            a class={ "tile " (look) @if count == 0 { " none" } } href=(options.address(&changes))
+                aria-current=[is_chosen.then_some("true")] title=[title] {
+                span.number { (count) } " "
+                span.word { (parts::shape(look)) (word) }
+            }
         }
     }
 }
 
 fn search(fleet: &Fleet, options: &ListOptions) -> Markup {
     let groups = fleet.overview.groups.iter();
-    let groups = Vec::from_iter(groups.filter_map(|it| it.name.as_deref()).take(GROUPS_MAX));
+    let groups = groups.filter_map(|it| it.name.as_deref()).take(GROUPS_MAX);
     html! {
         form #search role="search" method="get" action="/" {
             input #q type="search" name="q" value=(options.given("q")) list="terms" autocomplete="off"
@@ -183,17 +178,9 @@ fn search(fleet: &Fleet, options: &ListOptions) -> Markup {
                 @for state in State::ALL.map(State::name).iter().chain(&["warning", "stale"]) {
                     option value=(term("state:", state)) {}
                 }
-                @for group in &groups { option value=(term("group:", group)) {} }
+                @for group in groups { option value=(term("group:", group)) {} }
             }
-            @if !groups.is_empty() {
-                select name="group" aria-label="Group" {
-                    option value="" { "All groups" }
-                    @for group in &groups {
-                        option value=(group) selected[options.given("group") == *group] { (group) }
-                    }
-                }
-            }
-            @for key in ["state", "stale", "warning", "label", "sort"] {
+            @for key in ["state", "stale", "warning", "group", "label", "sort"] {
                 @for value in options.query.all(key) { input type="hidden" name=(key) value=(value); }
             }
             button type="submit" { "Search" }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use api::{Report, ReportFigures, ReportRow};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use base::Duration;
 use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
@@ -16,6 +17,16 @@ use crate::api::report::{Request, generate};
 
 /// The number of targets whose groups and labels the form suggests.
 const SAMPLE: usize = 1_000;
+const FOLDED: [&str; 8] = [
+    "from",
+    "to",
+    "time_zone",
+    "objective",
+    "by",
+    "target",
+    "group",
+    "label",
+];
 const DOWNLOADS: [(&str, &str); 3] = [
     ("csv", "Download CSV"),
     ("incidents-csv", "Download incidents as CSV"),
@@ -58,28 +69,37 @@ fn form(viewer: &Viewer, query: &Query) -> Markup {
     let labels = BTreeSet::from_iter(labels.chain(by.strip_prefix("label:")));
     let zones = jiff::tz::db().available().map(|name| name.to_string());
     let zones = zones.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase));
+    let is_open = FOLDED.iter().any(|name| query.get(name).is_some());
     html! {
         form.report method="get" action="/reports" aria-label="Choose a report" {
-            (field(query, "month", "Month", ("month", "2026-11")))
-            (field(query, "from", "Or from", ("date", "")))
-            (field(query, "to", "To (inclusive)", ("date", "")))
-            (field(query, "time_zone", "Time zone", ("text", "UTC")))
-            (field(query, "objective", "Objective (%)", ("text", "None")))
-            div.field {
-                label for="by" { "One row per" }
-                select #by name="by" {
-                    option value="target" { "Target" }
-                    option value="group" selected[by == "group"] { "Group" }
-                    @for label in labels {
-                        @let value = format!("label:{label}");
-                        option value=(value) selected[by == value] { "Label " (label) }
+            div.main {
+                (field(query, "month", "Month", ("month", "2026-11")))
+                (field(query, "q", "Search", ("search", "All targets")))
+                p.buttons { button.primary #show { "Show report" } }
+            }
+            details.folded open[is_open] {
+                summary { "More options" }
+                div.fields.wide {
+                    (field(query, "from", "From, instead of a month", ("date", "")))
+                    (field(query, "to", "To (inclusive)", ("date", "")))
+                    (field(query, "time_zone", "Time zone", ("text", "UTC")))
+                    (field(query, "objective", "Objective (%)", ("text", "None")))
+                    div.field {
+                        label for="by" { "One row per" }
+                        select #by name="by" {
+                            option value="" { "Target" }
+                            option value="group" selected[by == "group"] { "Group" }
+                            @for label in labels {
+                                @let value = format!("label:{label}");
+                                option value=(value) selected[by == value] { "Label " (label) }
+                            }
+                        }
                     }
+                    (field(query, "target", "Only target", ("text", "All targets")))
+                    (field(query, "group", "Only group", ("text", "All groups")))
+                    (field(query, "label", "Only label", ("text", "key=value")))
                 }
             }
-            (field(query, "target", "Only target", ("text", "All targets")))
-            (field(query, "group", "Only group", ("text", "All groups")))
-            (field(query, "label", "Only label", ("text", "key=value")))
-            p.buttons { button.primary #show { "Show report" } }
             datalist #time_zone-list { @for zone in zones { option value=(zone) {} } }
             datalist #group-list { @for group in groups { option value=(group) {} } }
         }
@@ -109,6 +129,11 @@ fn selection(query: &Query) -> Markup {
     for key in ["target", "group", "label"] {
         filters.extend(query.all(key).map(|value| format!("{key} {value}")));
     }
+    filters.extend(
+        query
+            .get("q")
+            .map(|text| format!("targets that match “{text}”")),
+    );
     html! { @if !filters.is_empty() { p.report { "Only " (filters.join(", ")) "." } } }
 }
 
@@ -152,6 +177,11 @@ fn sections(report: &Report) -> Markup {
     }
 }
 
+/// Rounds up to seconds, so that downtime never shows as none.
+fn duration(millis: u64) -> String {
+    format::exact(Duration::from_secs(millis.div_ceil(1_000)))
+}
+
 fn words(code: &str) -> String {
     code.replace('_', " ")
 }
@@ -170,6 +200,8 @@ fn table(report: &Report) -> Markup {
             }
         }
     };
+    let mut rows = Vec::from_iter(&report.rows);
+    rows.sort_by_cached_key(|row| report.name_of(row).to_lowercase());
     let width = 3 + usize::from(has_objective);
     html! {
         table {
@@ -189,7 +221,7 @@ fn table(report: &Report) -> Markup {
                     }
                 }
             }
-            tbody { @for row in &report.rows { (line(&report.name_of(row), row)) } }
+            tbody { @for row in rows { (line(&report.name_of(row), row)) } }
             tfoot { (line(&format!("Total of {}", format::count(report.total.targets as usize, "target")), &report.total)) }
         }
     }
@@ -200,12 +232,12 @@ fn cells(row: &ReportRow, figures: &ReportFigures, has_objective: bool) -> Marku
     let is_missed = figures.objective_met == Some(false);
     html! {
         td.first.number { (figures.uptime()) }
-        td.number { (Report::duration(figures.down_ms)) }
+        td.number { (duration(figures.down_ms)) }
         td.number { (figures.incidents) }
         @if has_objective {
             td {
                 span .up[is_met] .down[is_missed] { (row.verdict(figures)) }
-                @if let Some(allowed) = figures.allowed_down_ms { " " small.quiet { (Report::allowance(allowed)) " allowed" } }
+                @if let Some(allowed) = figures.allowed_down_ms { " " small.quiet { (duration(allowed - allowed % 1_000)) " allowed" } }
             }
         }
     }
@@ -226,7 +258,7 @@ fn incidents(report: &Report) -> Markup {
                         th scope="row" { (it.target()) }
                         td.when { (Report::local(&it.began_at)) }
                         td.when { @if let Some(at) = &it.ended_at { (Report::local(at)) } @else { "ongoing" } }
-                        td.number { (Report::duration(it.duration_ms)) }
+                        td.number { (duration(it.duration_ms)) }
                         td.cause { @if it.in_maintenance { span.badge { "in maintenance" } " " } (it.error) }
                     }
                 }

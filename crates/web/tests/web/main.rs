@@ -3,8 +3,10 @@
 
 mod access;
 mod browser;
+mod bulk_change;
 mod editor;
 mod fake;
+mod incidents;
 mod layers;
 mod maintenance;
 mod metrics;
@@ -16,6 +18,7 @@ mod openapi;
 mod overview;
 mod page;
 mod page_settings;
+mod pickers;
 mod probe;
 mod public;
 mod random;

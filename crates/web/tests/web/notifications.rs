@@ -37,6 +37,7 @@ async fn fields_of(user: &User, path: &str) -> Vec<(String, String)> {
     let mut fields = Vec::new();
     for tag in between(&page, "<main", "</main>").split('<') {
         let value = match tag.split(' ').next() {
+            Some("input") if tag.contains("type=\"radio\"") && !tag.contains(" checked") => None,
             Some("input") if tag.contains("checkbox") => {
                 between(tag, "", ">").contains("checked").then_some("on")
             }
@@ -56,7 +57,7 @@ async fn fields_of(user: &User, path: &str) -> Vec<(String, String)> {
 }
 
 /// Opens a form, changes some fields and submits it.
-async fn submit(user: &User, path: &str, changes: &[(&str, &str)]) -> Reply {
+pub(crate) async fn submit(user: &User, path: &str, changes: &[(&str, &str)]) -> Reply {
     let fields = fields_of(user, path).await;
     let fields = fields.iter().map(|(name, value)| (&**name, &**value));
     let fields = Vec::from_iter(fields.chain(changes.iter().copied()));

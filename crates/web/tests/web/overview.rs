@@ -307,3 +307,70 @@ async fn a_standalone_node_explains_how_to_add_another() {
     let page = get(&web::router(fake::populated(3)), "/nodes").await.text;
     assert!(page.contains("runs alone and checks 3 targets") && page.contains("key_file"));
 }
+
+#[tokio::test]
+async fn names_sort_without_regard_to_case_but_not_in_the_api() {
+    let names = [(0, "b"), (2, "C"), (3, "a"), (5, "Ba"), (8, "z")];
+    let (handle, router) = node(fake::handle(
+        names.map(|(n, name)| fake::row(n, name)).into(),
+    ));
+    fake::redefine(&handle, "z", |it| it.title = Some("AA".into()));
+    for path in ["/", "/?sort=name", "/?q=team"] {
+        assert_eq!(
+            rows(&get(&router, path).await.text),
+            ["a", "z", "b", "Ba", "C"],
+            "{path}"
+        );
+    }
+    assert_eq!(
+        get(&router, "/v1/targets").await.json()["items"][0]["name"],
+        "Ba"
+    );
+}
+
+#[tokio::test]
+async fn a_failing_target_precedes_the_healthy_ones_and_an_unheard_heartbeat_is_waiting() {
+    let (handle, router) = node(fake::populated(4));
+    let result = health::CheckResult::Failed(Reason::Refused);
+    let (now, wall) = (handle.clock.now(), handle.clock.wall());
+    (handle.statistics).record(
+        base::Slot(0),
+        now,
+        wall,
+        result,
+        &health::Outcome::new(result),
+    );
+    for path in ["/", "/?q=eu"] {
+        let page = get(&router, path).await.text;
+        assert_eq!(
+            rows(&page)[..3],
+            ["login-eu-0001", "shop-eu-0000", "cart-eu-0003"]
+        );
+        assert_text(row(&page, "shop-eu-0000"), &[">failing<"], &[]);
+    }
+    crate::schema::call(&router, "PUT", "/v1/targets/job", r#"{"push": "1h"}"#).await;
+    let page = get(&router, "/").await.text;
+    assert!(between(row(&page, "job"), "state-cell", "</td>").contains("waiting"));
+}
+
+#[tokio::test]
+async fn a_tile_is_shown_only_if_it_has_targets_or_is_selected() {
+    let router = node(fake::populated(5)).1;
+    for (path, expected) in [
+        ("/", &["down", "no result", "up"][..]),
+        (
+            "/?state=paused&group=web",
+            &["down", "no result", "up", "paused"],
+        ),
+    ] {
+        let page = get(&router, path).await.text;
+        let tiles = between(&page, "data-live=\"tiles\"", "</nav>").split("</svg>");
+        assert_eq!(
+            Vec::from_iter(tiles.skip(1).map(|it| between(it, "", "<"))),
+            expected
+        );
+        let search = between(&page, "id=\"search\"", "</form>");
+        assert!(!search.contains("<select"));
+        assert_eq!(search.contains("name=\"group\" value=\"web\""), path != "/");
+    }
+}

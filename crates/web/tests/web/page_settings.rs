@@ -15,7 +15,7 @@ use crate::schema::{assert_text, call, get, put, visit};
 use crate::user::{User, between, configure, node, page_for, private};
 
 /// Does what the driver does after a write.
-fn apply(handle: &NodeHandle) -> Arc<StatusPage> {
+pub(crate) fn apply(handle: &NodeHandle) -> Arc<StatusPage> {
     let items = handle.items.load();
     let Some(Ok(Resolved::Page(page))) =
         &items.get("status_page", "page").expect("settings").resolved
@@ -57,7 +57,7 @@ async fn one_form_publishes_the_ticked_targets_and_no_others() {
         );
     }
     let page = page_for(&router, "otto-token", "/page").await;
-    let parts = ["Web shop", "href=\"/notices/"];
+    let parts = ["Web shop"];
     assert_text(&page, &parts, &["action=\"/page\""]);
     assert_eq!(copied(&page).status_page, Some(saved));
 
@@ -72,14 +72,14 @@ async fn one_form_publishes_the_ticked_targets_and_no_others() {
 }
 
 #[tokio::test]
-async fn a_large_fleet_has_a_bounded_list_and_a_text_field() {
+async fn a_large_fleet_has_a_bounded_list_and_accepts_the_released_text_fields() {
     let handle = fake::populated(1_000);
     configure(&handle, |_| {});
     fake::label(&handle, "shop-eu-0000", "status_page", "Shop");
     let ada = User::sign_in(&web::router(Arc::clone(&handle)), "ada-token").await;
     let page = ada.get("/page").await.text;
     assert_eq!(page.matches("name=\"target:").count(), 200);
-    let parts = ["checked disabled>shop-eu-0000", "<textarea id=\"targets\""];
+    let parts = ["checked disabled>shop-eu-0000", "The list is incomplete"];
     assert_text(&page, &parts, &[]);
     for (field, value, error) in [
         ("targets", "shpo", "no target 'shpo'"),

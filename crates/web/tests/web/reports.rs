@@ -17,8 +17,9 @@ use roundsman_web::api::report::older::{Evidence, Plan, summaries};
 use serde_json::json;
 
 use crate::fake;
-use crate::schema::{call, read};
+use crate::schema::{assert_text, call, read, visit};
 use crate::uptime::record_history;
+use crate::user::between;
 
 /// The unit of a timeline, which is the shortest period of the history.
 const TICK: i64 = 300_000;
@@ -419,4 +420,43 @@ async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
     let path = "/v1/report?from=2020-01-01&format=incidents-csv";
     let csv = call(&router, "GET", path, "").await.text;
     assert!(csv.ends_with("not listed: 5.,\r\n"));
+}
+
+#[tokio::test]
+async fn the_form_shows_period_and_search_and_the_search_selects_the_rows() {
+    let rows = [(0, "Shop"), (2, "api"), (3, "blog")].map(|(n, name)| fake::row(n, name));
+    let handle = fake::handle(rows.into());
+    record_history(&handle, 10);
+    fake::redefine(&handle, "blog", |it| it.title = Some("Workshop".into()));
+    let router = web::router(handle);
+    let page = visit(&router, "/reports").await.text;
+    let open = between(
+        &page,
+        "<form class=\"report\"",
+        "<details class=\"folded\">",
+    );
+    assert_text(
+        open,
+        &["name=\"month\"", "name=\"q\""],
+        &["objective", "time_zone"],
+    );
+    for (search, expected) in [
+        ("", &["api", "Shop", "Workshop"][..]),
+        ("SHOP", &["Shop", "Workshop"]),
+        ("shop+team%3Dpay", &["Shop"]),
+    ] {
+        let page = visit(&router, &format!("/reports?from=2020-01-01&q={search}"))
+            .await
+            .text;
+        let rows = between(&page, "<tbody>", "</tbody>")
+            .split("scope=\"row\">")
+            .skip(1);
+        assert_eq!(
+            Vec::from_iter(rows.map(|it| between(it, "", "<"))),
+            expected
+        );
+    }
+    call(&router, "GET", "/v1/report?q=state:down", "")
+        .await
+        .assert_is(400, "cannot search by");
 }

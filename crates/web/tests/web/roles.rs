@@ -30,6 +30,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         (_, "test") if is_under(&["/notifications/"]) => Some(Role::Operate),
         _ if is_under(&["/notifications/"]) => Some(Role::Admin),
         _ if is_under(&["/notices", "/maintenance/"]) => Some(Role::Operate),
+        (_, "note") => Some(Role::Operate),
         ("GET", _) | (_, "probe" | "sign-out") => Some(Role::Read),
         (_, "ack" | "acknowledge" | "silence" | "end-silence" | "pause" | "resume") => {
             Some(Role::Operate)

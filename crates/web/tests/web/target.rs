@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::browser::{browser, serve};
 use crate::fake;
-use crate::schema::{get, send};
+use crate::schema::{assert_text, get, send};
 use crate::uptime::{record_a_year, record_history};
 use crate::user::{User, between, configure, node};
 
@@ -268,4 +268,61 @@ fn the_chart_keeps_its_zoom_and_its_cursor_when_the_data_changes() {
     browser.eval("document.querySelector('.zoom button + button').click()");
     assert_ne!(touch(&mut browser), zoomed);
     assert_eq!(browser.console_errors(), [""; 0]);
+}
+
+#[tokio::test]
+async fn rare_figures_and_periods_beyond_the_targets_life_are_folded() {
+    let (handle, router) = node(|_| {});
+    record_history(&handle, 200);
+    let page = get(&router, UP).await.text;
+    let folded = [">7 days<", ">Year<", "p99", "Apdex", "/explain"];
+    let open = between(&page, "aria-label=\"Uptime\"", "<summary>Details");
+    assert_text(open, &[">Hour<", "p95"], &folded);
+    assert_text(
+        between(&page, "<summary>Details", "</details>"),
+        &folded,
+        &[],
+    );
+    record_a_year(&handle);
+    // Reads and messages from peers take turns, so only the second read is certain to follow the message.
+    get(&router, UP).await;
+    let page = get(&router, UP).await.text;
+    assert_text(
+        between(&page, "aria-label=\"Uptime\"", "<summary>Details"),
+        &[">90 days<"],
+        &[],
+    );
+}
+
+#[tokio::test]
+async fn a_single_node_offers_zones_only_to_a_target_that_uses_them() {
+    let router = node(|_| {}).1;
+    let ada = User::sign_in(&router, "ada-token").await;
+    assert_text(&ada.get("/new-target").await.text, &[], &["<summary>Zones"]);
+    create(
+        &router,
+        "far",
+        json!({ "tcp": "10.0.0.9:80", "from": "us" }),
+    )
+    .await;
+    ada.assert_sees("/targets/far/edit", "<summary>Zones").await;
+}
+
+#[tokio::test]
+async fn every_date_has_its_zone_and_long_durations_are_in_days() {
+    let router = node(|_| {}).1;
+    let page = get(&router, DOWN).await.text;
+    let dates = Vec::from_iter(page.split("data-as=\"second\">").skip(1));
+    assert!(
+        dates.len() > 1
+            && dates
+                .iter()
+                .all(|it| between(it, "", "<").ends_with(" UTC"))
+    );
+    create(&router, "job", json!({ "push": "45d 90m" })).await;
+    assert_text(
+        &get(&router, "/targets/job").await.text,
+        &["every 45d 1h 30m"],
+        &[],
+    );
 }

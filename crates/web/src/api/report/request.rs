@@ -29,22 +29,25 @@ pub(crate) struct Request {
     /// The names of the requested targets; empty for all.
     pub(super) targets: BTreeSet<String>,
     filter: Filter,
+    /// Has the present titles, so that a search also finds the time before a rename.
+    view: Arc<View>,
     pub(super) audience: Audience,
 }
 
 impl Request {
-    pub(crate) const ONCE: [&'static str; 7] = [
+    pub(crate) const ONCE: [&'static str; 8] = [
         "month",
         "from",
         "to",
         "time_zone",
         "by",
         "group",
+        "q",
         "objective",
     ];
     pub(crate) const REPEATED: [&'static str; 2] = ["target", "label"];
 
-    pub(super) fn read(query: &Query, view: &View, now: Wall) -> Result<Self, Problem> {
+    pub(super) fn read(query: &Query, view: &Arc<View>, now: Wall) -> Result<Self, Problem> {
         let expected = "a time zone such as Europe/Berlin";
         let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
         let zone = zone.unwrap_or(TimeZone::UTC);
@@ -63,6 +66,12 @@ impl Request {
         })?;
         let expected =
             "a percentage above 0 and up to 100 with at most four decimals, such as 99.9";
+        let filter = Filter::read(query)?;
+        if filter.search.as_ref().is_some_and(|it| !it.fits_profiles()) {
+            return Err(Problem::bad_request(
+                "a report cannot search by 'kind:' or 'state:'; search for names, groups or labels",
+            ));
+        }
         Ok(Self {
             dates: (first, last),
             zone,
@@ -70,7 +79,8 @@ impl Request {
             by: by.unwrap_or_else(|| "target".to_owned()),
             objective: query.parse("objective", expected, objective)?,
             targets: BTreeSet::from_iter(query.all("target").map(|it| view.name_of(it).to_owned())),
-            filter: Filter::read(query)?,
+            filter,
+            view: Arc::clone(view),
             audience: query.audience(),
         })
     }
@@ -84,6 +94,12 @@ impl Request {
         let labels = profile.labels.iter().map(|(key, value)| (&**key, &**value));
         (self.targets.is_empty() || self.targets.contains(&*profile.name))
             && self.filter.selects(profile.group.as_deref(), &labels)
+            && self.is_found(profile)
+    }
+
+    fn is_found(&self, profile: &Profile) -> bool {
+        let search = self.filter.search.as_ref();
+        search.is_none_or(|it| it.matches_profile(profile, self.view.title_of(&profile.name)))
     }
 
     /// The targets that exist now, and match the request now.
@@ -95,6 +111,7 @@ impl Request {
         rows.retain(|row| {
             let labels = Vec::from_iter(row.labels());
             self.filter.selects(row.group(), &labels.into_iter())
+                && (!self.filter.has_search() || self.is_found(&Profile::of(row)))
         });
         rows
     }

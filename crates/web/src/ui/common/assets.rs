@@ -52,7 +52,7 @@ pub(crate) static PUBLIC: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/public.js")));
 pub(crate) static EDITOR: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/editor.js")));
-/// The script of the forms for maintenance windows and the status page.
+/// The script of the forms for maintenance windows, sinks and the status page.
 pub(crate) static MAINTENANCE: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/maintenance.js")));
 /// The module of a target's page.

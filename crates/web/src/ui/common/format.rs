@@ -5,10 +5,16 @@ use config_reader::text::rfc3339;
 
 pub(crate) use notify::format_duration as span;
 
-/// Formats a configured duration without rounding: "500ms", "1m 30s".
+/// Like [`span`], but without rounding: "500ms", "1d 2h 30s".
 pub(crate) fn exact(span: Duration) -> String {
-    let text = humantime::format_duration(span).to_string();
-    text.replace("days", "d").replace("day", "d")
+    // humantime would count months and years, which have no fixed length.
+    let days = span.as_secs() / 86_400;
+    let rest = span - Duration::from_secs(days * 86_400);
+    match (days, humantime::format_duration(rest)) {
+        (0, text) => text.to_string(),
+        _ if rest.is_zero() => format!("{days}d"),
+        (_, text) => format!("{days}d {text}"),
+    }
 }
 
 /// "1 target", "2 targets".

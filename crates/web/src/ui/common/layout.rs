@@ -12,11 +12,11 @@ use crate::ui::{Viewer, respond};
 /// The navigation bar: each page's path and label, and the other paths that belong to it.
 const PAGES: [(&str, &str, &[&str]); 7] = [
     ("/", "Targets", &["/targets/", "/new-target", "/selection/"]),
-    ("/incidents", "Incidents", &["/incidents/"]),
+    ("/incidents", "Incidents", &["/incidents/", "/notices"]),
     ("/reports", "Reports", &[]),
     ("/notifications", "Notifications", &["/notifications/"]),
     ("/maintenance", "Maintenance", &["/maintenance/"]),
-    ("/page", "Status page", &["/page/", "/notices"]),
+    ("/page", "Status page", &["/page/"]),
     ("/nodes", "Nodes", &[]),
 ];
 

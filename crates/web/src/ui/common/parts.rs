@@ -20,6 +20,11 @@ pub(crate) fn status(status: &Status) -> Markup {
     }
 }
 
+/// The state of a heartbeat that has never arrived.
+pub(crate) fn waiting() -> Markup {
+    html! { span.state.paused { (shape("stale")) "waiting" } }
+}
+
 fn sign(look: &str, word: &str) -> Markup {
     html! { span class={ "state " (look) } { (shape(look)) (word) } }
 }
@@ -69,9 +74,9 @@ pub(crate) fn ago(at: Wall, now: Wall) -> Markup {
     }
 }
 
-/// A time, which the script converts to the reader's time zone.
+/// A time with its zone: UTC, or the reader's if scripts run.
 pub(crate) fn moment(at: Wall) -> Markup {
-    html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) } }
+    html! { time datetime=(rfc3339(at)) data-as="second" { (format::moment(at)) " UTC" } }
 }
 
 /// A text of the API, with each time after "since" or "until" as a [`moment`]. Other times may be
@@ -90,7 +95,7 @@ pub(crate) fn with_moments(text: &str) -> Markup {
         }
     }
     html! {
-        @for (before, at) in pieces { (before) (moment(at)) " " span data-zone { "UTC" } }
+        @for (before, at) in pieces { (before) (moment(at)) }
         (&text[from..])
     }
 }
@@ -132,7 +137,7 @@ pub(crate) fn target_path(name: &str) -> String {
     format!("/targets/{}", encode_target(name))
 }
 
-/// A time with its zone: UTC, or the reader's if scripts run.
+/// Like [`moment`], without seconds.
 pub(crate) fn time(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="zoned" { (&format::moment(at)[..16]) " UTC" } }
 }

@@ -1,24 +1,35 @@
-//! A field for choosing several names: a bounded list of checkboxes, and a text field for the names beyond it.
+//! A field for choosing several names: a bounded list of checkboxes, and a search for the names beyond it.
+//!
+//! A search submits the whole form, which comes back unsaved with its input and the new list. The script sends
+//! the same request.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config_reader::escape;
-use health::View;
+use health::{Row, View};
 use maud::{Markup, html};
 use serde_json::Value;
 
 use super::form::Field;
+use crate::api::search::contains;
 use crate::ui::Form;
 
 /// The most unticked checkboxes.
 pub(crate) const LISTED_MAX: usize = 200;
 /// A shorter list needs no filter.
 const FILTERED_MIN: usize = 9;
+/// Precedes a picker's name in the name of its search field.
+const FIND: &str = "find:";
+/// The same for its search button.
+const SEARCH: &str = "search:";
+/// Further words of a search are one phrase.
+const WORDS_MAX: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Picker {
-    /// Describes the whole list. Its name is that of the text field.
+    /// Describes the whole list. Its name is that of a text field with further names, one per line, which
+    /// earlier releases showed.
     pub(crate) field: Field,
     /// The name of a checkbox is this prefix followed by the option.
     pub(crate) prefix: &'static str,
@@ -32,10 +43,32 @@ pub(crate) struct Options {
     pub(crate) has_more: bool,
     /// Options that are always chosen, each with the reason.
     pub(crate) fixed: Vec<(String, String)>,
-    /// What to do if the list is incomplete, besides typing names.
-    pub(crate) advice: &'static str,
     /// Has the titles to show, if the options are names of targets.
-    pub(crate) targets: Option<Arc<View>>,
+    targets: Option<Arc<View>>,
+}
+
+/// The text of a picker's search field.
+pub(crate) struct Search {
+    text: String,
+    words: Vec<String>,
+}
+
+impl Search {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.text.is_empty()
+    }
+
+    /// Whether each word occurs in one of `texts`.
+    pub(crate) fn finds(&self, texts: &[&str]) -> bool {
+        let mut words = self.words.iter();
+        words.all(|word| texts.iter().any(|text| contains(text, word)))
+    }
+}
+
+/// Whether the form was submitted with the search button of a picker, and must not be saved.
+pub(crate) fn is_search(form: &Form) -> bool {
+    let mut names = form.checked(SEARCH);
+    names.any(|name| !form.get(&format!("{SEARCH}{name}")).is_empty())
 }
 
 impl Options {
@@ -51,6 +84,27 @@ impl Options {
         }
     }
 
+    /// The targets that are offered and match `search`. This may visit every target.
+    pub(crate) fn of_targets(
+        view: &Arc<View>,
+        search: &Search,
+        is_offered: impl Fn(&Row) -> bool,
+    ) -> Self {
+        // A short name may be part of too many others.
+        let exact = view.resolve(&search.text);
+        let others = view.rows(None).filter(|row| {
+            search.finds(&[row.name(), row.title()]) && exact.is_none_or(|it| it.slot != row.slot)
+        });
+        let rows = exact
+            .into_iter()
+            .chain(others)
+            .filter(|row| is_offered(row));
+        Self {
+            targets: Some(Arc::clone(view)),
+            ..Self::of(rows.map(Row::name))
+        }
+    }
+
     fn label<'a>(&'a self, option: &'a str) -> &'a str {
         self.targets
             .as_ref()
@@ -61,6 +115,13 @@ impl Options {
 impl Picker {
     pub(crate) fn tick(&self, form: &mut Form, option: &str) {
         form.set(&format!("{}{option}", self.prefix), "on");
+    }
+
+    pub(crate) fn search(&self, form: &Form) -> Search {
+        let text = form.get(&format!("{FIND}{}", self.field.name)).to_owned();
+        let words = text.splitn(WORDS_MAX, ' ').filter(|it| !it.is_empty());
+        let words = words.map(str::to_lowercase).collect();
+        Search { text, words }
     }
 
     /// The ticked and the typed names.
@@ -86,53 +147,58 @@ impl Picker {
         let ticked =
             BTreeSet::from_iter(form.checked(self.prefix).filter(|it| !fixed.contains(it)));
         let others = options.listed.iter().map(String::as_str);
-        let all = Vec::from_iter(
-            ticked
-                .iter()
-                .copied()
-                .chain(others.filter(|it| !ticked.contains(it))),
-        );
-        let Field {
-            name,
-            label,
-            example,
-            ..
-        } = self.field;
-        let noun = label.to_lowercase();
-        let has_text_field = options.has_more || !form.get(name).is_empty();
+        let others = others.filter(|it| !ticked.contains(it));
+        let mut all = Vec::from_iter(ticked.iter().copied().chain(others));
+        all.sort_by_cached_key(|it| (!ticked.contains(it), options.label(it).to_lowercase()));
+        let (Field { name, label, .. }, search) = (self.field, self.search(form));
+        let (noun, button) = (label.to_lowercase(), format!("{SEARCH}{name}"));
+        let is_partial = options.has_more || !search.is_empty();
         html! {
             fieldset.picker id={ (name) "-picker" } {
                 legend { (label) }
-                @if all.len() + fixed.len() >= FILTERED_MIN {
-                    div.field.filter {
-                        input type="search" data-filter aria-label={ "Filter the " (noun) } placeholder="Filter";
-                        @if !options.has_more { button type="button" data-tick { "Select all" } }
+                @if is_partial || all.len() + fixed.len() >= FILTERED_MIN {
+                    div.field.filter.partial[is_partial] {
+                        input type="search" name=[is_partial.then(|| format!("{FIND}{name}"))] value=(search.text)
+                            data-filter=(button) aria-label={ "Search the " (noun) } placeholder="Search"
+                            maxlength="200" autocomplete="off" autofocus[!form.get(&button).is_empty()];
+                        @if is_partial {
+                            // For clients that send every button. In a browser, the pressed button's value wins.
+                            input type="hidden" name=(button) value="";
+                            noscript { button name=(button) value="true" formnovalidate { "Search" } }
+                        } @else {
+                            button type="button" data-tick { "Select all" }
+                        }
                     }
                 }
-                @if all.is_empty() && fixed.is_empty() {
-                    p.quiet { "There are no " (noun) " yet." }
-                } @else {
-                    // If all checkboxes are disabled, the keyboard needs another way to scroll.
-                    ul tabindex=[all.is_empty().then_some("0")] {
-                        @for (option, why) in &options.fixed {
-                            li { label { input type="checkbox" checked disabled; (options.label(option)) } span.quiet { (why) } }
+                // If all checkboxes are disabled, the keyboard needs another way to scroll.
+                ul tabindex=[(all.is_empty() && !fixed.is_empty()).then_some("0")] {
+                    @for (option, why) in &options.fixed {
+                        li data-name=(option) {
+                            label { input type="checkbox" checked disabled; (options.label(option)) }
+                            span.quiet { (why) }
+                            (beside(option))
                         }
-                        @for option in &all {
-                            li {
-                                label {
-                                    input type="checkbox" name={ (self.prefix) (option) } checked[ticked.contains(option)];
-                                    (options.label(option))
-                                }
-                                (beside(option))
+                    }
+                    @for option in &all {
+                        li data-name=(option) {
+                            label {
+                                input type="checkbox" name={ (self.prefix) (option) } checked[ticked.contains(option)];
+                                (options.label(option))
                             }
+                            (beside(option))
                         }
                     }
                 }
-                @if has_text_field {
-                    (form.textarea(Field::new(name, "Others", example, "The list is too long to show in full. Enter one per line."), 2))
-                    @if !options.advice.is_empty() { p.hint { (options.advice) } }
-                } @else {
+                p.hint role="status" {
+                    @if options.has_more { "The list is incomplete. Search to find the others." }
+                    @else if options.listed.is_empty() && fixed.is_empty() {
+                        @if is_partial { "Nothing matches." } @else { "There are no " (noun) " yet." }
+                    }
+                }
+                @if form.get(name).is_empty() {
                     div.field { (form.notes(self.field)) }
+                } @else {
+                    (form.textarea(Field { label: "Others", hint: "One per line.", ..self.field }, 2))
                 }
             }
         }

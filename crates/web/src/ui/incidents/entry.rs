@@ -1,12 +1,15 @@
 //! One incident, as the list of incidents and a target's page show it.
 
-use api::{Incident, IncidentObservation, Time};
+use api::{Incident, IncidentNotification, IncidentObservation, Time};
 use base::{Duration, Wall};
+use config::Role;
 use config_reader::text::parse_rfc3339;
 use health::journal::IncidentKind;
 use maud::{Markup, html};
 
+use super::note;
 use crate::api::zones::zone_title;
+use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 
 /// The most lines of each kind of fact. `roundsman incidents` prints all.
@@ -15,10 +18,11 @@ const LINES_MAX: usize = 8;
 const SAME_DAY: Duration = Duration::from_hours(12);
 
 /// With `has_names`, each incident links to its target, or to the nodes.
-pub(in crate::ui) fn list(incidents: &[Incident], now: Wall, has_names: bool) -> Markup {
+pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
+    let (now, may_note) = (viewer.app.handle.clock.wall(), viewer.may(Role::Operate));
     html! {
         @if !incidents.is_empty() {
-            ul.outages { @for incident in incidents { (one(incident, now, has_names)) } }
+            ul.outages { @for incident in incidents { (one(incident, now, has_names, may_note)) } }
         }
     }
 }
@@ -61,7 +65,7 @@ pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
     }
 }
 
-fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
+fn one(it: &Incident, now: Wall, has_name: bool, may_note: bool) -> Markup {
     let (began, is_ongoing) = (wall(&it.began_at), it.ended_at.is_none());
     let (kind, (href, name)) = (kind(it), subject(it, ""));
     let path = (kind == IncidentKind::Uplink).then_some(&it.error);
@@ -81,10 +85,20 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
             @for (at, seen) in zone.observations.iter().take(LINES_MAX).enumerate() {
                 @if at == 0 { ": " } @else { ", then " } (seen.error)
             }
+            // The zone may have been an incident of its own at first.
+            @if let Some(note) = &zone.note { div.lines { "Note: " (note.text) } }
         }
     });
-    let notified = it.notifications.iter().map(|sent| {
-        html! { b { (sent.sink) } " at " (clock(&sent.at)) @if sent.recovery { " (resolved)" } }
+    let notified = by_sink(&it.notifications).into_iter().map(|all| {
+        let (ends, alerts): (Vec<_>, Vec<_>) = all.iter().copied().partition(|it| it.recovery);
+        html! {
+            b { (all[0].sink) }
+            @if let Some(first) = alerts.first() { " at " (clock(&first.at)) }
+            @if let [_, .., last] = &alerts[..] {
+                ", " (format::count(alerts.len() - 1, "reminder")) " until " (clock(&last.at))
+            }
+            @if let Some(end) = ends.last() { @if !alerts.is_empty() { ", and" } " at " (clock(&end.at)) " (resolved)" }
+        }
     });
     let acknowledged = it.acknowledgements.iter().map(|ack| {
         html! {
@@ -103,6 +117,9 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
                         b { (format::span(Duration::from_millis(it.duration_ms))) }
                         ", " (ending(kind, it.ending.as_deref())) " " (clock(at))
                     } @else { b.down { "Ongoing for " (parts::ago(began, now)) } }
+                }
+                @if may_note {
+                    span { a.note href=(note::link(it, !has_name)) { @if it.note.is_some() { "Edit note" } @else { "Add note" } } }
                 }
             }
             div.what {
@@ -127,10 +144,26 @@ fn one(it: &Incident, now: Wall, has_name: bool) -> Markup {
                         dt { "Notified" } dd { @if is_ongoing { "Nobody so far" } @else { "Nobody" } }
                     }
                     (facts("Acknowledged", acknowledged))
+                    @if let Some(note) = &it.note {
+                        dt { "Note" }
+                        dd { div.lines { (note.text) } div.quiet { "by " (note.by) " at " (clock(&note.at)) } }
+                    }
                 }
             }
         }
     }
+}
+
+/// The notifications of each sink, in the order in which the sinks were first notified.
+fn by_sink(all: &[IncidentNotification]) -> Vec<Vec<&IncidentNotification>> {
+    let mut sinks: Vec<Vec<&IncidentNotification>> = Vec::new();
+    for sent in all {
+        match sinks.iter_mut().find(|it| it[0].sink == sent.sink) {
+            Some(earlier) => earlier.push(sent),
+            None => sinks.push(vec![sent]),
+        }
+    }
+    sinks
 }
 
 fn ending(kind: IncidentKind, ending: Option<&str>) -> &'static str {

@@ -14,13 +14,13 @@ use maud::html;
 use notify::MaintenanceWindow;
 use serde_json::Value;
 
-use super::{PATH, coverage, schedule};
+use super::{PATH, schedule};
 use crate::api::items::WINDOWS;
 use crate::api::windows::{self, window_of};
 use crate::api::{Freshness, Problem, Query};
 use crate::ui::common::document::{self, Document};
 use crate::ui::common::form::Field;
-use crate::ui::common::{assets, yaml};
+use crate::ui::common::{assets, coverage, picker, yaml};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -126,6 +126,9 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
 
 /// `POST /maintenance/new` and `POST /maintenance/edit`.
 pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
+    if picker::is_search(&form) {
+        return page(&viewer, &form, false);
+    }
     let write = async |form: &mut Form| write(&viewer, form).await;
     viewer
         .submit(form, write, |form| page(&viewer, form, false))

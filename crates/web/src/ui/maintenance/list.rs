@@ -8,10 +8,11 @@ use maud::{Markup, html};
 use notify::MaintenanceWindow;
 use serde_json::{Value, json};
 
-use super::{PATH, card, coverage, schedule};
+use super::{PATH, card, schedule};
 use crate::api::items::WINDOWS;
 use crate::api::windows::window_of;
 use crate::ui::Viewer;
+use crate::ui::common::coverage;
 use crate::ui::common::parts::time;
 use crate::ui::common::{format, parts};
 

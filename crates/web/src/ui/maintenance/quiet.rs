@@ -8,8 +8,9 @@ use health::alerting::{Quieting, Silence};
 use health::{Pause, Selector};
 use maud::{Markup, html};
 
-use super::{PATH, card, coverage};
+use super::{PATH, card};
 use crate::api::{self, Problem};
+use crate::ui::common::coverage;
 use crate::ui::common::parts;
 use crate::ui::common::parts::time;
 use crate::ui::{Form, Viewer};

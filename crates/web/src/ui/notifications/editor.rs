@@ -11,18 +11,19 @@ use serde_json::Value;
 use super::services::{self, SWITCH, Service};
 use super::{PATH, failure, message, path};
 use crate::api::items::SINKS;
-use crate::api::{Name, Problem, Query, sinks};
+use crate::api::{Freshness, Name, Problem, Query, sinks};
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
-use crate::ui::common::yaml;
+use crate::ui::common::{assets, coverage, picker, yaml};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
+/// The filter as text, which earlier releases showed instead of the picker.
 const MATCH: Field = Field::new(
     "match",
     "Only for these targets",
-    "group: shop\nteam: pay, search",
-    "One label per line, with its values. 'target' and 'group' work too. Empty means all targets.",
+    "",
+    "One label per line, with its values.",
 );
 const STATES: Field = Field::new(
     "states",
@@ -81,6 +82,7 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     let name = names.find(|name| taken.iter().all(|it| it.name != *name));
     let mut form = Form::default();
     form.set(NAME.name, name.unwrap_or_default());
+    coverage::prefill(&mut form, std::iter::empty());
     page(&viewer, (service, None), &form, &html! {})
 }
 
@@ -132,22 +134,12 @@ fn fill(form: &mut Form, service: &Service, mut rest: Value) {
         let plain = all.iter().map(|it| line(it).filter(|it| !it.contains(',')));
         Some(plain.collect::<Option<Vec<_>>>()?.join(", "))
     };
-    let labels = |value: &Value| {
-        let label = |(key, value): (&String, _)| {
-            let is_plain = !key.contains(':') && line(&Value::from(&**key)).as_ref() == Some(key);
-            Some(format!("{key}: {}", values(value).filter(|_| is_plain)?))
-        };
-        let lines = value.as_object()?.iter().map(label);
-        Some(lines.collect::<Option<Vec<_>>>()?.join("\n"))
-    };
     for setting in settings(service) {
         setting.fill(form, &mut rest);
     }
     UNCHECKED.fill(form, &mut rest);
-    form.set(
-        MATCH.name,
-        take(&mut rest, &["match"], labels).unwrap_or_default(),
-    );
+    coverage::prefill(form, std::iter::empty());
+    coverage::fill(form, &mut rest);
     let states = take(&mut rest, &["states"], values);
     for state in states.iter().flat_map(|it| it.split(", ")) {
         form.set(&format!("{STATE}{}", state.to_lowercase()), "on");
@@ -169,6 +161,9 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
         document.add(form, setting);
     }
     document.add(form, &UNCHECKED);
+    if !form.get(coverage::SCOPE.name).is_empty() {
+        coverage::read(form, &mut document);
+    }
     let labels = form.get(MATCH.name).to_owned();
     for label in labels.lines().filter(|it| !it.trim().is_empty()) {
         let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
@@ -198,6 +193,9 @@ async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: For
     let Some(service) = services::find(kind) else {
         return viewer.error(&Problem::bad_request("no service was chosen"));
     };
+    if picker::is_search(&form) {
+        return page(viewer, (service, edited), &form, &html! {});
+    }
     if form.get("action") == "preview" {
         let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
         let result = message::preview(viewer, (service.kind, name), &mut form, REST).await;
@@ -303,7 +301,8 @@ fn page(
     ]
     .iter()
     .any(is_set)
-        || form.checked(STATE).next().is_some();
+        || form.checked(STATE).next().is_some()
+        || !matches!(form.get(coverage::SCOPE.name), "" | "all");
     let has_hidden = service
         .settings()
         .any(|it| form.get(it.field.name).contains(HIDDEN));
@@ -327,7 +326,12 @@ fn page(
             } @else {
                 summary { "Filters and timing" @if !is_open { span.quiet { " · all targets, without delay" } } }
                 div {
-                    (form.textarea(MATCH, 3))
+                    (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
+                    @if is_set(&MATCH) { (form.textarea(MATCH, 3)) }
+                    @if form.get(REST.name).lines().any(|it| it.starts_with("match:")) {
+                        p.hint { "The filter " code { "match" } " in " (REST.label) " applies too." }
+                    }
+                    script defer src=(assets::MAINTENANCE.path()) {}
                     (form.checkboxes(STATES, STATE, &ALL_STATES))
                     (UNCHECKED.show(form))
                     div.fields { @for setting in &TIMING { (setting.show(form)) } }

@@ -1,6 +1,7 @@
 //! The controls that select several targets on the overview page, and the handler of their form.
 
 mod action;
+mod change;
 
 use axum::Extension;
 use axum::http::StatusCode;
@@ -14,7 +15,8 @@ use super::options::ListOptions;
 use crate::api::{Problem, Query, pauses};
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer};
-use action::Report;
+use action::{Input, Report};
+use change::Change;
 
 pub(in crate::ui) use action::Action;
 
@@ -69,7 +71,7 @@ pub(super) fn bar(viewer: &Viewer, found: usize, options: &ListOptions) -> Marku
                     @for (value, label) in DURATIONS { option value=(value) { "for " (label) } }
                 }
             }
-            @if viewer.may(Role::Admin) { (button(Action::Delete)) }
+            @if viewer.may(Role::Admin) { (button(Action::Change)) (button(Action::Delete)) }
         }
     }
 }
@@ -95,28 +97,43 @@ fn targets(count: usize) -> String {
 pub(in crate::ui) async fn submit(
     viewer: Viewer,
     Extension(action): Extension<Action>,
-    form: Form,
+    mut form: Form,
 ) -> Response {
-    let result = apply(&viewer, action, &form).await;
+    let result = apply(&viewer, action, &mut form).await;
     result.unwrap_or_else(|problem| {
         let text = format::sentence(problem.detail());
         viewer.message(problem.status(), "Nothing was changed", &text)
     })
 }
 
-async fn apply(viewer: &Viewer, action: Action, form: &Form) -> Result<Response, Problem> {
+async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Response, Problem> {
     let options = ListOptions::read(Query::read(form.get("filter")).by(viewer.audience()))?;
     let duration = (action == Action::Silence).then(|| pauses::duration(form.get("duration")));
-    let duration = duration.transpose()?.unwrap_or_default();
+    let mut input = Input {
+        duration: duration.transpose()?.unwrap_or_default(),
+        ..Input::default()
+    };
     let mut report = Report::default();
     let rows = selected(viewer, form, &options, &mut report).await?;
     let names = action.eligible(&viewer.app.handle, &rows, &mut report);
     // A confirmation holds for these very targets, although a search may match others by now.
     let digest = format!("{:x}", base::hash64(names.join("\n").as_bytes()));
-    if action == Action::Delete && !names.is_empty() && form.get("confirmed") != digest {
-        return Ok(confirm(viewer, form, &options, (&names, &digest), &report));
+    if matches!(action, Action::Change | Action::Delete) && !names.is_empty() {
+        let is_confirmed = form.get("confirmed") == digest;
+        if is_confirmed && action == Action::Change {
+            input.change = Change::read(form).unwrap_or_default().into();
+        }
+        if !is_confirmed || !form.is_valid() {
+            return Ok(confirm(
+                viewer,
+                (action, form),
+                &options,
+                (&names, &digest),
+                &report,
+            ));
+        }
     }
-    action.apply(viewer, names, duration, &mut report).await;
+    action.apply(viewer, names, &input, &mut report).await;
     if report.skipped.is_empty() {
         let done = format!("{}-{}", action.name(), report.done);
         return Ok(viewer.redirect(&options.address(&[("done", Some(&done))])));
@@ -164,29 +181,34 @@ async fn selected(
 
 fn confirm(
     viewer: &Viewer,
-    form: &Form,
+    (action, form): (Action, &Form),
     options: &ListOptions,
     (names, digest): (&[String], &str),
     report: &Report,
 ) -> Response {
-    let count = targets(names.len());
+    let (title, is_deletion) = (
+        format!("{} {}", action.label(), targets(names.len())),
+        action == Action::Delete,
+    );
     let fields = html! {
         @for key in ["filter", "all"] { input type="hidden" name=(key) value=(form.get(key)); }
         @for name in form.checked(PREFIX) { input type="hidden" name={ (PREFIX) (name) } value="on"; }
         input type="hidden" name="confirmed" value=(digest);
+        @if !is_deletion { (change::fields(form)) }
         p.buttons {
-            button #confirm.danger { "Delete " (count) }
+            button #confirm class=(if is_deletion { "danger" } else { "primary" }) { (title) }
             a.button href=(options.address(&[])) { "Cancel" }
         }
     };
     let content = html! {
-        @if !form.get("confirmed").is_empty() { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }
-        p { "This stops their checks on all nodes, and cannot be undone." }
+        (form.alert())
+        @if !["", digest].contains(&form.get("confirmed")) { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }
+        @if is_deletion { p { "This stops their checks on all nodes." } }
         (list(viewer, names))
         (skipped(viewer, report))
-        (viewer.form(&Action::Delete.path(), &fields))
+        (viewer.form(&action.path(), &fields))
     };
-    viewer.page(StatusCode::OK, &format!("Delete {count}?"), &content)
+    viewer.page(form.status(), &format!("{title}?"), &content)
 }
 
 fn skipped(viewer: &Viewer, report: &Report) -> Markup {

@@ -15,6 +15,9 @@ use crate::api::{AppState, Filter, Freshness};
 /// How many values [`rank`] has.
 pub(super) const RANKS: usize = 5;
 const UP: usize = 3;
+/// The most targets that are sorted without regard to case. A longer list is read from the view's indexes, in
+/// which capitals come first, so that a page of a large fleet needs no sort.
+pub(super) const CASELESS_MAX: usize = 10_000;
 
 /// Worst first: outages, unknown, stale, up and paused.
 pub(super) const fn rank(flags: Flags) -> usize {
@@ -159,25 +162,32 @@ impl<'a> Found<'a> {
         page.iter().map(|it| it.1.clone()).collect()
     }
 
-    /// By [`rank`]. Of the targets that are up, those with a warning come first.
+    /// By [`rank`]. Of the targets that are up, those whose last check failed come first, then those with a warning.
     fn worst_first(&self) -> Rows<'a, '_> {
-        let (overview, warned) = (&self.fleet.overview, &self.fleet.inventory.warned);
-        let up = |is_warned| {
-            let rows = self.with_rank(Some(UP));
-            rows.filter(move |it| warned.contains(it.0.name()) == is_warned)
+        let (overview, inventory) = (&self.fleet.overview, &self.fleet.inventory);
+        let is_lifted = move |row: &Row| {
+            inventory.failing.contains(row.name()) || inventory.warned.contains(row.name())
         };
-        let with_warning: Rows<'a, '_> = match self.listed {
-            Some(_) => Box::new(up(true)),
+        let mut lifted = match &self.listed {
+            Some(rows) => Vec::from_iter(
+                rows.iter()
+                    .copied()
+                    .filter(|it| rank(it.1) == UP && is_lifted(it.0)),
+            ),
             None => {
-                let rows = warned.iter().filter_map(|name| overview.view.get(name));
+                let names = inventory.failing.union(&inventory.warned);
+                let rows = names.filter_map(|name| overview.view.get(name));
                 let rows = rows.map(|row| (row, overview.flags(row)));
-                let rows = rows.filter(|it| rank(it.1) == UP && self.filter.admits(it.1));
-                Box::new(by_title(&overview.view, rows).into_iter())
+                by_title(
+                    &overview.view,
+                    rows.filter(|it| rank(it.1) == UP && self.filter.admits(it.1)),
+                )
             }
         };
+        lifted.sort_by_key(|it| !inventory.failing.contains(it.0.name()));
         let ranks = |ranks: Range<usize>| ranks.flat_map(|rank| self.with_rank(Some(rank)));
-        let worse = ranks(0..UP).chain(with_warning);
-        Box::new(worse.chain(up(false)).chain(ranks(UP + 1..RANKS)))
+        let rest = ranks(UP..RANKS).filter(move |it| rank(it.1) != UP || !is_lifted(it.0));
+        Box::new(ranks(0..UP).chain(lifted).chain(rest))
     }
 
     fn with_rank(&self, wanted: Option<usize>) -> Rows<'a, '_> {
@@ -185,6 +195,9 @@ impl<'a> Found<'a> {
         let has_rank = move |flags| wanted.is_none_or(|wanted| rank(flags) == wanted);
         let admits = move |flags| self.filter.admits(flags) && has_rank(flags);
         match &self.listed {
+            None if overview.count(&admits) <= CASELESS_MAX => {
+                Box::new(by_title(&overview.view, overview.rows(None, &admits)).into_iter())
+            }
             None if overview.view.titled_rows().len() == 0 => {
                 Box::new(overview.rows(None, &admits))
             }
@@ -210,8 +223,12 @@ fn by_title<'a>(
     rows: impl Iterator<Item = (&'a Row, Flags)>,
 ) -> Vec<(&'a Row, Flags)> {
     let mut rows = Vec::from_iter(rows);
-    if view.titled_rows().len() > 0 {
-        rows.sort_by_cached_key(|it| it.0.title());
+    if rows.len() <= CASELESS_MAX {
+        rows.sort_by_cached_key(|it| it.0.title().to_lowercase());
+    } else if view.titled_rows().len() > 0 {
+        let mut titled = Vec::from_iter(rows.extract_if(.., |it| it.0.own_title().is_some()));
+        titled.sort_by_cached_key(|it| it.0.title());
+        return merge(titled.into_iter(), rows.into_iter()).collect();
     }
     rows
 }

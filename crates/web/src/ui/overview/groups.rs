@@ -1,10 +1,11 @@
-//! One row of groups: each with its counts as a bar, the worst first.
+//! The groups as tiles: each with its counts as a bar, the worst first.
 
 use std::cmp::Reverse;
 
 use health::{Group, Overview, State};
 use maud::{Markup, html};
 
+use super::found::CASELESS_MAX;
 use super::options::ListOptions;
 use crate::ui::common::parts;
 
@@ -17,6 +18,11 @@ const NO_GROUP: &str = "group:\"\"";
 /// All groups, if there is more than one.
 pub(super) fn strip(overview: &Overview, options: &ListOptions) -> Markup {
     let mut groups: Vec<&Group> = overview.groups.iter().collect();
+    if groups.len() <= CASELESS_MAX {
+        groups.sort_by_cached_key(|it| {
+            (it.name.is_none(), it.name.as_deref().map(str::to_lowercase))
+        });
+    }
     groups.sort_by_key(|it| {
         let problems = (it.counts.down + it.unconfirmed, it.counts.unknown);
         Reverse((is_chosen(it, options), problems))
@@ -27,7 +33,7 @@ pub(super) fn strip(overview: &Overview, options: &ListOptions) -> Markup {
             @if groups.len() > 1 {
                 ul {
                     @for group in groups.iter().take(SHOWN) { li { (one(group, options)) } }
-                    @if hidden > 0 { li.more { "and " (hidden) " more" } }
+                    @if hidden > 0 { li.more { "and " (hidden) " more: search for group:NAME" } }
                 }
             }
         }

@@ -128,11 +128,18 @@ fn line(
     };
     let status = handle.status(row, now);
     let has_checks = status.state != State::Paused && !row.awaits_first_heartbeat();
+    let recent = if has_checks {
+        recent(handle, row)
+    } else {
+        Recent::default()
+    };
+    let is_failing = status.state == State::Up && recent.marks().ends_with(&[Mark::Failed]);
     html! {
         tr data-key=(name) class=(parts::look(&status)) {
             @if may_select { td.pick { (bulk::checkbox(row)) } }
             td.state-cell {
-                (parts::status(&status))
+                @if row.awaits_first_heartbeat() { (parts::waiting()) } @else { (parts::status(&status)) }
+                @if is_failing { " " span.badge.failing { "failing" } }
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
                 @if let Some(quiet) = suppression(handle, row) {
                     " " span.badge title=(quiet.text) { (suppression_label(&quiet)) }
@@ -146,7 +153,7 @@ fn line(
             td.since { (parts::ago(row.status.since, wall)) }
             @let uptime = Uptime::of_target(row.row(), periods, WINDOW, wall);
             td.beats {
-                (checks(if has_checks { recent(handle, row) } else { Recent::default() }))
+                (checks(recent))
                 @if uptime.percent().is_some() || uptime.coverage.matters() { span { (uptime.label()) " in 24 h" } }
             }
             td.latency { @if let Some(latency) = found::latency(handle, row).filter(|_| has_checks) { (text::latency(latency)) } }

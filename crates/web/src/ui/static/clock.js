@@ -1,7 +1,7 @@
 // Converts times to the reader's time zone. Without this script they are shown in UTC.
 
 const WAYS = {
-  second: { year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" },
+  second: { year: "numeric", month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23", timeZoneName: "short" },
   clock: { hour: "2-digit", minute: "2-digit", second: "2-digit", hourCycle: "h23" },
   minute: { hour: "2-digit", minute: "2-digit", hourCycle: "h23" },
   day: { day: "numeric", month: "short" },
@@ -20,9 +20,6 @@ function localize() {
   for (const time of document.querySelectorAll("time[data-span]")) {
     time.title = formats.second.format(new Date(time.dateTime));
   }
-  const named = new Intl.DateTimeFormat("en", { timeZoneName: "short" }).formatToParts(new Date());
-  const zone = named.find((part) => part.type === "timeZoneName").value;
-  for (const place of document.querySelectorAll("[data-zone]")) write(place, zone);
 }
 
 localize();

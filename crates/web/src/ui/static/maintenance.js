@@ -1,4 +1,4 @@
-// Assists with the forms for maintenance windows and the status page. Both also work without this script.
+// Assists with the forms for maintenance windows, sinks and the status page. All also work without this script.
 {
   const byId = (id) => document.getElementById(id);
 
@@ -42,12 +42,41 @@
 
   for (const filter of document.querySelectorAll(".picker [data-filter]")) {
     const picker = filter.closest(".picker");
-    filter.addEventListener("input", () => {
+    const list = picker.querySelector("ul");
+    const hide = () => {
       const words = filter.value.toLowerCase().split(/\s+/);
-      for (const row of picker.querySelectorAll("li")) {
-        const text = row.querySelector("label").textContent.toLowerCase();
+      for (const row of list.children) {
+        const text = `${row.dataset.name} ${row.querySelector("label").textContent}`.toLowerCase();
         row.hidden = !words.every((word) => text.includes(word));
       }
+    };
+    // Asks the node for the matches beyond the list. Ticked rows stay, with their input.
+    const search = async () => {
+      const [text, status] = [filter.value, picker.querySelector("[role=status]")];
+      const body = new URLSearchParams(new FormData(filter.form));
+      body.set(filter.dataset.filter, "true");
+      try {
+        const response = await fetch(filter.form.getAttribute("action"), { method: "POST", body });
+        const found = new DOMParser().parseFromString(await response.text(), "text/html").getElementById(picker.id);
+        if (text !== filter.value) return;
+        const ticked = [...list.querySelectorAll("li:has(:checked)")];
+        const names = new Set(ticked.map((row) => row.dataset.name));
+        const others = [...found.querySelectorAll("li")].filter((row) => !names.has(row.dataset.name));
+        // The user may have cleared a tick since the request.
+        for (const row of others) for (const box of row.querySelectorAll(":enabled:checked")) box.checked = false;
+        for (const row of list.querySelectorAll("li:not(:has(:checked))")) row.remove();
+        list.append(...others);
+        status.textContent = found.querySelector("[role=status]").textContent;
+        hide();
+      } catch {
+        status.textContent = "The search failed. Try again.";
+      }
+    };
+    let typing = 0;
+    filter.addEventListener("input", () => {
+      hide();
+      clearTimeout(typing);
+      if (filter.name) typing = setTimeout(search, 200);
     });
     filter.addEventListener("keydown", (event) => {
       if (event.key === "Enter") event.preventDefault();

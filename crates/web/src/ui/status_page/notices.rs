@@ -1,10 +1,13 @@
 //! `/notices`: the pages for posting, updating, resolving and deleting incident notices.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use agent::handle::NodeHandle;
 use axum::response::Response;
 use config::Role;
-use config::status_page::DEFAULT;
+use config::status_page::{DEFAULT, StatusPage};
+use health::Row;
 use health::notice::{Notice, Progress};
 use maud::{Markup, html};
 
@@ -16,6 +19,8 @@ use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
 
 const PATH: &str = "/notices";
+/// The most resolved notices among the incidents.
+const RESOLVED_SHOWN: usize = 3;
 /// The prefix of each service's checkbox.
 const SERVICE: &str = "service:";
 const PAGE: &str = "page:";
@@ -50,14 +55,52 @@ const SERVICES: Field = Field {
     example: "",
 };
 
-/// `GET /notices`.
+/// `GET /notices`, with `page` or `target` to prefill the form.
 pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
     let mut form = Form::default();
-    form.set(
-        &format!("{PAGE}{}", query.get("page").unwrap_or(DEFAULT)),
-        "on",
-    );
+    let (handle, view) = (&*viewer.app.handle, viewer.app.handle.view.load());
+    let target = query.get("target").and_then(|name| view.resolve(name));
+    let places = target.map(|row| places(handle, row)).unwrap_or_default();
+    for (page, service) in &places {
+        form.set(&format!("{PAGE}{page}"), "on");
+        form.set(&format!("{SERVICE}{service}"), "on");
+    }
+    match places.first() {
+        None => form.set(
+            &format!("{PAGE}{}", query.get("page").unwrap_or(DEFAULT)),
+            "on",
+        ),
+        // The title must not reveal what another page calls the target.
+        Some((_, service)) if places.iter().all(|it| it.1 == *service) => {
+            form.set(TITLE.name, format!("{service} is unavailable"));
+            form.focus(TEXT.name);
+        }
+        Some(_) => {}
+    }
     index_page(&viewer, &form)
+}
+
+/// The pages that show a target, each with the target's public name there.
+pub(in crate::ui) fn places(handle: &NodeHandle, row: &Row) -> Vec<(String, String)> {
+    let place = |page: &Arc<StatusPage>| Some((page.id().into(), public_name(page, row)?.into()));
+    handle.pages().iter().filter_map(place).collect()
+}
+
+/// The open notices and the last resolved ones, as a section of the incidents.
+pub(in crate::ui) fn card(viewer: &Viewer) -> Markup {
+    let all = &viewer.app.handle.view.load().notices;
+    let shown = all
+        .len()
+        .min(all.partition_point(Notice::is_open) + RESOLVED_SHOWN);
+    html! {
+        @if shown > 0 {
+            section.card #notices aria-label="Notices" {
+                h2 { "Notices on status pages" }
+                (list(viewer, &all[..shown]))
+                @if shown < all.len() && viewer.may(Role::Operate) { p.more { a href=(PATH) { "All notices" } } }
+            }
+        }
+    }
 }
 
 fn index_page(viewer: &Viewer, form: &Form) -> Response {
@@ -70,7 +113,7 @@ fn index_page(viewer: &Viewer, form: &Form) -> Response {
     let content = html! {
         p {
             "Notices appear on the " a href="/status" { "public status page" } " and in its feed. "
-            a href="/page" { "Back to its settings" }
+            a href="/incidents" { "Back to the incidents" }
         }
         (list("Open: select a notice to update or resolve it", open))
         h2 { "New notice" }
@@ -81,7 +124,7 @@ fn index_page(viewer: &Viewer, form: &Form) -> Response {
 }
 
 /// Links each notice to its editor, or to the public page for those who cannot edit it.
-pub(super) fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
+fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
     let now = viewer.app.handle.clock.wall();
     let link = |notice: &Notice| match links(viewer, notice).first() {
         Some((url, _)) if !viewer.may(Role::Operate) => url.clone(),
@@ -167,7 +210,8 @@ fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
         view.rows(None)
             .filter_map(move |row| public_name(page, row))
     });
-    let services = Vec::from_iter(BTreeSet::from_iter(public.chain(form.checked(SERVICE))));
+    let mut services = Vec::from_iter(BTreeSet::from_iter(public.chain(form.checked(SERVICE))));
+    services.sort_by_cached_key(|it| it.to_lowercase());
     let fields = html! {
         (form.alert())
         (form.input(TITLE))

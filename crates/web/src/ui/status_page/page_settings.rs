@@ -1,6 +1,7 @@
-//! `/page`: the list of status pages, and the address, settings and notices of one of them.
+//! `/page`: the list of status pages, and the address and settings of one of them.
 
 mod fields;
+mod groups;
 
 use std::sync::Arc;
 
@@ -10,22 +11,18 @@ use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::shared::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
-use config_reader::text::thousands;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::notices;
 use crate::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
-use crate::api::notices::is_on;
 use crate::api::published::public_name;
 use crate::api::{Problem, Query};
-use crate::ui::common::picker::LISTED_MAX;
+use crate::ui::common::picker::{self, LISTED_MAX};
 use crate::ui::common::{assets, format, parts};
 use crate::ui::{Form, Viewer};
 
 const PATH: &str = "/page";
 const TITLE: &str = "Status page";
-const NOTICES_SHOWN: usize = 10;
 
 /// The page that a request is about.
 #[derive(Debug)]
@@ -77,7 +74,7 @@ pub(in crate::ui) async fn show(viewer: Viewer, query: Query) -> Response {
         (None, None) => Subject::Default,
     };
     if query.get("fragment").is_some() {
-        return viewer.live_page(TITLE, &notices_card(&viewer, &subject), true);
+        return viewer.live_page(TITLE, &html! {}, true);
     }
     if let Subject::Named(name) = &subject
         && let Err(problem) = NAMED_PAGES.get(&viewer.app.handle, name)
@@ -98,6 +95,9 @@ fn revision(viewer: &Viewer, subject: &Subject) -> String {
 /// `POST /page`.
 pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
     let (handle, subject) = (&*viewer.app.handle, Subject::of(&form));
+    if picker::is_search(&form) {
+        return page(&viewer, &subject, &form, false);
+    }
     let (section, name) = subject.item();
     let write = async |form: &mut Form| {
         let _lock = viewer.app.editing.lock().await;
@@ -145,13 +145,19 @@ fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Resp
                 }
             }
             p.quiet { "A public page that shows the state of the targets that you choose, and nothing else." }
-            @if let Some(page) = &current { div.buttons { a.button #open-page href=(page.path) { "Open" } } }
+            @if let Some(page) = &current {
+                div.buttons {
+                    @if viewer.may(Role::Operate) {
+                        a.button #new-notice href={ "/notices" @if let Some(name) = &page.name { "?page=" (name) } } { "Post a notice" }
+                    }
+                    a.button #open-page href=(page.path) { "Open" }
+                }
+            }
         }
         div.publishing {
             @if let Some(page) = &current { (address(viewer, page, is_saved)) }
             (settings(viewer, subject, current.as_deref(), form))
             (pages_card(viewer, current.as_deref()))
-            (notices_card(viewer, subject))
         }
         script defer src=(assets::MAINTENANCE.path()) {}
     };
@@ -276,28 +282,6 @@ fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Markup {
                 }
             }
             @if viewer.may(Role::Admin) { p.buttons { a.button #new-page href={ (PATH) "?new=1" } { "Add a page" } } }
-        }
-    }
-}
-
-fn notices_card(viewer: &Viewer, subject: &Subject) -> Markup {
-    let (name, editor) = match subject {
-        Subject::Default => (DEFAULT, "/notices".to_owned()),
-        Subject::Named(name) => (&**name, format!("/notices?page={name}")),
-        Subject::New(_) => return html! {},
-    };
-    let view = viewer.app.handle.view.load();
-    let items = viewer.app.handle.items.load();
-    let own = view.notices.iter().filter(|it| is_on(&items, name, it));
-    let own = Vec::from_iter(own.cloned());
-    let (shown, more) = own.split_at(own.len().min(NOTICES_SHOWN));
-    html! {
-        section.card #notices data-live="notices" {
-            h2 { "Incident notices" }
-            @if shown.is_empty() { p.quiet { "A notice tells visitors what is wrong and how the repair is going." } }
-            (notices::list(viewer, shown))
-            @if !more.is_empty() { p.quiet { (thousands(more.len())) " more not shown." } }
-            @if viewer.may(Role::Operate) { p.buttons { a.button #new-notice href=(editor) { "Post a notice" } } }
         }
     }
 }

@@ -15,6 +15,7 @@ use super::{is_editable, origin};
 use crate::api::{Problem, TargetName, alerts, pauses, silences};
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
+use crate::ui::status_page::notices;
 use crate::ui::{Form, Viewer, sign_in};
 
 const SILENCE_FOR: Field = Field {
@@ -52,6 +53,16 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
     html! {
         section.actions aria-label="Actions" {
             @if viewer.may(Role::Operate) {
+                div data-live="outage" {
+                    @if row.is_outage() && !is_acknowledged(&viewer.app.handle, row) {
+                        (viewer.form(&format!("{path}/acknowledge"), &html! {
+                            button.primary #acknowledge title="Stop notifications until this outage ends" { "Acknowledge" }
+                        }))
+                    }
+                    @if row.is_outage() && !notices::places(&viewer.app.handle, row).is_empty() {
+                        a.button #new-notice href={ "/notices?target=" (name) } { "Post a notice" }
+                    }
+                }
                 details #silence name="action" {
                     summary.button { "Silence" }
                     (silence_form(viewer, row.name(), &Form::default()))
@@ -64,22 +75,17 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
                     @if row.is_paused() && !row.definition.paused {
                         (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
                     }
-                    @if row.is_outage() && !is_acknowledged(&viewer.app.handle, row) {
-                        (viewer.form(&format!("{path}/acknowledge"), &html! {
-                            button #acknowledge title="Stop notifications until this outage ends" { "Acknowledge" }
-                        }))
-                    }
                     a.button #schedule href={ "/maintenance/new?target=" (name) } { "Schedule maintenance" }
                     @if viewer.may(Role::Admin) {
-                        @if is_editable(row) {
-                            a.button #edit href={ (path) "/edit" } { "Edit" }
+                        @if is_editable(row) { a.button #edit href={ (path) "/edit" } { "Edit" } }
+                        details.menu #more name="action" {
+                            summary.button { "More" }
+                            div {
+                                a #clone href={ "/new-target?clone=" (name) } { "Clone" }
+                                @if is_editable(row) { a #delete href={ (path) "/delete" } { "Delete" } }
+                            }
                         }
-                        a.button #clone href={ "/new-target?clone=" (name) } { "Clone" }
-                        @if is_editable(row) {
-                            a.button #delete href={ (path) "/delete" } { "Delete" }
-                        } @else {
-                            span.quiet { "Read-only: this target is " (origin(row)) "." }
-                        }
+                        @if !is_editable(row) { span.quiet { "Read-only: this target is " (origin(row)) "." } }
                     }
                 }
             } @else if viewer.caller.token.is_none() {

@@ -16,8 +16,8 @@ use agent::storage::history::{Uptime, slice};
 use api::Incidents;
 use axum::http::HeaderMap;
 use axum::response::Response;
-use base::{Duration, Wall};
-use config_reader::text::{encode_segment, encode_target};
+use base::Duration;
+use config_reader::text::encode_segment;
 use health::journal::Selection;
 use health::{Audience, Missing, OpenRow, Row};
 use maud::{Markup, html};
@@ -52,10 +52,11 @@ pub(in crate::ui) async fn show(
     let Some(row) = view.get(&name) else {
         return not_found(&viewer, &format!("There is no target “{name}”."));
     };
+    let has_zones = view.zone_rows(row).count() > usize::from(view.cluster_view().is_none());
     let zone = match selected(&view, &name, &query) {
-        // A zone without a name is the only one, and no link can select it.
+        // No link can select the only zone, or one without a name.
         Ok(shown) => (view.zone_rows(shown).map(|it| it.0))
-            .find(|zone| zone.is_empty())
+            .find(|zone| zone.is_empty() || !has_zones)
             .or_else(|| shown.zone()),
         Err(why) => return bad_request(&viewer, "Invalid zone", &why),
     };
@@ -116,12 +117,12 @@ pub(in crate::ui) async fn show(
             }
         }
         div data-live="target" {
-            @if row.is_overall() {
+            @if has_zones {
                 (zones::card(handle, &history.zones, zone, Uptime::WINDOWS[window.index], details.wall, details.audience))
             }
             (uptime::card(&shown, &window, &plot))
             div.columns {
-                (incident_card(&name, &found, details.wall))
+                (incident_card(&viewer, &name, &found))
                 @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
             }
         }
@@ -158,13 +159,13 @@ async fn read_details(
     all
 }
 
-fn incident_card(name: &str, found: &Incidents, now: Wall) -> Markup {
+fn incident_card(viewer: &Viewer, name: &str, found: &Incidents) -> Markup {
     let listed = &found.items[..found.items.len().min(INCIDENTS_LISTED)];
     html! {
         section.card #incidents aria-label="Incidents" {
-            h2 { "Incidents " @if !listed.is_empty() { small { (incidents::time_zone()) } } }
+            h2 { "Incidents" }
             @if listed.is_empty() { p.quiet { "No incidents have been recorded for this target." } }
-            (incidents::list(listed, now, false))
+            (incidents::list(viewer, listed, false))
             @if listed.len() < found.items.len() {
                 p.more { a href={ "/incidents?target=" (encode_segment(name)) } { "All incidents of this target" } }
             }
@@ -173,18 +174,10 @@ fn incident_card(name: &str, found: &Incidents, now: Wall) -> Markup {
 }
 
 fn definition(row: &OpenRow) -> Markup {
-    let api = format!("/v1/targets/{}", encode_target(row.name()));
     html! {
         section.card aria-label="Definition" {
             h2 { "Definition" }
             (parts::as_yaml(&json!({ "targets": [target_to_json(&row.definition)] })))
-            p.quiet.links {
-                "In the API: " a href=(api) { "target" } " · " a href={ (api) "/explain" } { "explain" }
-                " · " a href={ (api) "/history" } { "history" }
-                " · " a href={ "/v1/incidents?target=" (encode_segment(row.name())) } { "incidents" }
-                " · " a href={ (api) "/uptime?over=30d" } { "uptime" }
-                " · " a href={ (api) "/badge.svg?show=uptime&over=30d" } { "badge" }
-            }
         }
     }
 }

@@ -8,6 +8,7 @@ use base::{Duration, Wall};
 use health::{Row, Selector, Source};
 use tokio::task::JoinSet;
 
+use super::change::Change;
 use crate::api::{Problem, alerts, pauses, silences, writes};
 use crate::ui::Viewer;
 
@@ -17,7 +18,16 @@ pub(in crate::ui) enum Action {
     Resume,
     Silence,
     Acknowledge,
+    Change,
     Delete,
+}
+
+/// What the user has entered for an action.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Input {
+    /// Of a silence.
+    pub(super) duration: Duration,
+    pub(super) change: Arc<Change>,
 }
 
 #[derive(Debug, Default)]
@@ -35,11 +45,12 @@ impl Report {
 }
 
 impl Action {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 6] = [
         Self::Pause,
         Self::Resume,
         Self::Silence,
         Self::Acknowledge,
+        Self::Change,
         Self::Delete,
     ];
 
@@ -49,6 +60,7 @@ impl Action {
             Self::Resume => "Resume",
             Self::Silence => "Silence",
             Self::Acknowledge => "Acknowledge",
+            Self::Change => "Change",
             Self::Delete => "Delete",
         }
     }
@@ -91,18 +103,21 @@ impl Action {
             Self::Resume if row.definition().paused => "paused in the target's configuration",
             Self::Acknowledge if !row.is_outage() => "not down",
             Self::Acknowledge if is_acknowledged() => "already acknowledged",
-            Self::Delete if row.source == Source::File => "defined in the config file",
-            Self::Delete if found_by(&row.definition()).is_some() => "found by discovery",
+            Self::Change | Self::Delete if row.source == Source::File => {
+                "defined in the config file"
+            }
+            Self::Change | Self::Delete if found_by(&row.definition()).is_some() => {
+                "found by discovery"
+            }
             _ => return None,
         })
     }
 
-    /// `duration` is that of a silence.
     pub(super) async fn apply(
         self,
         viewer: &Viewer,
         names: Vec<String>,
-        duration: Duration,
+        input: &Input,
         report: &mut Report,
     ) {
         // One action at a time, so that the writes cannot fill the driver's queue.
@@ -110,11 +125,11 @@ impl Action {
         let (mut writes, mut results) = (JoinSet::new(), Vec::new());
         for batch in self.batches(&names) {
             let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
-            let batch = batch.to_vec();
+            let (batch, input) = (batch.to_vec(), input.clone());
             // Each of these rewrites the status page's settings, so they must not overlap.
             let is_listed = self == Self::Delete
                 && crate::api::published::listing(&handle, &batch[0]).is_some();
-            let write = async move { (self.write(&handle, &batch, duration, &by).await, batch) };
+            let write = async move { (self.write(&handle, &batch, &input, &by).await, batch) };
             match is_listed {
                 true => results.push(write.await),
                 false => drop(writes.spawn(write)),
@@ -135,7 +150,7 @@ impl Action {
             let count = match self {
                 Self::Pause | Self::Resume => names.len(),
                 Self::Silence => silences::names_per_silence(names),
-                Self::Acknowledge | Self::Delete => 1,
+                Self::Acknowledge | Self::Change | Self::Delete => 1,
             };
             let (batch, rest) = names.split_at(count);
             batches.push(batch);
@@ -148,16 +163,17 @@ impl Action {
         self,
         handle: &NodeHandle,
         names: &[String],
-        duration: Duration,
+        input: &Input,
         by: &str,
     ) -> Result<(), Problem> {
         let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
-        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
+        let until = Wall(handle.clock.wall().0 + input.duration.as_millis() as i64);
         match self {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
             Self::Resume => drop(pauses::resume(handle, all()).await?),
             Self::Silence => silences::silence_targets(handle, names, until, by).await?,
             Self::Acknowledge => drop(alerts::acknowledge_outage(handle, &names[0], by, "").await?),
+            Self::Change => input.change.apply(handle, &names[0], by).await?,
             Self::Delete => _ = writes::remove(handle, &names[0], by).await?,
         }
         Ok(())

@@ -12,6 +12,7 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::Subject;
+use super::groups::{self, Groups};
 use crate::api::pages::restore_password;
 use crate::api::published::{former_name, public_name};
 use crate::ui::Form;
@@ -106,12 +107,13 @@ const TARGETS: Picker = Picker {
         "targets",
         "Targets to show",
         "shop = Web shop",
-        "Targets with the same public name share one row.",
+        "Targets with the same public name share one row. A group is a heading on the page.",
     ),
     prefix: "target:",
 };
 /// The prefix of the field with each target's public name.
 const NAME: &str = "name:";
+/// The groups as text, which earlier releases showed.
 const GROUPS: Field = Field::new(
     "groups",
     "Groups",
@@ -165,27 +167,10 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
                 name.as_deref().unwrap_or_default(),
             );
         }
-        let lines = document::take(&mut rest, &["groups"], |_| {
-            group_lines(&handle.view.load(), &page)
-        });
-        form.set(GROUPS.name, lines.unwrap_or_default());
+        document::take(&mut rest, &["groups"], |_| Some(String::new()));
     }
     form.set(YAML.name, yaml::write(&rest));
     form
-}
-
-/// `None` if a name contains a separator.
-fn group_lines(view: &health::View, page: &StatusPage) -> Option<String> {
-    let shown = |service: &Arc<str>| match view.get(service) {
-        Some(row) if former_name(page, row).is_some() => row.title().to_owned(),
-        _ => service.to_string(),
-    };
-    let line = |(name, services): &(Arc<str>, Vec<Arc<str>>)| {
-        let services = Vec::from_iter(services.iter().map(shown));
-        let fits = !name.contains(':') && !services.iter().any(|it| it.contains(','));
-        fits.then(|| format!("{name}: {}\n", services.join(", ")))
-    };
-    page.groups.iter().map(line).collect()
 }
 
 fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
@@ -199,26 +184,23 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
             ..StatusPage::default()
         },
     );
-    let unlabelled = view
-        .rows(None)
-        .filter(|row| public_name(&by_label, row).is_none());
+    let stored = saved(handle, subject).1.unwrap_or_default();
+    let (groups, search) = (Groups::of(&view, &stored, form), TARGETS.search(form));
     let labelled = view.rows(None).filter_map(|row| {
         let name = public_name(&by_label, row)?;
-        Some((
-            row.name().to_owned(),
-            format!("Published by its label as {name}"),
-        ))
+        let is_listed = search.finds(&[row.name(), row.title()]) || groups.is_edited(row.name());
+        is_listed.then(|| {
+            (
+                row.name().to_owned(),
+                format!("Published by its label as {name}"),
+            )
+        })
     });
-    let mut options = Options::of(unlabelled.map(health::Row::name));
-    options.targets = Some(Arc::clone(&view));
+    let mut options =
+        Options::of_targets(&view, &search, |row| public_name(&by_label, row).is_none());
     options.fixed = labelled.take(LISTED_MAX).collect();
-    options.advice = match is_default {
-        true => {
-            "A public name may follow, as in shop = Web shop. To publish many targets, give them the label status_page."
-        }
-        false => "A public name may follow, as in shop = Web shop.",
-    };
-    // Their rows have no fields, but their entries must survive a save.
+    options.has_more |= options.fixed.len() == LISTED_MAX;
+    // Their rows have no such fields, but their entries must survive a save.
     let overridden = options
         .fixed
         .iter()
@@ -227,8 +209,11 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
         let name = format!("{NAME}{target}");
         html! {
             @if view.resolve(target).is_none() { span.badge.failing { "no such target" } }
-            input type="text" name=(name) value=(form.raw(&name)) placeholder="Public name (optional)"
-                aria-label={ "Public name of " (view.title_of(target)) } autocomplete="off";
+            @if options.fixed.iter().all(|it| it.0 != target) {
+                input type="text" name=(name) value=(form.raw(&name)) placeholder="Public name"
+                    aria-label={ "Public name of " (view.title_of(target)) } autocomplete="off";
+            }
+            (groups.field(target))
         }
     };
     html! {
@@ -236,13 +221,15 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
             input type="hidden" name=(name) value=(form.raw(&name));
         }
         (TARGETS.show(form, &options, public_name))
+        (groups.show(form))
+        @if !form.get(GROUPS.name).is_empty() { (form.textarea(GROUPS, 4)) }
     }
 }
 
 pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
     let is_named = !matches!(subject, Subject::Default);
     let logo = Some(form.get(LOGO.field.name)).filter(|url| url.starts_with("data:image/"));
-    let has_more = [GROUPS, URL.field, EMBED.field, HOST.field, PATH.field, YAML]
+    let has_more = [URL.field, EMBED.field, HOST.field, PATH.field, YAML]
         .iter()
         .any(|it| !form.get(it.name).is_empty());
     html! {
@@ -268,12 +255,11 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
             }
         }
         details.optional open[has_more] {
-            summary { "Groups, address and embedding" }
-            (form.textarea(GROUPS, form.get(GROUPS.name).lines().count().clamp(2, 12) + 1))
+            summary { "Address, embedding and other settings" }
             @if is_named { (HOST.show(form)) (PATH.show(form)) }
             (URL.show(form))
             (EMBED.show(form))
-            @if !form.get(YAML.name).is_empty() { (form.textarea(YAML, 6)) }
+            (form.textarea(YAML, 3))
         }
         p.buttons { button.primary #save { "Save" } }
     }
@@ -315,7 +301,22 @@ pub(super) fn read(
             document.set(form, field, &[field.name], &values.into());
         }
     }
-    match config::items::parse(section.key, name, document.root.clone()) {
+    let parse =
+        |document: &Document| config::items::parse(section.key, name, document.root.clone());
+    if !form.get(groups::KEPT).is_empty()
+        && !document.has(GROUPS.name)
+        && let Ok(Resolved::Page(new)) = parse(&document)
+    {
+        let (view, stored) = (
+            handle.view.load(),
+            saved(handle, subject).1.unwrap_or_default(),
+        );
+        let values = Groups::of(&view, &stored, form).read(&new, form);
+        if !values.is_empty() {
+            document.set(form, TARGETS.field, &[GROUPS.name], &values.into());
+        }
+    }
+    match parse(&document) {
         Ok(Resolved::Page(page)) => {
             reject_unknown_names(handle, subject, form, &page);
             let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
@@ -379,6 +380,13 @@ fn reject_unknown_names(
     }
     let mut unknown = BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
     let known = before.groups.iter().flat_map(|it| &it.1).map(|it| &**it);
+    // An absent target has an entry, but no row.
+    let known = known.chain(
+        page.targets
+            .iter()
+            .filter(|it| view.resolve(it.0).is_none())
+            .map(|it| &**it.1.as_ref().unwrap_or(it.0)),
+    );
     let shown = view
         .rows(None)
         .flat_map(|row| [public_name(page, row), former_name(page, row)]);
@@ -386,8 +394,13 @@ fn reject_unknown_names(
         unknown.remove(name);
     }
     if let Some(name) = unknown.first() {
+        let is_text = !form.get(GROUPS.name).is_empty();
         form.fail(
-            GROUPS.name,
+            if is_text {
+                GROUPS.name
+            } else {
+                TARGETS.field.name
+            },
             format!("no target is shown as '{name}'; tick the target, and use its public name"),
         );
     }

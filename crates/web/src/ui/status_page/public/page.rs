@@ -63,7 +63,7 @@ impl Page<'_> {
             }
             (self.content())
             p.quiet {
-                "As of " (parts::moment(self.now)) " " span data-zone { "UTC" } ". "
+                "As of " (parts::moment(self.now)) ". "
                 @if !self.services.is_empty() { "Each bar represents one of the last " (self.config.days) " days. " }
                 a href=(feed) { "Atom feed" }
             }

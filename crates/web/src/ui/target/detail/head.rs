@@ -28,7 +28,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
     html! {
         header.who {
             h1 {
-                @if is_waiting { span.state.paused { (parts::shape("stale")) "waiting" } }
+                @if is_waiting { (parts::waiting()) }
                 @else { (parts::status(&details.shown)) }
                 " " span.name { (row.title()) } " "
                 small { "for " (parts::ago(row.status.since, details.wall)) }

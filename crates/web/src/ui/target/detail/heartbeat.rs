@@ -103,7 +103,7 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
                 @if took > Duration::ZERO { dt { "Duration" } dd { @if took < Duration::from_mins(1) { (text::latency(took)) } @else { (format::span(took)) } } }
                 @if let Some(due) = due {
                     dt { "Next deadline" }
-                    dd { (parts::moment(due)) " " span data-zone { "UTC" } }
+                    dd { (parts::moment(due)) }
                 }
             }
         }

@@ -32,7 +32,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
             @for silence in silences.take(SHOWN) { (one(viewer, row.name(), silence)) }
             @for window in windows(handle, row, now).iter().filter(|it| it.is_active(now)).take(SHOWN) {
                 li { span {
-                    "In maintenance until " (parts::moment(window.until)) " " span data-zone { "UTC" } ": "
+                    "In maintenance until " (parts::moment(window.until)) ": "
                     a href="/maintenance" { (window.id) } ". Alerts are suppressed."
                 } }
             }
@@ -65,7 +65,7 @@ fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
             span {
                 @if is_silence { "Silenced" } @else { "Acknowledged" }
                 @if !silence.by.is_empty() { " by " b { (silence.by) } }
-                @if is_silence { " until " (parts::moment(silence.until)) " " span data-zone { "UTC" } }
+                @if is_silence { " until " (parts::moment(silence.until)) }
                 @if !silence.why.is_empty() { ": " (silence.why) }
             }
             @if viewer.may(Role::Operate) {

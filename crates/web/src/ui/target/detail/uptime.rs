@@ -1,7 +1,7 @@
-//! The uptime card: the uptime of six windows, and the chart and the figures of the chosen one.
+//! The uptime card: the uptime of each window, and the chart and the figures of the chosen one.
 
 use agent::storage::history::Uptime;
-use base::{Duration, Wall};
+use base::Duration;
 use config_reader::text;
 use maud::{Markup, html};
 
@@ -19,6 +19,8 @@ pub(super) struct Window {
     pub(super) uptime: Uptime,
     /// Whether the user has left the choice to the page. The chart then begins with the data.
     pub(super) is_fitted: bool,
+    /// The window that the page would choose.
+    default: usize,
 }
 
 impl Window {
@@ -28,11 +30,13 @@ impl Window {
         let seen = all.each_ref().map(|it| it.up() + it.down());
         let first = usize::from(seen.iter().any(|seen| *seen >= YOUNG));
         let with_data = (first..all.len()).find(|at| !seen[*at].is_zero());
-        let index = chosen.or(with_data).unwrap_or(0);
+        let default = with_data.unwrap_or(0);
+        let index = chosen.unwrap_or(default);
         Self {
             index,
             uptime: all[index].clone(),
             is_fitted: chosen.is_none(),
+            default,
         }
     }
 }
@@ -42,51 +46,84 @@ fn all(shown: &Source<'_>) -> [Uptime; 6] {
     Uptime::WINDOWS.map(|(_, over)| Uptime::of_target(row, shown.periods, over, now))
 }
 
+/// The time since the oldest data.
+fn age(shown: &Source<'_>) -> Duration {
+    let now = shown.details.wall;
+    let cells = shown.periods.iter().filter(|it| !it.1.is_empty());
+    let ages = cells.map(|((ring, at), cell)| {
+        format::between(ring.start(at + 1), now) + Duration::from_millis(cell.seen_ms())
+    });
+    ages.max().unwrap_or_default()
+}
+
 pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
-    let (zone, has_times) = (shown.details.row.zone(), plot.has_lines());
+    let (row, has_times) = (&shown.details.row, plot.has_lines());
+    let (all, age, uptime) = (all(shown), age(shown), &window.uptime);
+    // Windows that are longer than the target's life all have the same figure. The first week of a year may be
+    // only partly known.
+    let is_lived = |at: usize| Uptime::WINDOWS[at].1 * 97 <= age * 100;
+    let (lived, longer): (Vec<usize>, Vec<usize>) =
+        (0..all.len()).partition(|at| *at <= window.default.max(window.index) || is_lived(*at));
+    let windows = |indexes: &[usize]| {
+        html! {
+            @if !indexes.is_empty() {
+                ul.windows { @for &at in indexes {
+                    li {
+                        a href={ "?over=" (Uptime::WINDOWS[at].0) @if let Some(zone) = row.zone() { "&zone=" (text::encode_segment(zone)) } }
+                            aria-current=[(at == window.index).then_some("true")] {
+                            span.name { (NAMES[at]) }
+                            b { (all[at].label()) }
+                        }
+                    }
+                } }
+            }
+        }
+    };
+    let unseen = (uptime.unseen()).saturating_sub(format::between(uptime.from, plot.begins()));
     html! {
         section.card.months aria-label="Uptime" {
             h2 { "Uptime" @if has_times { " and response time" } }
-            ul.windows {
-                @for (index, uptime) in all(shown).iter().enumerate() {
-                    li {
-                        a href={ "?over=" (Uptime::WINDOWS[index].0) @if let Some(zone) = zone { "&zone=" (text::encode_segment(zone)) } }
-                            aria-current=[(index == window.index).then_some("true")] {
-                            span.name { (NAMES[index]) }
-                            b { (uptime.label()) }
-                        }
+            (windows(&lived))
+            (plot.render())
+            dl.figures {
+                div { dt { "down" } dd { (format::span(uptime.down())) } }
+                @if has_times { @for (name, rank) in [("median", 50), ("p95", 95), ("slowest", 100)] { (latency(uptime, name, rank)) } }
+                @if unseen > Duration::from_mins(1) {
+                    div title="Paused, in maintenance or inconclusive: counts as neither up nor down" {
+                        dt { "no data" } dd { (format::span(unseen)) }
                     }
                 }
             }
-            (plot.render())
-            (figures(&window.uptime, plot.begins(), has_times))
+            details.folded #details {
+                summary { "Details" }
+                (windows(&longer))
+                @if has_times {
+                    dl.figures {
+                        (latency(uptime, "p99", 99))
+                        div title="1 means that every check passed within warn.latency (default: 500ms)" {
+                            dt { "Apdex" } dd { (uptime.apdex().map_or_else(|| "–".to_owned(), |a| format!("{a:.2}"))) }
+                        }
+                    }
+                }
+                (links(health::split_zone(row.name()).0))
+            }
         }
     }
 }
 
-fn figures(uptime: &Uptime, begins: Wall, has_times: bool) -> Markup {
-    let time = |rank| {
-        uptime
-            .latency(rank)
-            .map_or_else(|| "–".to_owned(), text::latency)
-    };
-    let unseen = (uptime.unseen()).saturating_sub(format::between(uptime.from, begins));
+fn latency(uptime: &Uptime, name: &str, rank: u64) -> Markup {
+    html! { div { dt { (name) } dd { (uptime.latency(rank).map_or_else(|| "–".to_owned(), text::latency)) } } }
+}
+
+fn links(name: &str) -> Markup {
+    let api = format!("/v1/targets/{}", text::encode_target(name));
     html! {
-        dl.figures {
-            div { dt { "down" } dd { (format::span(uptime.down())) } }
-            @if has_times {
-                @for (name, rank) in [("median", 50), ("p95", 95), ("p99", 99), ("slowest", 100)] {
-                    div { dt { (name) } dd { (time(rank)) } }
-                }
-                div title="1 means that every check passed within warn.latency (default: 500 ms)" {
-                    dt { "Apdex" } dd { (uptime.apdex().map_or_else(|| "–".to_owned(), |a| format!("{a:.2}"))) }
-                }
-            }
-            @if unseen > Duration::from_mins(1) {
-                div title="Paused, in maintenance or inconclusive: counts as neither up nor down" {
-                    dt { "no data" } dd { (format::span(unseen)) }
-                }
-            }
+        p.quiet {
+            "In the API: " a href=(api) { "target" } " · " a href={ (api) "/explain" } { "explain" }
+            " · " a href={ (api) "/history" } { "history" }
+            " · " a href={ "/v1/incidents?target=" (text::encode_segment(name)) } { "incidents" }
+            " · " a href={ (api) "/uptime?over=30d" } { "uptime" }
+            " · " a href={ (api) "/badge.svg?show=uptime&over=30d" } { "badge" }
         }
     }
 }

@@ -82,9 +82,12 @@ pub(super) fn show(
         @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, is_listed)) }
         div.sections {
             @for it in SECTIONS.iter().filter(|it| !it.title.is_empty()) {
-                details data-for=[kinds(it.inputs)] open[it.inputs.iter().any(|it| is_used(form, it.field.name))] {
-                    summary { (it.title) }
-                    (grid(viewer, form, it, is_listed))
+                @let is_open = it.inputs.iter().any(|it| is_used(form, it.field.name));
+                @if is_open || it.title != "Zones" || view.cluster_view().is_some() {
+                    details data-for=[kinds(it.inputs)] open[is_open] {
+                        summary { (it.title) }
+                        (grid(viewer, form, it, is_listed))
+                    }
                 }
             }
             details #more open[has_yaml] {

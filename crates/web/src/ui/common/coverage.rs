@@ -1,11 +1,10 @@
-//! The fields that state which targets a window covers, and the description of matchers in lists.
+//! The fields that state which targets a window or a sink covers, and the description of matchers in lists.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use health::Overview;
 use health::alerting::{Kind, Matcher, Patterns};
+use health::{Overview, View};
 use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
@@ -16,9 +15,9 @@ use crate::ui::common::document::{Document, line, take};
 use crate::ui::common::form::Field;
 use crate::ui::common::format::list;
 use crate::ui::common::parts;
-use crate::ui::common::picker::{self, Options, Picker};
+use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
 
-pub(super) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
+pub(crate) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
 const SCOPES: [(&str, &str); 4] = [
     ("all", "All targets"),
     ("targets", "Some targets"),
@@ -42,12 +41,12 @@ const LABELS: Picker = Picker {
     ),
     prefix: "label:",
 };
-/// The suggested labels are those of this many targets.
+/// Without a search, the suggested labels are those of this many targets.
 const SAMPLED: usize = 2_000;
 const NAMES_SHOWN: usize = 5;
 
 /// Chooses these targets, or all targets if there are none.
-pub(super) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str>) {
+pub(crate) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str>) {
     form.set(SCOPE.name, "all");
     for target in targets {
         form.set(SCOPE.name, TARGETS.field.name);
@@ -56,7 +55,7 @@ pub(super) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str
 }
 
 /// Moves `match` from `rest` to the form, if the checkboxes can hold it.
-pub(super) fn fill(form: &mut Form, rest: &mut Value) {
+pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
     take(rest, &["match"], |value| {
         let keys = value.as_object()?;
         let mut pairs = Vec::new();
@@ -85,15 +84,13 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value) {
 }
 
 /// The style sheet shows only the list of the chosen scope.
-pub(super) fn show(form: &Form, overview: &Overview) -> Markup {
-    let view = &*overview.view;
-    let mut targets = Options::of(view.rows(None).map(health::Row::name));
-    targets.targets = Some(Arc::clone(&overview.view));
-    targets.advice = "To cover many targets, choose All targets, Groups or Labels above.";
-    let groups = Options::of(overview.groups.iter().filter_map(|it| it.name.as_deref()));
-    let labels = BTreeSet::from_iter(view.rows(None).take(SAMPLED).flat_map(health::Row::labels));
-    let mut labels = Options::of(labels.iter().map(|(key, value)| format!("{key}={value}")));
-    labels.has_more |= view.len() > SAMPLED;
+pub(crate) fn show(form: &Form, overview: &Overview) -> Markup {
+    let view = &overview.view;
+    let targets = Options::of_targets(view, &TARGETS.search(form), |_| true);
+    let (groups, search) = (overview.groups.iter(), GROUPS.search(form));
+    let groups = groups.filter_map(|it| it.name.as_deref());
+    let groups = Options::of(groups.filter(|it| search.finds(&[it])));
+    let labels = labels(view, form);
     html! {
         (form.segments(SCOPE, &SCOPES))
         @for (picker, options) in [(TARGETS, targets), (GROUPS, groups), (LABELS, labels)] {
@@ -102,14 +99,37 @@ pub(super) fn show(form: &Form, overview: &Overview) -> Markup {
     }
 }
 
-/// Adds `match`, unless the window covers all targets.
-pub(super) fn read(form: &mut Form, document: &mut Document) {
+fn labels(view: &View, form: &Form) -> Options {
+    let (search, mut found) = (LABELS.search(form), BTreeSet::new());
+    let limit = if search.is_empty() {
+        SAMPLED
+    } else {
+        usize::MAX
+    };
+    let mut text = String::new();
+    for (key, value) in view.all_rows().take(limit).flat_map(health::Row::labels) {
+        text.clear();
+        text.extend([key, "=", value]);
+        if search.finds(&[&text]) && !found.contains(&text) {
+            found.insert(text.clone());
+        }
+        if found.len() > LISTED_MAX {
+            break;
+        }
+    }
+    let mut options = Options::of(found.iter());
+    options.has_more |= view.len() > limit;
+    options
+}
+
+/// Adds `match`, unless all targets are chosen.
+pub(crate) fn read(form: &mut Form, document: &mut Document) {
     let (picker, key) = match form.get(SCOPE.name) {
         "all" => return,
         "targets" => (TARGETS, Some("target")),
         "groups" => (GROUPS, Some("group")),
         "labels" => (LABELS, None),
-        _ => return form.fail(SCOPE.name, "choose the targets that the window applies to"),
+        _ => return form.fail(SCOPE.name, "choose the targets that this applies to"),
     };
     let (chosen, name) = (picker.chosen(form), picker.field.name);
     if chosen.is_empty() {
@@ -142,7 +162,7 @@ pub(super) fn read(form: &mut Form, document: &mut Document) {
 }
 
 /// Describes the part of `matchers` that selects no target. This may visit every target.
-pub(super) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<String> {
+pub(crate) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<String> {
     let view = &*overview.view;
     let is_group = |name: &str| {
         overview
@@ -171,7 +191,7 @@ pub(super) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<Str
 }
 
 /// "shop, blog" or "group=db and team=pay, shop".
-pub(super) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
+pub(crate) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
     html! {
         @if matchers.is_empty() { "all targets" }
         @for (index, matcher) in matchers.iter().enumerate() {
@@ -196,7 +216,7 @@ pub(super) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
 }
 
 /// A link to a target, or a note that it does not exist.
-pub(super) fn target(handle: &NodeHandle, name: &str) -> Markup {
+pub(crate) fn target(handle: &NodeHandle, name: &str) -> Markup {
     html! {
         @if let Some(row) = handle.view.load().resolve(name) { a href=(parts::target_path(row.name())) { (row.title()) } }
         @else { (name) " " span.badge.failing { "no such target" } }

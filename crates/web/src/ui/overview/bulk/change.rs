@@ -1,0 +1,140 @@
+//! The form that changes the group, the labels and the interval of many targets.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use base::Duration;
+use health::Definition;
+use maud::{Markup, html};
+use probes::target::parse_target_node;
+
+use crate::api::{Problem, writes};
+use crate::ui::Form;
+use crate::ui::common::document::{self, Control, Document, Setting};
+use crate::ui::common::form::Field;
+
+const GROUP: Setting = Setting {
+    field: Field::new("group", "Group", "Unchanged", ""),
+    keys: &["group"],
+    control: Control::Text,
+};
+const UNGROUP: Field = Field::new("ungroup", "Remove them from their groups", "", "");
+const LABELS: Field = Field::new(
+    "labels",
+    "Set labels",
+    "team=pay, env=prod",
+    "Other labels are kept.",
+);
+const REMOVED: Field = Field::new("removed_labels", "Remove labels", "team, env", "");
+const INTERVAL: Setting = Setting {
+    field: Field::new(
+        "interval",
+        "Interval",
+        "Unchanged",
+        "Such as 30s or 5m. A longer timeout is shortened to match.",
+    ),
+    keys: &["interval"],
+    control: Control::Text,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Change {
+    /// `Some(None)` removes the group.
+    group: Option<Option<Arc<str>>>,
+    labels: Box<[(Arc<str>, Arc<str>)]>,
+    removed: Vec<String>,
+    interval: Option<Duration>,
+}
+
+pub(super) fn fields(form: &Form) -> Markup {
+    html! {
+        (GROUP.show(form))
+        (form.checkbox(UNGROUP))
+        div.fields.wide { (form.input(LABELS)) (form.input(REMOVED)) }
+        (INTERVAL.show(form))
+    }
+}
+
+fn items(form: &Form, field: Field) -> Vec<String> {
+    let all = form.get(field.name).split(',').map(str::trim);
+    all.filter(|it| !it.is_empty()).map(String::from).collect()
+}
+
+impl Change {
+    /// Parses the values as those of a sample target, or records the errors in `form`.
+    pub(super) fn read(form: &mut Form) -> Option<Self> {
+        let mut document = Document::of(form, Field::new("", "", "", ""))?;
+        document.set(form, GROUP.field, &["tcp"], &"example.org:1".into());
+        document.add(form, &GROUP);
+        document.add(form, &INTERVAL);
+        for label in items(form, LABELS) {
+            match label.split_once('=') {
+                Some((key, value)) => document.set(
+                    form,
+                    LABELS,
+                    &["labels", key.trim()],
+                    &document::text(value),
+                ),
+                None => form.fail(
+                    LABELS.name,
+                    format!("'{label}' is not a label; use the form team=pay"),
+                ),
+            }
+        }
+        let sample = parse_target_node("sample", document.root.clone(), &|_| None);
+        let sample = sample
+            .map_err(|errors| document.fail_all(form, &errors))
+            .ok()?;
+        let is_given = |field: Field| !form.get(field.name).is_empty();
+        let (is_ungrouped, has_interval) = (is_given(UNGROUP), is_given(INTERVAL.field));
+        if ![GROUP.field, UNGROUP, LABELS, REMOVED, INTERVAL.field]
+            .into_iter()
+            .any(is_given)
+        {
+            form.fail("", "all fields are empty; enter what should change");
+        }
+        if is_ungrouped && sample.group.is_some() {
+            form.fail(
+                UNGROUP.name,
+                "this conflicts with the group above; clear one",
+            );
+        }
+        form.is_valid().then(|| Self {
+            group: (is_ungrouped || sample.group.is_some()).then_some(sample.group),
+            labels: sample.labels,
+            removed: items(form, REMOVED),
+            interval: has_interval.then_some(sample.interval),
+        })
+    }
+
+    /// Starts from the stored definition, which has the target's secrets.
+    pub(super) async fn apply(
+        &self,
+        handle: &NodeHandle,
+        name: &str,
+        by: &str,
+    ) -> Result<(), Problem> {
+        let current = handle.view.load().get(name).map(health::Row::definition);
+        let current = current.ok_or_else(|| Problem::not_found("no longer there"))?;
+        let kept = current
+            .labels
+            .iter()
+            .filter(|label| !self.removed.iter().any(|it| **it == *label.0));
+        let labels = BTreeMap::from_iter(kept.chain(&self.labels).cloned());
+        let interval = self.interval.unwrap_or(current.interval);
+        let new = Definition {
+            group: self.group.as_ref().unwrap_or(&current.group).clone(),
+            labels: labels.into_iter().collect(),
+            interval,
+            timeout: current.timeout.min(interval),
+            ..Definition::clone(&current)
+        };
+        new.check()
+            .map_err(|why| Problem::bad_request(why.to_string()))?;
+        if new != *current {
+            writes::define(handle, new, by).await?;
+        }
+        Ok(())
+    }
+}

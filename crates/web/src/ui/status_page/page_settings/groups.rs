@@ -1,0 +1,173 @@
+//! The groups of a status page, which the form shows as a field beside each public target.
+//!
+//! A save applies these fields to the stored groups. It therefore keeps what they cannot express: the order
+//! of the services, and services that have no row.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use config::status_page::StatusPage;
+use health::View;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::api::published::{former_name, public_name};
+use crate::ui::Form;
+use crate::ui::common::form::Field;
+use crate::ui::common::picker;
+
+/// The prefix of the field with each target's group.
+const GROUP: &str = "group:";
+/// The prefix of the field with each group's position.
+const POSITION: &str = "position:";
+/// A hidden field. A form without it states all groups as text, as in earlier releases.
+pub(super) const KEPT: &str = "keep_groups";
+const ORDER: Field = Field::new("order", "Order of the groups", "", "");
+
+/// The stored groups of a page.
+pub(super) struct Groups<'a> {
+    view: &'a View,
+    page: &'a StatusPage,
+    /// The group of each service.
+    by_service: BTreeMap<&'a str, &'a str>,
+    /// The submitted fields, by target.
+    entered: BTreeMap<String, String>,
+}
+
+/// The public name of a target, which may be absent for a while.
+fn service<'a>(view: &'a View, page: &'a StatusPage, target: &'a str) -> Option<&'a str> {
+    match view.resolve(target) {
+        Some(row) => public_name(page, row),
+        None => page.public_name((target, target), None),
+    }
+}
+
+/// A group lists a renamed target by its permanent name, and the page shows its title.
+fn shown<'a>(view: &'a View, page: &StatusPage, listed: &'a str) -> &'a str {
+    let renamed = view
+        .get(listed)
+        .filter(|row| former_name(page, row).is_some());
+    renamed.map_or(listed, health::Row::title)
+}
+
+impl<'a> Groups<'a> {
+    pub(super) fn of(view: &'a View, page: &'a StatusPage, form: &Form) -> Self {
+        let by_service = page.groups.iter().flat_map(|(group, services)| {
+            services
+                .iter()
+                .map(move |it| (shown(view, page, it), &**group))
+        });
+        let entered = |target: &str| (target.into(), form.get(&format!("{GROUP}{target}")).into());
+        Self {
+            view,
+            page,
+            by_service: by_service.collect(),
+            entered: form.checked(GROUP).map(entered).collect(),
+        }
+    }
+
+    fn stored(&self, target: &str) -> &'a str {
+        let service = service(self.view, self.page, target);
+        service
+            .and_then(|it| self.by_service.get(it).copied())
+            .unwrap_or_default()
+    }
+
+    pub(super) fn is_edited(&self, target: &str) -> bool {
+        self.entered
+            .get(target)
+            .is_some_and(|it| it != self.stored(target))
+    }
+
+    pub(super) fn field(&self, target: &str) -> Markup {
+        let value = self
+            .entered
+            .get(target)
+            .map_or_else(|| self.stored(target), String::as_str);
+        html! {
+            input type="text" name={ (GROUP) (target) } value=(value) list="page-groups" placeholder="Group"
+                aria-label={ "Group of " (self.view.title_of(target)) } autocomplete="off";
+        }
+    }
+
+    /// The fields that all rows share.
+    pub(super) fn show(&self, form: &Form) -> Markup {
+        let groups = &self.page.groups;
+        html! {
+            input type="hidden" name=(KEPT) value="true";
+            datalist #page-groups { @for (group, _) in groups { option value=(group) {} } }
+            @if groups.len() > 1 {
+                fieldset.field.order {
+                    legend { (ORDER.label) }
+                    @for (at, (group, _)) in (1..).zip(groups) {
+                        @let name = format!("{POSITION}{group}");
+                        @let value = form.get(&name).parse::<i64>().unwrap_or(at);
+                        label { input type="number" name=(name) value=(value) required; (group) }
+                    }
+                    (form.notes(ORDER))
+                }
+            }
+        }
+    }
+
+    /// The value of `groups` for the settings `new`.
+    pub(super) fn read(&self, new: &StatusPage, form: &mut Form) -> Vec<Value> {
+        // Targets can share a service. An edited field then wins over the others.
+        let mut rows = Vec::from_iter(&self.entered);
+        rows.retain(|it| !it.1.is_empty() || self.is_edited(it.0));
+        rows.sort_by_key(|it| self.is_edited(it.0));
+        let wanted = rows
+            .iter()
+            .filter_map(|it| Some((service(self.view, new, it.0)?, it.1.as_str())));
+        let mut wanted = BTreeMap::from_iter(wanted);
+        let former = BTreeSet::from_iter(
+            rows.iter()
+                .filter_map(|it| service(self.view, self.page, it.0)),
+        );
+        let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
+        for (group, services) in &self.page.groups {
+            let mut kept =
+                Vec::from_iter(services.iter().map(|it| shown(self.view, self.page, it)));
+            kept.retain(|it| match wanted.get(it) {
+                Some(other) => **other == **group && wanted.remove(it).is_some(),
+                None => !former.contains(it),
+            });
+            // A group without services places the targets that have its label.
+            if services.is_empty() || !kept.is_empty() || wanted.values().any(|it| **it == **group)
+            {
+                groups.push((group, kept));
+            }
+        }
+        self.sort(&mut groups, form);
+        for (service, group) in wanted.into_iter().filter(|it| !it.1.is_empty()) {
+            match groups.iter_mut().find(|it| it.0 == group) {
+                Some((_, services)) => services.push(service),
+                None => groups.push((group, vec![service])),
+            }
+        }
+        let entry = |(name, services): (&str, Vec<&str>)| match services.is_empty() {
+            true => json!({ "name": picker::value(name) }),
+            false => {
+                json!({ "name": picker::value(name), "services": Value::from_iter(services.into_iter().map(picker::value)) })
+            }
+        };
+        groups.into_iter().map(entry).collect()
+    }
+
+    fn sort(&self, groups: &mut [(&str, Vec<&str>)], form: &mut Form) {
+        let mut places = BTreeMap::new();
+        for (old, (group, _)) in (1_i64..).zip(&self.page.groups) {
+            let text = form.get(&format!("{POSITION}{group}"));
+            let position = text.parse::<i64>().ok();
+            if position.is_none() && !text.is_empty() {
+                form.fail(
+                    ORDER.name,
+                    format!("the position of '{group}' must be a number"),
+                );
+            }
+            // A group that takes the position of another passes it.
+            places.insert(&**group, (position.unwrap_or(old), Reverse(old)));
+        }
+        groups.sort_by_key(|it| places.get(it.0).copied());
+    }
+}

@@ -1,0 +1,123 @@
+//! What an outage leads to: acknowledgement, notice and internal note.
+
+use health::{ApiItem, ItemId};
+use serde_json::json;
+
+use crate::fake;
+use crate::maintenance::submit;
+use crate::schema::{assert_text, call, put, visit};
+use crate::user::{User, between, node, page_for};
+
+const DOWN: &str = "/targets/login-eu-0001";
+
+#[tokio::test]
+async fn a_down_target_offers_acknowledge_first_and_a_notice_if_it_is_public() {
+    let (handle, router) = node(|_| {});
+    let ada = User::sign_in(&router, "ada-token").await;
+    let page = ada.get(DOWN).await.text;
+    let actions = between(&page, "aria-label=\"Actions\"", "</section>");
+    assert_text(
+        between(actions, "<button", ">"),
+        &["primary", "acknowledge"],
+        &[],
+    );
+    assert_text(
+        between(actions, ">More<", "</details>"),
+        &[">Clone</a>"],
+        &[],
+    );
+    assert_text(actions, &[], &["Post a notice"]);
+
+    fake::label(&handle, "login-eu-0001", "status_page", "Sign-in");
+    fake::label(&handle, "shop-eu-0000", "status_page", "Shop");
+    let link = "/notices?target=login-eu-0001";
+    ada.assert_sees(DOWN, &format!("{link}\">Post a notice"))
+        .await;
+    submit(
+        &ada,
+        link,
+        &[("text", "We know."), ("state", "investigating")],
+    )
+    .await;
+    let notices = call(&router, "GET", "/v1/notices", "").await.json();
+    assert_eq!(notices["items"][0]["services"], json!(["Sign-in"]));
+    let page = ada.get("/incidents").await.text;
+    assert_text(
+        between(&page, "id=\"notices\"", "</section>"),
+        &["Sign-in is unavailable", "href=\"/notices/"],
+        &[],
+    );
+}
+
+#[tokio::test]
+async fn a_note_is_shown_only_to_signed_in_users_and_is_not_overwritten_unseen() {
+    let router = node(|_| {}).1;
+    let otto = User::sign_in(&router, "otto-token").await;
+    let page = otto.get(DOWN).await.text;
+    let link = between(&page, "class=\"note\" href=\"", "\"");
+    let reply = submit(&otto, link, &[("text", "<b>disk full")]).await;
+    assert!(reply.header("location").starts_with(DOWN));
+    for path in [DOWN, "/incidents"] {
+        let page = page_for(&router, "rita-token", path).await;
+        assert_text(&page, &["&lt;b&gt;disk full", "by otto"], &["Edit note"]);
+    }
+    for path in [DOWN, "/incidents", "/v1/incidents", "/"] {
+        assert_text(&visit(&router, path).await.text, &[], &["disk full"]);
+    }
+    let stale = submit(&otto, link, &[("text", "mine"), ("revision", "")]).await;
+    assert_eq!(stale.status, 409);
+    assert_text(&stale.text, &["disk full", "mine</textarea>"], &[]);
+
+    let list = async || call(&router, "GET", "/v1/incidents", "").await.json()["items"].take();
+    let items = list().await;
+    assert!(
+        items[0]["note"]["text"] == "<b>disk full" && items[1]["note"].is_null(),
+        "{items}"
+    );
+    let path = format!("/v1/incidents/{}/note", items[0]["id"].as_str().unwrap());
+    let long = json!({ "text": "ä".repeat(2_001) });
+    put(&router, &path, &long)
+        .await
+        .assert_is(422, "limit: 2,000");
+    assert_eq!(
+        put(&router, &path, &json!({ "text": "" })).await.status,
+        204
+    );
+    assert!(list().await[0]["note"].is_null());
+    // The second is the ID of an incident that never happened.
+    for id in ["x", "WzEsImEiLG51bGxd"] {
+        let path = format!("/v1/incidents/{id}/note");
+        assert_eq!(
+            put(&router, &path, &json!({ "text": "a" })).await.status,
+            404
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_oldest_note_gives_way_at_the_limit() {
+    let (handle, router) = node(|_| {});
+    for number in 0..1_000 {
+        let (section, name) = ("notes".into(), format!("n{number}").into());
+        let item = ApiItem {
+            at: base::Wall(1_000 - number),
+            ..ApiItem::default()
+        };
+        let items = handle
+            .items
+            .load()
+            .with(ItemId { section, name }, Some(&item));
+        handle.items.store(items.into());
+    }
+    let list = call(&router, "GET", "/v1/incidents", "").await.json();
+    let path = format!(
+        "/v1/incidents/{}/note",
+        list["items"][1]["id"].as_str().unwrap()
+    );
+    assert_eq!(
+        put(&router, &path, &json!({ "text": "a" })).await.status,
+        204
+    );
+    let items = handle.items.load();
+    assert!(items.section("notes").count() == 1_000 && items.get("notes", "n999").is_none());
+}
