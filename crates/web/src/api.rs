@@ -35,7 +35,7 @@ mod push;
 mod query;
 pub mod report;
 mod routes;
-mod search;
+pub(crate) mod search;
 pub(crate) mod session;
 pub(crate) mod settings;
 pub(crate) mod silences;

@@ -3,6 +3,7 @@
 pub(super) mod assets;
 mod banners;
 mod config_advice;
+pub(super) mod coverage;
 pub(super) mod document;
 pub(super) mod form;
 pub(super) mod format;
