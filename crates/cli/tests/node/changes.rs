@@ -29,7 +29,7 @@ fn a_deleted_target_is_restored_from_another_node_with_its_history_and_pause() {
     first.create("shop", &body.to_string());
     first.wait("it has uptime", || millis(first, "shop", "up_ms") > 1_000);
     first
-        .cli(&["pause", "shop", "--comment", "moving"])
+        .cli(&["pause", "shop"])
         .success();
     assert_eq!(first.delete("shop"), Some(204));
     second.wait("it has the deletion", || {

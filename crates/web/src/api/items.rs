@@ -66,7 +66,7 @@ pub(crate) const PAGE: &str = "page";
 impl Section {
     /// The section with this key.
     pub(crate) fn named(key: &str) -> Option<Self> {
-        [SINKS, WINDOWS, PAGES, NAMED_PAGES]
+        [SINKS, WINDOWS, PAGES, NAMED_PAGES, SETTINGS]
             .into_iter()
             .find(|it| it.key == key)
     }

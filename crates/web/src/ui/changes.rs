@@ -1,4 +1,4 @@
-//! `/changes`: who changed what, with Restore. `common/undo.rs` offers Undo after a deletion.
+//! `/-/changes`: who changed what, with Restore. `common/undo.rs` offers Undo after a deletion.
 
 use api::{Change, KeyChange, LoggedChange};
 use axum::http::StatusCode;
@@ -20,7 +20,7 @@ const PAGE: usize = 50;
 /// An edit with more keys than this is folded.
 const OPEN_KEYS: usize = 6;
 
-/// `GET /changes`.
+/// `GET /-/changes`.
 pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     if let Err(why) = query.allow(&["search", "after"], &[]) {
         return bad_request(&viewer, "Invalid filter", &why);
@@ -31,12 +31,12 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     };
     let search = query.get("search");
     let content = html! {
-        form.period method="get" action="/changes" role="search" aria-label="Search changes" {
+        form.period method="get" action="/-/changes" role="search" aria-label="Search changes" {
             div.field {
                 label for="search" { "Name or author" }
                 input #search name="search" type="search" value=[search];
             }
-            p.buttons { button { "Search" } @if search.is_some() { a.button href="/changes" { "Clear" } } }
+            p.buttons { button { "Search" } @if search.is_some() { a.button href="/-/changes" { "Clear" } } }
         }
         @if found.items.is_empty() {
             p.quiet { @if search.is_some() { "No change matches." } @else { "Nothing has been changed yet." } }
@@ -44,7 +44,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             ul.rows.changes { @for entry in &found.items { (row(&viewer, entry)) } }
         }
         @if let Some(next) = &found.next {
-            p.more { a rel="next" href={ "/changes?search=" (encode_segment(search.unwrap_or_default())) "&after=" (next) } { "Older changes" } }
+            p.more { a rel="next" href={ "/-/changes?search=" (encode_segment(search.unwrap_or_default())) "&after=" (next) } { "Older changes" } }
         }
     };
     viewer.page(StatusCode::OK, "Changes", &content)
@@ -78,7 +78,7 @@ fn row(viewer: &Viewer, entry: &LoggedChange) -> Markup {
                 (details(viewer, entry))
             }
             @if entry.restorable && !is_back && viewer.may(writer(entry)) {
-                div.buttons { (viewer.form("/changes/restore", &html! {
+                div.buttons { (viewer.form("/-/changes/restore", &html! {
                     button name="id" value=(entry.id) { @if is_deletion { "Restore" } @else { "Restore previous version" } }
                 })) }
             }
@@ -159,7 +159,7 @@ fn keys(change: &Change) -> Markup {
     html! { @if !change.keys.is_empty() { dl { @for it in &change.keys { dt { code { (it.key) } } dd { (line(it)) } } } } }
 }
 
-/// `POST /changes/restore`.
+/// `POST /-/changes/restore`.
 pub(super) async fn restore(viewer: Viewer, form: Form) -> Response {
     match restore::one(
         &viewer.app,
@@ -173,7 +173,7 @@ pub(super) async fn restore(viewer: Viewer, form: Form) -> Response {
     }
 }
 
-/// `POST /changes/undo`.
+/// `POST /-/changes/undo`.
 pub(super) async fn undo(viewer: Viewer, form: Form) -> Response {
     let entries = restore::deletions(&viewer.app.handle, viewer.author(), Some(form.get("id")));
     let (errors, warnings) =
@@ -197,7 +197,7 @@ fn finish(
     if !texts.is_empty() {
         let content = html! {
             ul { @for text in texts { li { (format::sentence(text)) } } }
-            p { a href="/changes" { "All changes" } }
+            p { a href="/-/changes" { "All changes" } }
         };
         let title = if errors.len() == entries.len() {
             "Nothing was restored"
@@ -217,7 +217,7 @@ fn finish(
         Some((ALERTS, _)) => "/notifications",
         Some((MAINTENANCE, _)) => "/maintenance",
         Some((STATUS_PAGE | STATUS_PAGES, _)) => "/page",
-        Some(_) | None => "/changes",
+        Some(_) | None => "/-/changes",
     };
     viewer.redirect(path)
 }

@@ -43,7 +43,7 @@ async fn a_diff_hides_secrets_and_a_restore_brings_them_back() {
     );
     let page = User::sign_in(&router, TOKEN)
         .await
-        .get("/changes")
+        .get("/-/changes")
         .await
         .text;
     for text in [&page, &json!(entries).to_string()] {
@@ -90,7 +90,7 @@ async fn undo_restores_the_last_deletions_with_their_titles_and_places() {
     assert_text(
         &user.get("/targets/a").await.text,
         &["Added by "],
-        &["/changes/undo"],
+        &["/-/changes/undo"],
     );
     let mut ids = Vec::new();
     for name in ["a", "b"] {
@@ -111,15 +111,15 @@ async fn undo_restores_the_last_deletions_with_their_titles_and_places() {
     }
     // Whether the deletions count as one action depends on the machine's speed.
     for id in ids.iter().rev() {
-        assert_eq!(user.post("/changes/undo", &[("id", id)]).await.status, 303);
+        assert_eq!(user.post("/-/changes/undo", &[("id", id)]).await.status, 303);
     }
     assert_eq!(get(&router, "/v1/targets/a").await["title"], "<Shop a>");
     assert_eq!(
         get(&router, "/v1/status-page").await["settings"]["targets"],
         page["targets"]
     );
-    assert_text(&user.get("/").await.text, &[], &["/changes/undo"]);
-    let again = user.post("/changes/restore", &[("id", &ids[0])]).await;
+    assert_text(&user.get("/").await.text, &[], &["/-/changes/undo"]);
+    let again = user.post("/-/changes/restore", &[("id", &ids[0])]).await;
     assert!(
         again.status == 409 && again.text.contains("exists again"),
         "{}",

@@ -69,7 +69,7 @@ fn of_every_kind(server: &Server) -> Vec<Value> {
     let (base, address) = (&server.url, server.address);
     let url = format!("{base}/{SECRET}");
     vec![
-        json!({ "slack": url, "match": { "team": ["pay", "infra"], "group": "web" }, "after": "5m" }),
+        json!({ "slack": url, "match": { "team": ["infra", "pay"], "group": "web" }, "after": "5m" }),
         json!({ "discord": format!("{base}?{SECRET}"), "states": ["down", "up"], "unchecked": false, "remind": "1h" }),
         json!({ "teams": format!("http://u:{SECRET}@{address}"), "match": { "a": "b, c" } }),
         json!({ "telegram": { "url": base, "token": SECRET, "chat": "-5" } }),

@@ -102,7 +102,9 @@ fn the_script_searches_while_the_user_types_and_keeps_the_ticks() {
 
 #[tokio::test]
 async fn a_sink_is_filtered_by_ticks_and_keeps_a_filter_that_they_cannot_hold() {
-    let ((handle, router), server) = (node(|_| {}), Server::start(|_| empty(200)));
+    let (handle, router) =
+        node(|it| it.allow_targets = vec!["127.0.0.1/32".parse().expect("valid")]);
+    let server = Server::start(|_| empty(200));
     let (ada, path) = (
         User::sign_in(&router, "ada-token").await,
         "/notifications/chat/edit",

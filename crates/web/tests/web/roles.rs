@@ -30,7 +30,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         }
         (_, "test") if is_under(&["/notifications/"]) => Some(Role::Operate),
         _ if is_under(&["/notifications/"]) => Some(Role::Admin),
-        _ if is_under(&["/notices", "/maintenance/", "/changes", "/v1/changes"]) => {
+        _ if is_under(&["/notices", "/maintenance/", "/-/changes", "/v1/changes"]) => {
             Some(Role::Operate)
         }
         (_, "note") => Some(Role::Operate),

@@ -18,7 +18,7 @@ const PAGES: [(&str, &str, &[&str]); 8] = [
     ("/maintenance", "Maintenance", &["/maintenance/"]),
     ("/page", "Status page", &["/page/"]),
     ("/nodes", "Nodes", &[]),
-    ("/changes", "Changes", &["/changes/"]),
+    ("/-/changes", "Changes", &["/-/changes/"]),
 ];
 
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Frame<'_> {
                 @if viewer.may(Role::Read) {
                     nav aria-label="Main" {
                         @for (path, label, below) in PAGES {
-                            @if path != "/changes" || viewer.may(Role::Operate) { a href=(path) aria-current=[current(path, below)] { (label) } }
+                            @if path != "/-/changes" || viewer.may(Role::Operate) { a href=(path) aria-current=[current(path, below)] { (label) } }
                         }
                     }
                     span.node { "node " b { (viewer.app.handle.identity.name) } }

@@ -49,7 +49,7 @@ pub(crate) fn banner(viewer: &Viewer) -> Markup {
                     @if deleted.len() > 1 { " and " (deleted.len() - 1) " more" }
                     "."
                 }
-                (viewer.form("/changes/undo", &html! { button #undo name="id" value=(entry.id) { "Undo" } }))
+                (viewer.form("/-/changes/undo", &html! { button #undo name="id" value=(entry.id) { "Undo" } }))
             }
         }
     }
@@ -65,7 +65,7 @@ pub(crate) fn changed_by(viewer: &Viewer, section: &str, name: &str) -> Markup {
             @let verb = match kind(entry).as_deref() { Some("added") => "Added", Some("changed") => "Changed", _ => "" };
             @if !verb.is_empty() {
                 p.quiet.changed {
-                    a href={ "/changes?search=" (encode_segment(name)) } { (verb) " by " (entry.item.by) }
+                    a href={ "/-/changes?search=" (encode_segment(name)) } { (verb) " by " (entry.item.by) }
                     ", " (parts::ago(entry.item.at, handle.clock.wall())) " ago"
                 }
             }

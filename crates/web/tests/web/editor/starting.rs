@@ -171,7 +171,8 @@ async fn ordinary_targets_need_no_yaml() {
         let (handle, user) = admin().await;
         let empty = open(&user, "/new-target").await;
         assert!(
-            changes.iter().all(|it| empty.contains_key(it.0)),
+            // A single node hides the section on zones.
+            (changes.iter()).all(|it| empty.contains_key(it.0) != it.0.starts_with("from")),
             "{changes:?}"
         );
         changes.push(("name", "t"));
