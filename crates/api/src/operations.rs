@@ -6,6 +6,7 @@
 )]
 
 mod changes;
+mod import;
 mod items;
 mod reports;
 mod tokens;
@@ -16,6 +17,7 @@ use crate::openapi::Operation;
 use crate::*;
 
 pub use changes::*;
+pub use import::*;
 pub use items::*;
 pub use reports::*;
 pub use tokens::*;
@@ -441,6 +443,14 @@ pub fn list_incidents() -> Operation {
     .query("after", "The value of 'next' in the previous page.")
     .query_of("limit", "The maximum number of items.", limit)
     .json::<Incidents>(200, "One page of incidents.")
+}
+
+pub fn put_incident_note() -> Operation {
+    Operation::write("putIncidentNote", "Set the internal note of an incident")
+        .named("The ID of the incident.", "No incident has this ID.")
+        .body::<IncidentNoteDraft>()
+        .empty(204, "The note is stored.")
+        .error(422, "The text is too long.")
 }
 
 pub fn list_notices() -> Operation {

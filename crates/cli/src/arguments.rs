@@ -69,8 +69,8 @@ pub(crate) enum Command {
     Run(crate::run::Run),
     /// Print a link that signs a browser in to the web UI (requires a token)
     ///
-    /// The link works once, within an hour. The session has the role of the token, and lasts 30
-    /// days.
+    /// The link works once, within an hour. The session has the role of the token, and ends after
+    /// 30 days without use.
     SignIn {
         /// Print an invitation for the token with this name instead, valid for 7 days (requires
         /// the role admin)
@@ -101,13 +101,27 @@ pub(crate) enum Command {
     /// The converted config is written to standard output. Settings that cannot be converted
     /// exactly are listed on standard error. The exit status is 2 if the result is not a valid
     /// config.
-    Import {
-        /// Tool to import from
-        #[arg(value_enum, value_name = "TOOL")]
-        from: crate::run::Origin,
-        /// Files to convert. For prometheus, also specify the blackbox_exporter module files
-        #[arg(required = true, value_name = "FILE")]
-        files: Vec<PathBuf>,
+    ///
+    /// With --apply, the items are saved on a running node instead, where they can be edited. Items
+    /// that already exist are left as they are. The exit status is 1 if an item cannot be saved.
+    Import(crate::import::Import),
+    /// Print the targets, sinks, windows and pages of a node as one config file (requires the API token)
+    ///
+    /// What the file lacks is listed on standard error and in its first comment.
+    Export {
+        /// Include passwords and tokens. Otherwise each becomes an environment variable
+        #[arg(long)]
+        secrets: bool,
+    },
+    /// Add a target to a running node (requires the API token)
+    ///
+    /// Example: roundsman add https://shop.example/health --name shop
+    Add(crate::targets::Add),
+    /// Delete targets that are not from a config file (requires the API token)
+    Delete {
+        /// Names of targets
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
     },
     /// Check a URL or configured targets once and print the duration of each phase
     ///
@@ -203,6 +217,12 @@ pub(crate) enum Command {
     /// Example: roundsman silence shop --for 2h --why "disk replacement"
     #[command(args_conflicts_with_subcommands = true)]
     Silence(crate::silence::Silence),
+    /// List active and upcoming silences and maintenance windows
+    Silences {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Stop checking targets on all nodes (requires the API token)
     ///
     /// Works for targets from the config file, discovery and the API. A pause by label also applies
@@ -231,6 +251,12 @@ pub(crate) enum Command {
     Notice {
         #[command(subcommand)]
         command: crate::notice::NoticeCommand,
+    },
+    /// List the notices of the status page, open ones first
+    Notices {
+        /// Print JSON, including all updates
+        #[arg(long)]
+        json: bool,
     },
     /// Simulate a cluster and report detection times, false alarms and traffic
     ///

@@ -11,7 +11,10 @@ mod client;
 mod diff;
 mod events;
 mod explain;
+mod export;
 mod failure;
+mod help;
+mod import;
 mod incidents;
 mod leave;
 mod liveness;
@@ -32,6 +35,7 @@ mod silence;
 mod simulate;
 mod status;
 mod table;
+mod targets;
 mod uptime;
 
 use std::process::ExitCode;
@@ -48,6 +52,8 @@ fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {
+            // The grouped help is built only when it may be printed.
+            let error = help::command().try_get_matches().err().unwrap_or(error);
             let _ = error.print();
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2));
         }
@@ -79,7 +85,10 @@ fn execute(
             strict,
         } => run::validate(config, *no_secrets, *strict),
         Command::Diff(diff) => return diff::diff(&node()?, diff),
-        Command::Import { from, files } => run::import(*from, files),
+        Command::Import(options) => import::import(node, options),
+        Command::Export { secrets } => export::export(&node()?, *secrets),
+        Command::Add(options) => targets::add(&node()?, options),
+        Command::Delete { names } => targets::delete(&node()?, names),
         Command::Check(check) => return check::check(check),
         Command::Status(status) => return status::status(&node()?, status),
         Command::Uptime(uptime) => uptime::uptime(&node()?, uptime),
@@ -102,9 +111,11 @@ fn execute(
         Command::Leave => leave::leave(&node()?),
         Command::Forget { member } => leave::forget(&node()?, member),
         Command::Silence(silence) => silence::silence(&node()?, silence),
+        Command::Silences { json } => silence::list(&node()?, *json),
         Command::Ack(ack) => silence::ack(&node()?, ack),
         Command::Alert { command } => silence::alert(&node()?, command),
         Command::Notice { command } => notice::notice(&node()?, command),
+        Command::Notices { json } => notice::list(&node()?, *json),
         Command::Simulate(simulate) => return simulate::simulate(simulate),
         Command::Backup(options) => match &options.data_dir {
             Some(directory) => backup::offline(directory, &options.file),

@@ -11,9 +11,13 @@ pub(crate) mod changes;
 mod detail;
 mod diff;
 mod events;
+mod export;
 mod extract;
 mod failure;
 mod filter;
+pub(crate) mod hints;
+pub(crate) mod hosts;
+pub(crate) mod import;
 pub(crate) mod incidents;
 pub(crate) mod inventory;
 pub(crate) mod items;
@@ -31,10 +35,12 @@ mod push;
 mod query;
 pub mod report;
 mod routes;
-mod search;
+pub(crate) mod search;
 pub(crate) mod session;
+pub(crate) mod settings;
 pub(crate) mod silences;
 pub(crate) mod sinks;
+pub(crate) mod submission;
 mod target;
 mod targets;
 pub(crate) mod titles;
@@ -42,6 +48,7 @@ mod token;
 mod uptime;
 pub(crate) mod windows;
 pub(crate) mod writes;
+pub(crate) mod yaml;
 pub(crate) mod zones;
 
 use std::sync::Arc;
@@ -72,6 +79,7 @@ type JsonResult<T> = Result<axum::Json<T>, Problem>;
 pub(crate) struct AppState {
     pub(crate) handle: Arc<NodeHandle>,
     pub(crate) sessions: session::Sessions,
+    pub(crate) submissions: super::once::Submissions,
     pub(crate) provider: super::oidc::provider::Provider,
     /// Serializes writes to config items and the UI's writes to targets, so that two forms cannot overwrite each other.
     pub(crate) editing: tokio::sync::Mutex<()>,
@@ -79,8 +87,11 @@ pub(crate) struct AppState {
     pub(crate) trials: Arc<Semaphore>,
     /// Limits the concurrent searches of the journal and of the targets.
     pub(crate) searches: Arc<Semaphore>,
-    /// Lets one report run at a time.
+    /// Lets one report or export run at a time.
     reports: Arc<Semaphore>,
+    /// Lets one import be in memory at a time.
+    imports: Arc<Semaphore>,
+    push_tokens: push::kuma::TokenCache,
     pub(crate) survey: sinks::survey::SurveyCache,
     pub(crate) inventories: inventory::InventoryCache,
     overview: overview::OverviewCache,
@@ -95,11 +106,14 @@ impl AppState {
         Self {
             handle,
             sessions: session::Sessions::default(),
+            submissions: super::once::Submissions::default(),
             provider: super::oidc::provider::Provider::default(),
             editing: tokio::sync::Mutex::default(),
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             searches: Arc::new(Semaphore::new(2)),
             reports: Arc::new(Semaphore::new(1)),
+            imports: Arc::new(Semaphore::new(1)),
+            push_tokens: push::kuma::TokenCache::default(),
             survey: sinks::survey::SurveyCache::default(),
             inventories: inventory::InventoryCache::default(),
             overview: overview::OverviewCache::default(),

@@ -213,7 +213,8 @@ impl Site {
             return Box::pin(async { Ok(super::harden(response).await) });
         };
         *request.uri_mut() = uri;
-        let is_heartbeat = request.uri().path().starts_with("/v1/push/");
+        let path = request.uri().path();
+        let is_heartbeat = path.starts_with("/v1/push/") || path.starts_with("/api/push/");
         let response: Responding = Box::pin(self.router.clone().oneshot(request));
         match is_heartbeat {
             true => detach(response, Arc::clone(permit)),
@@ -238,6 +239,12 @@ fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -
         Some(uri) => rejoin(uri),
         None if prefix::is_public_below(page, request.uri()) && *page != handle.prefix() => {
             return None;
+        }
+        None if handle.settings.load().url.is_none()
+            && prefix::is_access(&handle.prefix(), request.uri()) =>
+        {
+            let query = request.uri().query().unwrap_or_default();
+            format!("/access?{query}").parse().ok()?
         }
         None => prefix::route(&handle.prefix(), request.uri(), &rejoin)?,
     };

@@ -9,6 +9,7 @@
 mod access;
 mod changes;
 mod common;
+mod import;
 mod incidents;
 mod maintenance;
 mod nodes;
@@ -31,9 +32,11 @@ use crate::api::Problem;
 use crate::oidc::{CALLBACK, START};
 use crate::route::{Route, routes};
 
+pub(crate) use access::settings::corrects_address;
 pub(crate) use common::assets::is_asset;
 pub(crate) use common::form::Form;
 pub(crate) use common::viewer::Viewer;
+pub(crate) use import::upload::unpack;
 pub(crate) use sign_in::{kept, refused};
 pub(crate) use status_page::public::{FEED, File, LOGO, PublicPages, Visit};
 
@@ -53,6 +56,7 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/selection/resume"             OPERATE bulk::submit.layer(Extension(Action::Resume)),
         POST   "/selection/silence"            OPERATE bulk::submit.layer(Extension(Action::Silence)),
         POST   "/selection/acknowledge"        OPERATE bulk::submit.layer(Extension(Action::Acknowledge)),
+        POST   "/selection/change"             ADMIN   bulk::submit.layer(Extension(Action::Change)),
         POST   "/selection/delete"             ADMIN   bulk::submit.layer(Extension(Action::Delete)),
         POST   "/hide-first-steps"             ADMIN   first_steps::hide,
         GET    "/nodes"                        READ    nodes::show,
@@ -77,9 +81,11 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/page"                         ADMIN   page_settings::save,
         POST   "/page/delete"                  ADMIN   page_settings::delete,
         GET    "/incidents"                    READ    incidents::index,
-        GET    "/changes"                      OPERATE changes::show,
-        POST   "/changes/restore"              OPERATE changes::restore,
-        POST   "/changes/undo"                 OPERATE changes::undo,
+        GET    "/-/changes"                    OPERATE changes::show,
+        POST   "/-/changes/restore"            OPERATE changes::restore,
+        POST   "/-/changes/undo"               OPERATE changes::undo,
+        GET    "/incidents/{name}/note"        OPERATE incidents::note::edit,
+        POST   "/incidents/{name}/note"        OPERATE incidents::note::save,
         GET    "/reports"                      READ    reports::show,
         GET    "/notices"                      OPERATE notices::index,
         POST   "/notices"                      OPERATE notices::create,
@@ -90,6 +96,8 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/new-target"                   ADMIN   editor::create,
         GET    "/new-targets"                  ADMIN   editor::list::show,
         POST   "/new-targets"                  ADMIN   editor::list::submit,
+        GET    "/new-targets/import"           ADMIN   import::show,
+        POST   "/new-targets/import"           ADMIN   import::submit,
         GET    "/targets/{name}/edit"          ADMIN   editor::edit,
         POST   "/targets/{name}/edit"          ADMIN   editor::update,
         GET    "/targets/{name}/rename"        ADMIN   editor::edit,
@@ -111,7 +119,10 @@ pub(super) fn routes() -> Vec<Route> {
         GET    "/invitation"                   OPEN    sign_in::invitation,
         POST   "/invitation"                   OPEN    sign_in::accept,
         GET    "/access"                       ADMIN   access::show,
-        POST   "/access"                       ADMIN   access::create,
+        POST   "/access"                       ADMIN   access::submit,
+        // The handlers require a session even if reads are open.
+        GET    "/access/account"               READ    sign_in::account::show,
+        POST   "/access/account"               READ    sign_in::account::request,
         POST   "/access/invite"                ADMIN   access::invite,
         GET    "/access/revoke"                ADMIN   access::confirm,
         POST   "/access/revoke"                ADMIN   access::revoke,

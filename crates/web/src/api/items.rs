@@ -31,7 +31,7 @@ pub(crate) struct Section {
     /// What messages call one item.
     noun: &'static str,
     /// The most items from the API.
-    limit: usize,
+    pub(crate) limit: usize,
 }
 
 pub(crate) const SINKS: Section = Section {
@@ -54,13 +54,19 @@ pub(crate) const NAMED_PAGES: Section = Section {
     noun: "status page",
     limit: config::status_page::PAGES_MAX,
 };
+/// Its only item is `access`.
+pub(crate) const SETTINGS: Section = Section {
+    key: agent::handle::access::SECTION,
+    noun: "setting",
+    limit: 1,
+};
 /// The name of the only item of [`PAGES`].
 pub(crate) const PAGE: &str = "page";
 
 impl Section {
     /// The section with this key.
     pub(crate) fn named(key: &str) -> Option<Self> {
-        [SINKS, WINDOWS, PAGES, NAMED_PAGES]
+        [SINKS, WINDOWS, PAGES, NAMED_PAGES, SETTINGS]
             .into_iter()
             .find(|it| it.key == key)
     }
@@ -146,6 +152,8 @@ impl Section {
         }
         if self.key == ALERTS {
             (_, settings) = super::sinks::validate(handle, name, &settings).await?;
+        } else if self.key == SETTINGS.key {
+            settings = super::settings::validate(handle, &settings)?;
         } else {
             let resolved = parse(self.key, name, node_of(&settings)).map_err(|errors| {
                 Problem::refused(errors.into_iter().map(|error| error.message).collect())

@@ -24,6 +24,16 @@ pub(super) fn route(prefix: &str, uri: &Uri, rejoin: &dyn Fn(Uri) -> Uri) -> Opt
     public_route(&rejoin(uri.clone())).or_else(|| public_route(&rejoin(short?)))
 }
 
+/// Whether this is the Access page below another prefix than `prefix`. A proxy that does not strip its
+/// prefix must still reach the form that corrects a wrong public address.
+pub(super) fn is_access(prefix: &str, uri: &Uri) -> bool {
+    let path = segments(uri.path());
+    uri.path().ends_with("/access")
+        && !starts_route(uri)
+        && shortened(prefix, uri).is_none()
+        && !(0..path.len()).any(|at| is_public(&path[at..]))
+}
+
 fn starts_route(uri: &Uri) -> bool {
     let first = uri.path().split('/').nth(1);
     PATHS.iter().any(|it| it.split('/').nth(1) == first)
@@ -50,6 +60,7 @@ pub(super) fn below_page(prefix: &str, uri: &Uri, is_root_public: bool) -> Optio
         path if is_root_public && path.starts_with("/status/v1/") => {
             path_of_badge(&shortened("/status", &short)?)
         }
+        path if path.starts_with("/api/") => None,
         path if path.starts_with("/v1/") && !path.ends_with("/badge.svg") => None,
         _ => public_route(&short).or_else(|| path_of_badge(&short)),
     }
@@ -71,8 +82,8 @@ fn public_route(uri: &Uri) -> Option<Uri> {
         ["status", "static" | "status", _] => return public_route(&shortened("/status", uri)?),
         ["status", ..] => [ui::FEED, ui::LOGO].contains(&path),
         ["static", ..] => ui::is_asset(path),
-        ["v1", "push", name] | ["v1", "targets", name, "badge.svg"] => !name.is_empty(),
-        ["v1", ..] => false,
+        ["v1" | "api", "push", name] | ["v1", "targets", name, "badge.svg"] => !name.is_empty(),
+        ["v1" | "api", ..] => false,
         _ => is_public(&segments),
     };
     exists.then(|| uri.clone())

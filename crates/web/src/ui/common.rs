@@ -2,9 +2,13 @@
 
 pub(super) mod assets;
 mod banners;
+mod config_advice;
+pub(super) mod coverage;
 pub(super) mod document;
 pub(super) mod form;
 pub(super) mod format;
+pub(super) mod history;
+pub(super) mod labels;
 pub(super) mod layout;
 pub(super) mod parts;
 pub(super) mod period;
@@ -12,4 +16,5 @@ pub(super) mod picker;
 pub(super) mod timeline;
 pub(super) mod undo;
 pub(super) mod viewer;
-pub(super) mod yaml;
+
+pub(super) use crate::api::yaml;

@@ -52,11 +52,9 @@ fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
             is_from_file,
         }
     };
-    SINKS
-        .list_for(handle, audience)
-        .into_iter()
-        .map(describe)
-        .collect()
+    let mut items = SINKS.list_for(handle, audience);
+    items.sort_by_cached_key(|it| it.name.to_lowercase());
+    items.into_iter().map(describe).collect()
 }
 
 /// The path of an action on a sink. The action comes last, so that no name collides with a page.
@@ -123,7 +121,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
                 p.why.unknown {
                     b { "Nobody is notified of outages yet." } " "
                     @if may_add { "Choose a service below. It applies to all targets unless you add a filter." }
-                    @else { "An administrator can add a notification here, or under " code { "alerts" } " in the config file." }
+                    @else { "An administrator can add a notification here." }
                 }
             } @else {
                 section.card aria-label="Configured notifications" {
@@ -281,9 +279,14 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
         let name = url::form_urlencoded::byte_serialize(name.as_bytes());
         return viewer.redirect(&format!("{PATH}?tested={}", String::from_iter(name)));
     };
-    let is_editable = SINKS.get(handle, &name).is_ok_and(|it| it.source == "api");
+    let sink = SINKS
+        .get(handle, &name)
+        .ok()
+        .filter(|it| it.source == "api");
+    let is_editable = sink.is_some();
+    let kind = sink.map_or("", |it| kind_of(&it.settings.into()));
     let content = html! {
-        div role="alert" { (failure(problem.detail())) }
+        div role="alert" { (failure(&editor::reworded(kind, problem.detail()))) }
         p.buttons {
             @if is_editable && viewer.may(Role::Admin) { a.button.primary href=(path(&name, "edit")) { "Edit" } }
             a.button href=(PATH) { "All notifications" }

@@ -2,10 +2,16 @@
 //! promtool, and pages in a real browser.
 
 mod access;
+mod account;
 mod browser;
+mod bulk_change;
 mod changes;
 mod editor;
 mod fake;
+mod forms;
+mod hints;
+mod import;
+mod incidents;
 mod layers;
 mod maintenance;
 mod metrics;
@@ -17,6 +23,7 @@ mod openapi;
 mod overview;
 mod page;
 mod page_settings;
+mod pickers;
 mod probe;
 mod public;
 mod random;
@@ -25,6 +32,7 @@ mod roles;
 mod routes;
 mod schema;
 mod sessions;
+mod settings;
 mod sockets;
 mod target;
 mod tokens;

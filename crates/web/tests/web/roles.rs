@@ -19,9 +19,10 @@ fn expected(method: &str, path: &str) -> Option<Role> {
     match (method, action) {
         (_, "healthz" | "readyz" | "healthy" | "sign-in" | "invitation") => None,
         _ if is_under(&["/sign-in/oidc"]) => None,
-        (_, "sign-in-links") => Some(Role::Read),
+        (_, "sign-in-links" | "account") => Some(Role::Read),
         _ if is_under(&["/access", "/v1/tokens"]) => Some(Role::Admin),
-        _ if is_under(&["/status", "/v1/push/"]) => None,
+        (_, "import" | "export") => Some(Role::Admin),
+        _ if is_under(&["/status", "/v1/push/", "/api/push/"]) => None,
         (_, "backup" | "new-target" | "new-targets" | "edit" | "rename" | "delete")
             if is_under(&["/v1/backup", "/new-target", "/targets/"]) =>
         {
@@ -29,9 +30,10 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         }
         (_, "test") if is_under(&["/notifications/"]) => Some(Role::Operate),
         _ if is_under(&["/notifications/"]) => Some(Role::Admin),
-        _ if is_under(&["/notices", "/maintenance/", "/changes", "/v1/changes"]) => {
+        _ if is_under(&["/notices", "/maintenance/", "/-/changes", "/v1/changes"]) => {
             Some(Role::Operate)
         }
+        (_, "note") => Some(Role::Operate),
         ("GET", _) | (_, "probe" | "sign-out") => Some(Role::Read),
         (_, "ack" | "acknowledge" | "silence" | "end-silence" | "pause" | "resume") => {
             Some(Role::Operate)

@@ -12,13 +12,13 @@ use crate::ui::{Viewer, respond};
 /// The navigation bar: each page's path and label, and the other paths that belong to it.
 const PAGES: [(&str, &str, &[&str]); 8] = [
     ("/", "Targets", &["/targets/", "/new-target", "/selection/"]),
-    ("/incidents", "Incidents", &["/incidents/"]),
+    ("/incidents", "Incidents", &["/incidents/", "/notices"]),
     ("/reports", "Reports", &[]),
     ("/notifications", "Notifications", &["/notifications/"]),
     ("/maintenance", "Maintenance", &["/maintenance/"]),
-    ("/page", "Status page", &["/page/", "/notices"]),
+    ("/page", "Status page", &["/page/"]),
     ("/nodes", "Nodes", &[]),
-    ("/changes", "Changes", &["/changes/"]),
+    ("/-/changes", "Changes", &["/-/changes/"]),
 ];
 
 #[derive(Debug)]
@@ -48,6 +48,7 @@ impl Frame<'_> {
         };
         let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
         let banners = html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience(), &undo::banner(viewer))) } };
+        let content = super::config_advice::add(viewer, content);
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
         }
@@ -90,7 +91,7 @@ impl Frame<'_> {
                 @if viewer.may(Role::Read) {
                     nav aria-label="Main" {
                         @for (path, label, below) in PAGES {
-                            @if path != "/changes" || viewer.may(Role::Operate) { a href=(path) aria-current=[current(path, below)] { (label) } }
+                            @if path != "/-/changes" || viewer.may(Role::Operate) { a href=(path) aria-current=[current(path, below)] { (label) } }
                         }
                     }
                     span.node { "node " b { (viewer.app.handle.identity.name) } }
@@ -102,7 +103,7 @@ impl Frame<'_> {
                         @if viewer.may(Role::Admin) {
                             a.user href="/access" aria-current=[current("/access", &["/access/"])] { span { (name) } " " b { "Access" } }
                         } @else {
-                            span.user { span { (name) } @if name != role { " " span.badge title="Role" { (role) } } }
+                            a.user href="/access/account" title={ "Role: " (role) } aria-current=[current("/access/account", &[])] { span { (name) } " " b { "Account" } }
                         }
                         (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
                     } @else {

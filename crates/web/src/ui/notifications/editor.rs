@@ -11,18 +11,20 @@ use serde_json::Value;
 use super::services::{self, SWITCH, Service};
 use super::{PATH, failure, message, path};
 use crate::api::items::SINKS;
-use crate::api::{Name, Problem, Query, sinks};
+use crate::api::{Freshness, Name, Problem, Query, sinks};
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
-use crate::ui::common::yaml;
+use crate::ui::common::labels::Labels;
+use crate::ui::common::{assets, coverage, picker, yaml};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
+/// The filter as text, which earlier releases showed instead of the picker.
 const MATCH: Field = Field::new(
     "match",
     "Only for these targets",
-    "group: shop\nteam: pay, search",
-    "One label per line, with its values. 'target' and 'group' work too. Empty means all targets.",
+    "",
+    "One label per line, with its values.",
 );
 const STATES: Field = Field::new(
     "states",
@@ -81,6 +83,7 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     let name = names.find(|name| taken.iter().all(|it| it.name != *name));
     let mut form = Form::default();
     form.set(NAME.name, name.unwrap_or_default());
+    coverage::prefill(&mut form, std::iter::empty());
     page(&viewer, (service, None), &form, &html! {})
 }
 
@@ -91,17 +94,23 @@ pub(in crate::ui) async fn create(viewer: Viewer, query: Query, form: Form) -> R
 
 /// `GET /notifications/{name}/edit`.
 pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
-    let filled = editable(&viewer, &name).and_then(|item| {
-        let mut form = Form::default();
-        form.set("revision", revision(&item));
-        let settings = Value::from(item.settings);
-        let service = services::find(kind_of(&settings)).ok_or_else(|| {
-            Problem::conflict("this release does not know the sink's service; upgrade this node")
-        })?;
-        fill(&mut form, service, long_form(&settings));
-        Ok(page(&viewer, (service, Some(&name)), &form, &html! {}))
-    });
-    filled.unwrap_or_else(|problem| viewer.error(&problem))
+    match filled(&viewer, &name) {
+        Ok((service, form)) => page(&viewer, (service, Some(&name)), &form, &html! {}),
+        Err(problem) => viewer.error(&problem),
+    }
+}
+
+/// The service and the form of an existing sink.
+fn filled(viewer: &Viewer, name: &str) -> Result<(&'static Service, Form), Problem> {
+    let item = editable(viewer, name)?;
+    let (mut form, revision) = (Form::default(), revision(&item));
+    let settings = Value::from(item.settings);
+    let service = services::find(kind_of(&settings)).ok_or_else(|| {
+        Problem::conflict("this release does not know the sink's service; upgrade this node")
+    })?;
+    fill(&mut form, service, long_form(&settings));
+    form.set_revision(revision);
+    Ok((service, form))
 }
 
 /// `POST /notifications/{name}/edit`.
@@ -132,22 +141,12 @@ fn fill(form: &mut Form, service: &Service, mut rest: Value) {
         let plain = all.iter().map(|it| line(it).filter(|it| !it.contains(',')));
         Some(plain.collect::<Option<Vec<_>>>()?.join(", "))
     };
-    let labels = |value: &Value| {
-        let label = |(key, value): (&String, _)| {
-            let is_plain = !key.contains(':') && line(&Value::from(&**key)).as_ref() == Some(key);
-            Some(format!("{key}: {}", values(value).filter(|_| is_plain)?))
-        };
-        let lines = value.as_object()?.iter().map(label);
-        Some(lines.collect::<Option<Vec<_>>>()?.join("\n"))
-    };
     for setting in settings(service) {
         setting.fill(form, &mut rest);
     }
     UNCHECKED.fill(form, &mut rest);
-    form.set(
-        MATCH.name,
-        take(&mut rest, &["match"], labels).unwrap_or_default(),
-    );
+    coverage::prefill(form, std::iter::empty());
+    coverage::fill(form, &mut rest);
     let states = take(&mut rest, &["states"], values);
     for state in states.iter().flat_map(|it| it.split(", ")) {
         form.set(&format!("{STATE}{}", state.to_lowercase()), "on");
@@ -169,6 +168,11 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
         document.add(form, setting);
     }
     document.add(form, &UNCHECKED);
+    document.labels.name(MATCH, &["match"]);
+    document.labels.name(STATES, &["states"]);
+    if !form.get(coverage::SCOPE.name).is_empty() {
+        coverage::read(form, &mut document);
+    }
     let labels = form.get(MATCH.name).to_owned();
     for label in labels.lines().filter(|it| !it.trim().is_empty()) {
         let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
@@ -194,10 +198,13 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
 }
 
 /// Previews, tests or saves a form. `edited` is the name of the sink that it replaces.
-async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: Form) -> Response {
-    let Some(service) = services::find(kind) else {
+async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form: Form) -> Response {
+    let Some(mut service) = services::find(kind) else {
         return viewer.error(&Problem::bad_request("no service was chosen"));
     };
+    if picker::is_search(&form) {
+        return page(viewer, (service, edited), &form, &html! {});
+    }
     if form.get("action") == "preview" {
         let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
         let result = message::preview(viewer, (service.kind, name), &mut form, REST).await;
@@ -208,6 +215,14 @@ async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: For
     let (result, status) = match apply(viewer, (service, edited), &mut form).await {
         Ok(Applied::Saved) => return viewer.redirect(PATH),
         Ok(Applied::Invalid) => (html! {}, form.status()),
+        Ok(Applied::Changed(current)) => {
+            service = current;
+            (html! {}, form.status())
+        }
+        Ok(Applied::Deleted) => {
+            edited = None;
+            (html! {}, form.status())
+        }
         Ok(Applied::Tested) => {
             let text = html! { b { "The test notification was delivered." } " Nothing has been saved yet." };
             (
@@ -216,13 +231,23 @@ async fn submit(viewer: &Viewer, kind: &str, edited: Option<&str>, mut form: For
             )
         }
         Err(problem) => {
-            let result = html! { div #result role="alert" { (failure(problem.detail())) } };
+            let detail = reworded(service.kind, problem.detail());
+            let result = html! { div #result role="alert" { (failure(&detail)) } };
             (result, page_status(&problem))
         }
     };
     let mut response = page(viewer, (service, edited), &form, &result);
     *response.status_mut() = status;
     response
+}
+
+/// The error of a test, with the labels of the form for `kind` in place of keys.
+pub(super) fn reworded(kind: &str, error: &str) -> String {
+    // Other errors quote the response, which must stay as it is.
+    match services::find(kind).filter(|_| error.contains("'tls.") || error.contains("`tls: ")) {
+        Some(service) => Labels::from_iter(service.settings().copied()).reword("", error),
+        None => error.to_owned(),
+    }
 }
 
 /// A reverse proxy may replace a page with the status 502 by its own.
@@ -236,6 +261,9 @@ pub(super) fn page_status(problem: &Problem) -> StatusCode {
 enum Applied {
     /// The form has the errors.
     Invalid,
+    /// The form has the changes that were saved meanwhile. The sink now has this service.
+    Changed(&'static Service),
+    Deleted,
     Tested,
     Saved,
 }
@@ -249,10 +277,19 @@ async fn apply(
     let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
     let lock = viewer.app.editing.lock().await;
     if edited.is_some() {
-        if form.get("revision") != revision(&editable(viewer, &name)?) {
-            return Err(Problem::conflict(format!(
-                "'{name}' was changed after you opened this page, so nothing was saved; open it again"
-            )));
+        match filled(viewer, &name) {
+            Ok((_, saved)) if saved.revision() == form.revision() => {}
+            Ok((service, saved)) => {
+                let fields = settings(service).chain([&UNCHECKED]).map(|it| it.field);
+                form.merge(&saved, &Vec::from_iter(fields.chain([MATCH, REST])));
+                return Ok(Applied::Changed(service));
+            }
+            Err(gone) if gone.status() == StatusCode::NOT_FOUND => {
+                form.reject_deleted(gone.status(), &name);
+                form.set(NAME.name, name);
+                return Ok(Applied::Deleted);
+            }
+            Err(problem) => return Err(problem),
         }
     } else if name.is_empty() {
         form.fail(NAME.name, "this field is required");
@@ -303,7 +340,8 @@ fn page(
     ]
     .iter()
     .any(is_set)
-        || form.checked(STATE).next().is_some();
+        || form.checked(STATE).next().is_some()
+        || !matches!(form.get(coverage::SCOPE.name), "" | "all");
     let has_hidden = service
         .settings()
         .any(|it| form.get(it.field.name).contains(HIDDEN));
@@ -312,7 +350,7 @@ fn page(
         (result)
         @if edited.is_some() {
             input type="hidden" name="kind" value=(service.kind);
-            input type="hidden" name="revision" value=(form.get("revision"));
+            (form.revision_fields())
             @if has_hidden { p.quiet { "Stored secrets are shown as ***. Leave them as they are to keep them." } }
         }
         @for setting in service.settings() {
@@ -327,7 +365,12 @@ fn page(
             } @else {
                 summary { "Filters and timing" @if !is_open { span.quiet { " · all targets, without delay" } } }
                 div {
-                    (form.textarea(MATCH, 3))
+                    (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
+                    @if is_set(&MATCH) { (form.textarea(MATCH, 3)) }
+                    @if form.get(REST.name).lines().any(|it| it.starts_with("match:")) {
+                        p.hint { "The filter " code { "match" } " in " (REST.label) " applies too." }
+                    }
+                    script defer src=(assets::MAINTENANCE.path()) {}
                     (form.checkboxes(STATES, STATE, &ALL_STATES))
                     (UNCHECKED.show(form))
                     div.fields { @for setting in &TIMING { (setting.show(form)) } }
@@ -344,7 +387,7 @@ fn page(
             a.button href=(PATH) { "Cancel" }
         }
     };
-    viewer.page(StatusCode::OK, &title, &viewer.form(&action, &fields))
+    viewer.page(form.status(), &title, &viewer.form(&action, &fields))
 }
 
 /// `GET /notifications/{name}/delete`.

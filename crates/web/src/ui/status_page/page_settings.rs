@@ -1,31 +1,29 @@
-//! `/page`: the list of status pages, and the address, settings and notices of one of them.
+//! `/page`: the list of status pages, and the address and settings of one of them.
 
 mod fields;
+mod groups;
 
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::shared::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
-use config_reader::text::thousands;
+use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::notices;
 use crate::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
-use crate::api::notices::is_on;
 use crate::api::published::public_name;
 use crate::api::{Problem, Query};
-use crate::ui::common::picker::LISTED_MAX;
+use crate::ui::common::picker::{self, LISTED_MAX};
 use crate::ui::common::{assets, format, parts};
 use crate::ui::{Form, Viewer};
 
 const PATH: &str = "/page";
 const TITLE: &str = "Status page";
-const NOTICES_SHOWN: usize = 10;
 
 /// The page that a request is about.
 #[derive(Debug)]
@@ -77,18 +75,23 @@ pub(in crate::ui) async fn show(viewer: Viewer, query: Query) -> Response {
         (None, None) => Subject::Default,
     };
     if query.get("fragment").is_some() {
-        return viewer.live_page(TITLE, &notices_card(&viewer, &subject), true);
+        return viewer.live_page(TITLE, &html! {}, true);
     }
     if let Subject::Named(name) = &subject
         && let Err(problem) = NAMED_PAGES.get(&viewer.app.handle, name)
     {
         return viewer.error(&problem);
     }
-    // In this order, a write in between causes a conflict instead of being undone.
-    let revision = revision(&viewer, &subject);
-    let mut form = fields::filled(&viewer.app.handle, &subject);
-    form.set("revision", revision);
+    let form = filled(&viewer, &subject);
     page(&viewer, &subject, &form, query.get("saved").is_some())
+}
+
+fn filled(viewer: &Viewer, subject: &Subject) -> Form {
+    // In this order, a write in between causes a conflict instead of being undone.
+    let revision = revision(viewer, subject);
+    let mut form = fields::filled(&viewer.app.handle, subject);
+    form.set_revision(revision);
+    form
 }
 
 fn revision(viewer: &Viewer, subject: &Subject) -> String {
@@ -98,6 +101,9 @@ fn revision(viewer: &Viewer, subject: &Subject) -> String {
 /// `POST /page`.
 pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
     let (handle, subject) = (&*viewer.app.handle, Subject::of(&form));
+    if picker::is_search(&form) {
+        return page(&viewer, &subject, &form, false);
+    }
     let (section, name) = subject.item();
     let write = async |form: &mut Form| {
         let _lock = viewer.app.editing.lock().await;
@@ -106,11 +112,22 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
             return Ok(None);
         }
         section.reject_from_file(handle, name)?;
-        if form.get("revision") != revision(&viewer, &subject) {
-            return Err(Problem::conflict(
-                "the settings were changed after you opened this page, so nothing was saved; open \
-                 Status page again and repeat your changes",
-            ));
+        if form.revision() != revision(&viewer, &subject) {
+            if matches!(subject, Subject::Named(_)) && section.get(handle, name).is_err() {
+                form.reject_deleted(StatusCode::CONFLICT, name);
+                form.set("new", "1");
+                form.set("revision", revision(&viewer, &subject));
+            } else {
+                form.merge(&filled(&viewer, &subject), &fields::all(&subject));
+            }
+            return Ok(None);
+        }
+        if matches!(subject, Subject::New(_)) && form.raw("password") == HIDDEN {
+            form.fail(
+                "password",
+                "a new page has no stored password; enter it again",
+            );
+            return Ok(None);
         }
         let Some(settings) = fields::read(handle, &subject, form, &headers) else {
             return Ok(None);
@@ -121,9 +138,16 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
             _ => format!("{PATH}?name={name}&saved=1"),
         }))
     };
-    viewer
-        .submit(form, write, |form| page(&viewer, &subject, form, false))
-        .await
+    let page = |form: &Form| {
+        let subject = Subject::of(form);
+        let address = match &subject {
+            Subject::Default => PATH.to_owned(),
+            Subject::Named(name) => format!("{PATH}?name={}", encode_segment(name)),
+            Subject::New(_) => format!("{PATH}?new=1"),
+        };
+        page(&viewer.at(address), &subject, form, false)
+    };
+    viewer.submit(form, write, page).await
 }
 
 /// `POST /page/delete`.
@@ -145,13 +169,19 @@ fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Resp
                 }
             }
             p.quiet { "A public page that shows the state of the targets that you choose, and nothing else." }
-            @if let Some(page) = &current { div.buttons { a.button #open-page href=(page.path) { "Open" } } }
+            @if let Some(page) = &current {
+                div.buttons {
+                    @if viewer.may(Role::Operate) {
+                        a.button #new-notice href={ "/notices" @if let Some(name) = &page.name { "?page=" (name) } } { "Post a notice" }
+                    }
+                    a.button #open-page href=(page.path) { "Open" }
+                }
+            }
         }
         div.publishing {
             @if let Some(page) = &current { (address(viewer, page, is_saved)) }
             (settings(viewer, subject, current.as_deref(), form))
             (pages_card(viewer, current.as_deref()))
-            (notices_card(viewer, subject))
         }
         script defer src=(assets::MAINTENANCE.path()) {}
     };
@@ -211,12 +241,12 @@ fn as_file(subject: &Subject, item: &api::Item) -> Value {
 }
 
 fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
-    let (handle, settings) = (&*viewer.app.handle, viewer.app.handle.settings.load());
+    let handle = &*viewer.app.handle;
     let known = [
         &page.url,
         &page.host,
         &handle.status_page.load().url,
-        &settings.url,
+        &handle.url(),
     ]
     .map(Option::is_some);
     // The node only knows the address that it listens on. The script knows the browser's.
@@ -228,9 +258,9 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
             (parts::copyable("Copy", &handle.url_of(page)))
             @match page.access {
                 Access::Open => p.quiet { "Visitors do not need to sign in." },
-                Access::Password(_) if settings.readers.is_none() => p.why.unknown {
-                    "Visitors need the password, but this web UI and the API show all targets and notices without one. Set "
-                    code { "api.read" } " in the config file."
+                Access::Password(_) if !handle.are_reads_closed() => p.why.unknown {
+                    "Visitors need the password, but this web UI and the API show all targets and notices without one. "
+                    a href="/access#access-settings" { "Require sign-in to read" } "."
                 },
                 Access::Password(_) => p.quiet { "Visitors need the password of the page." },
                 Access::Unavailable => p.quiet { "This node refuses all visitors." },
@@ -276,28 +306,6 @@ fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Markup {
                 }
             }
             @if viewer.may(Role::Admin) { p.buttons { a.button #new-page href={ (PATH) "?new=1" } { "Add a page" } } }
-        }
-    }
-}
-
-fn notices_card(viewer: &Viewer, subject: &Subject) -> Markup {
-    let (name, editor) = match subject {
-        Subject::Default => (DEFAULT, "/notices".to_owned()),
-        Subject::Named(name) => (&**name, format!("/notices?page={name}")),
-        Subject::New(_) => return html! {},
-    };
-    let view = viewer.app.handle.view.load();
-    let items = viewer.app.handle.items.load();
-    let own = view.notices.iter().filter(|it| is_on(&items, name, it));
-    let own = Vec::from_iter(own.cloned());
-    let (shown, more) = own.split_at(own.len().min(NOTICES_SHOWN));
-    html! {
-        section.card #notices data-live="notices" {
-            h2 { "Incident notices" }
-            @if shown.is_empty() { p.quiet { "A notice tells visitors what is wrong and how the repair is going." } }
-            (notices::list(viewer, shown))
-            @if !more.is_empty() { p.quiet { (thousands(more.len())) " more not shown." } }
-            @if viewer.may(Role::Operate) { p.buttons { a.button #new-notice href=(editor) { "Post a notice" } } }
         }
     }
 }
