@@ -169,7 +169,10 @@ fn audit(browser: &mut Browser, url: &str, note: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (width, scheme) in [(1280, "light"), (375, "dark")] {
         browser.set_screen(width, 900, scheme);
-        for page in pages.split(' ').chain([note, "/targets/shop/edit?conflict"]) {
+        for page in pages
+            .split(' ')
+            .chain([note, "/targets/shop/edit?conflict"])
+        {
             browser.open(&format!("{url}{page}"));
             if page.ends_with("?conflict") {
                 browser.eval("for (const name of ['revision', 'initial', 'group']) document.querySelector(`[name=${name}]`).value = 'old'");

@@ -28,9 +28,7 @@ fn a_deleted_target_is_restored_from_another_node_with_its_history_and_pause() {
     let body = json!({ "http": targets.url(0), "interval": "500ms", "timeout": "400ms" });
     first.create("shop", &body.to_string());
     first.wait("it has uptime", || millis(first, "shop", "up_ms") > 1_000);
-    first
-        .cli(&["pause", "shop"])
-        .success();
+    first.cli(&["pause", "shop"]).success();
     assert_eq!(first.delete("shop"), Some(204));
     second.wait("it has the deletion", || {
         entries(second, "shop")

@@ -111,7 +111,10 @@ async fn undo_restores_the_last_deletions_with_their_titles_and_places() {
     }
     // Whether the deletions count as one action depends on the machine's speed.
     for id in ids.iter().rev() {
-        assert_eq!(user.post("/-/changes/undo", &[("id", id)]).await.status, 303);
+        assert_eq!(
+            user.post("/-/changes/undo", &[("id", id)]).await.status,
+            303
+        );
     }
     assert_eq!(get(&router, "/v1/targets/a").await["title"], "<Shop a>");
     assert_eq!(
