@@ -49,7 +49,7 @@ pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
         query(&[("search", search), ("limit", &limit)])
     );
     if options.json {
-        return Ok(node.print(&path)?);
+        return node.print(&path);
     }
     let log: ChangeLog = node.get(&path)?;
     let entries = Vec::from_iter(log.items.iter().map(|it| lines(it).join("\n")));

@@ -14,16 +14,19 @@ async fn write(router: &Router, method: &str, path: &str, body: &Value) -> Value
 }
 
 async fn get(router: &Router, path: &str) -> Value {
-    serde_json::from_str(&send(router, "GET", path, "").await.text).unwrap()
+    serde_json::from_str(&send(router, "GET", path, "").await.text).expect("a log")
 }
 
 async fn log(router: &Router, search: &str) -> Vec<Value> {
     let found = get(router, &format!("/v1/changes?limit=1000&search={search}")).await;
-    found["items"].as_array().unwrap().clone()
+    found["items"].as_array().expect("a log").clone()
 }
 
 fn restore_path(entry: &Value) -> String {
-    format!("/v1/changes/{}/restore", entry["id"].as_str().unwrap())
+    format!(
+        "/v1/changes/{}/restore",
+        entry["id"].as_str().expect("a log")
+    )
 }
 
 #[tokio::test]

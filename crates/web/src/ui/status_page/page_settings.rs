@@ -11,13 +11,14 @@ use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::shared::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
+use config_reader::text::encode_segment;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
+use crate::api::Query;
 use crate::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
 use crate::api::published::public_name;
-use crate::api::{Problem, Query};
 use crate::ui::common::picker::{self, LISTED_MAX};
 use crate::ui::common::{assets, format, parts};
 use crate::ui::{Form, Viewer};
