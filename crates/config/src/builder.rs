@@ -274,7 +274,7 @@ impl<'a> Builder<'a> {
             return Ok(());
         }
         if matches!(name, "defaults" | "discover") {
-            self.written = self.written.wrapping_add(node.hash());
+            self.add_written(&node);
         }
         if name == "discover" {
             self.discover = Some(node);
@@ -375,10 +375,16 @@ impl<'a> Builder<'a> {
                 let message = format!("too many targets (limit: {TARGETS_MAX})");
                 return Err(SyntaxError::new(item.at, message));
             }
-            self.written = self.written.wrapping_add(item.hash());
+            self.add_written(&item);
             self.target(item, &defaults);
         }
         Ok(())
+    }
+
+    /// A mapping's hash is a sum too. Without hashing it again, a key could move to another target unnoticed.
+    fn add_written(&mut self, node: &Tree<'_>) {
+        let hash = base::hash64(&node.hash().to_le_bytes());
+        self.written = self.written.wrapping_add(hash);
     }
 
     fn target(&mut self, item: Tree<'_>, defaults: &Defaults) {

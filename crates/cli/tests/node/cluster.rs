@@ -269,6 +269,17 @@ fn a_write_is_readable_on_every_node_and_survives_killing_all() {
 }
 
 #[test]
+fn a_reload_that_only_moves_a_key_to_another_target_takes_effect() {
+    let config = |blue: &str, green: &str| {
+        format!("targets: [{{ name: blue, push: 1h{blue} }}, {{ name: green, push: 1h{green} }}]")
+    };
+    let cluster = Cluster::start(2, &config(", paused: true", ""));
+    cluster.wait_state("blue", "paused");
+    cluster.nodes[0].reload(&config("", ", paused: true"));
+    cluster.wait_state("green", "paused");
+}
+
+#[test]
 fn a_stopped_node_hands_over_first_and_a_drained_node_keeps_running() {
     let targets = Targets::start();
     let mut cluster = Cluster::converged(3, &config(&targets, 12));
