@@ -100,6 +100,9 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
         }
     }
     out::eprint_line(format!("checks: {}", converted.counts));
+    if converted.items.is_empty() {
+        return Err(Failure::Other("there is nothing to import".to_owned()));
+    }
     let items = converted.items.into_iter().map(|it| ImportItem {
         section: it.section.to_owned(),
         name: it.name,

@@ -7,7 +7,6 @@ use testkit::browser::{Browser, artifacts};
 use testkit::free_address;
 use testkit::http::{Server, empty};
 
-use crate::sign_in;
 use crate::support::client::TOKEN;
 use crate::support::node::Node;
 
@@ -17,7 +16,7 @@ fn cluster() -> [Node; 3] {
         let node = Node::prepare(&[], &[], "");
         let (own, join) = (peers[at], json!(peers));
         node.write_api_config(
-            &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]"),
+            &format!("token: {TOKEN}, tokens: [{{ name: ann, role: admin, token: correct-horse }}], allow_targets: [127.0.0.1/32]"),
             &format!("node: {{ name: n{at} }}\ncluster: {{ listen: '{own}', join: {join} }}\ntargets: []\n"),
         );
         node
@@ -88,7 +87,7 @@ fn assert_accessible(browser: &mut Browser, name: &str) {
 }
 
 #[test]
-fn an_imported_target_can_be_edited_and_renamed() {
+fn an_imported_target_is_renamed_deleted_and_restored_on_another_node() {
     let Some(mut browser) = Browser::installed() else {
         return;
     };
@@ -97,7 +96,9 @@ fn an_imported_target_can_be_edited_and_renamed() {
     let database = first.path("kuma.db");
     write_database(&database, server.address);
     browser.set_screen(1280, 900, "light");
-    sign_in(&mut browser, &first);
+    browser.open(&first.url("/sign-in"));
+    browser.fill("#token", "correct-horse");
+    browser.follow("main button.primary");
 
     browser.follow("#add");
     browser.follow("#paste");
@@ -119,9 +120,27 @@ fn an_imported_target_can_be_edited_and_renamed() {
     browser.follow("#save");
     browser.until_text("h1", "Web shop");
 
-    third.wait_shows("/v1/targets/Shop", "Web shop");
-    assert_eq!(third.get("/v1/targets/Shop")["interval_ms"], 45_000);
     third.wait_shows("/status", "Web shop");
+    browser.click("#more summary");
+    browser.follow("#delete");
+    browser.follow("main button.danger");
+
+    third.wait("the deletion and its log entry arrive", || {
+        third.status("/v1/targets/Shop") == Some(404)
+            && third.shows("/v1/changes?search=Shop", "\"removed\"")
+            && third.get("/v1/status-page")["settings"]["targets"] == json!([])
+    });
+    browser.open(&third.url("/"));
+    browser.until_text(".banner.undo", "You deleted the target Web shop");
+    browser.follow("#undo");
+    browser.until_text("h1", "Web shop");
+    browser.go_to("/-/changes");
+    browser.until_text(".changes", "ann deleted the target Web shop");
+
+    first.wait("the target is back with its changes", || {
+        first.get_or_null("/v1/targets/Shop")["interval_ms"] == 45_000
+    });
+    first.wait_shows("/status", "Web shop");
     third.wait("the push URL works", || {
         let pushed = third.visit("/api/push/k7Token?status=up&msg=OK&ping=");
         pushed.is_some_and(|it| it.status == 200)

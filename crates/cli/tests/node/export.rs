@@ -32,7 +32,7 @@ targets:
 "#
     );
     node.write_api_config(
-        &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]"),
+        &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32], url: 'http://bob:zq-proxy@{at}'"),
         &file,
     );
     node.boot();
@@ -54,7 +54,7 @@ targets:
         ),
         (
             "sinks/chat",
-            quiet(json!({ "slack": url, "message": { "title": "${not expanded} ***" } })),
+            quiet(json!({ "slack": url, "message": { "title": "$$ is not halved ***" } })),
         ),
         (
             "sinks/topic",
@@ -81,6 +81,8 @@ targets:
         let response = node.send("PUT", &format!("/v1/{path}"), &body.to_string());
         assert_eq!(response.status, 201, "{path}: {}", response.text);
     }
+    let closed = node.send("PUT", "/v1/settings", r#"{ "read": "tokens" }"#);
+    assert_eq!(closed.status, 200, "{}", closed.text);
     node.cli(&["pause", "shop"]).success();
     node.wait("discovery", || node.targets().len() == 7);
     node
@@ -145,6 +147,7 @@ fn an_export_with_secrets_reproduces_the_setup() {
             "zq-argument",
             "zq-body",
             "zq-vip",
+            "zq-proxy",
             "\"1.10\"",
             "retention_months: 3",
         ],
@@ -161,6 +164,7 @@ fn an_export_with_secrets_reproduces_the_setup() {
         node.wait("the pauses apply", || node.count("paused") == 3);
     }
     assert_eq!(views(&copy), views(&node));
+    assert_eq!(copy.visit("/v1/targets").unwrap().status, 401);
     assert_eq!(
         copy.visit("/v1/push/job?token=zq-push").unwrap().status,
         200
@@ -176,6 +180,7 @@ fn an_export_without_secrets_is_valid_and_no_placeholder_is_a_password() {
     let notes = [
         "Not exported: the pause of 'filed'",
         "the body of the sink 'custom'",
+        "the login in 'api.url'",
         "secrets are left out",
     ];
     assert_has(&exported.err, &notes);

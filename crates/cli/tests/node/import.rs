@@ -76,8 +76,9 @@ fn add_refuses_an_existing_name_and_delete_goes_on_after_a_refusal() {
     assert_eq!(shown(1), before);
     node.cli(&["add", &address, "--name", "a/b ${X}"])
         .assert_error(1, "already exists");
-    node.cli(&["add", "127.0.0.2:1"])
-        .assert_error(1, "allow_targets");
+    let refused = node.cli(&["add", "127.0.0.2:1"]);
+    refused.assert_error(1, "allow_targets");
+    refused.assert_error(1, &node.config());
     node.cli(&["add", "ftp://a"]).assert_error(2, "scheme");
     assert_eq!(shown(1), before);
 
@@ -88,6 +89,10 @@ fn add_refuses_an_existing_name_and_delete_goes_on_after_a_refusal() {
     node.cli(&["import", "list", &list, "--apply"])
         .assert_error(1, "1 cannot be added");
     assert_eq!(node.get("/v1/targets/listed")["timeout_ms"], 10_000);
+
+    let empty = node.write("empty.json", r#"{ "monitorList": [] }"#);
+    node.cli(&["import", "kuma", &empty, "--apply"])
+        .assert_error(1, "nothing to import");
 
     let deleted = node.cli(&["delete", "fixed", "none", "a/b ${X}", &address, "listed"]);
     deleted.assert_error(1, "config file");

@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use config::items::{settings_of, without_secrets};
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::escape;
+use health::redact::split_userinfo;
 use health::section::MAINTENANCE;
 use health::{Row, Selector, Source, View};
 use probes::target::{target_to_json, target_with_secrets};
@@ -105,14 +106,13 @@ fn warnings(text: &str) -> Vec<String> {
 impl Export<'_> {
     /// The sections of this node that affect its checks and its readers.
     fn settings(&mut self) -> Vec<String> {
-        let (own, items) = (self.handle.settings.load(), self.handle.items.load());
-        let access = items.get("settings", "access");
-        let access = access.map_or(&Value::Null, |it| &it.settings);
-        let file = &self.handle.applied.running.load().file;
-        let read = match file.outline.section("api").get("read") {
-            Some(keyword) if keyword.is_string() => keyword.clone(),
-            Some(_) => "tokens".into(),
-            None => access["read"].clone(),
+        let (own, running) = (
+            self.handle.settings.load(),
+            self.handle.applied.running.load(),
+        );
+        let read = match self.handle.are_reads_closed() {
+            true => Some("tokens"),
+            false => own.is_read_open.then_some("open"),
         };
         let texts = |all: Vec<&str>| match all.is_empty() {
             true => Value::Null,
@@ -126,7 +126,7 @@ impl Export<'_> {
             "retention_months": Some(own.retention_months).filter(|it| ![0, usual].contains(it)),
         });
         let api = json!({
-            "url": own.url.as_deref().map_or(access["url"].clone(), |it| escape(it).into()),
+            "url": self.url().as_deref().map(escape),
             "read": read,
             "allow_targets": texts(ranges.iter().map(|it| &**it).collect()),
         });
@@ -139,12 +139,27 @@ impl Export<'_> {
             ("node", without_nulls(node)),
             ("api", without_nulls(api)),
             ("metrics", without_nulls(metrics)),
-            ("probe_modules", file.outline.section("probe_modules")),
+            (
+                "probe_modules",
+                running.file.outline.section("probe_modules"),
+            ),
         ];
         let sections = sections.into_iter().filter(|(_, value)| !value.is_null());
         sections
             .map(|(key, value)| yaml::write(&json!({ key: value })))
             .collect()
+    }
+
+    /// The public address. That of a file may have the login of a proxy.
+    fn url(&mut self) -> Option<String> {
+        let url = self.handle.url()?;
+        match split_userinfo(&url).filter(|_| !self.secrets.is_literal) {
+            Some((scheme, _, rest)) => {
+                self.omitted.push("the login in 'api.url'".to_owned());
+                Some(format!("{scheme}{rest}"))
+            }
+            None => Some(url.to_string()),
+        }
     }
 
     fn note_credentials(&mut self) {

@@ -17,6 +17,7 @@ use config::shared::{ALERTS, Resolved, STATUS_PAGE};
 use config_reader::ConfigError;
 use health::{ApiItem, Definition};
 use net::Guard;
+use notify::MaintenanceWindow;
 use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -56,7 +57,14 @@ pub(super) async fn post(
     let body = read_large_body(body, JSON_MAX, BODY_WAIT).await?;
     let request = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid import: {why}")))?;
-    let items = import(&app, turn, request, &caller.author(&app.handle, "")).await?;
+    let mut items = import(&app, turn, request, &caller.author(&app.handle, "")).await?;
+    // The instructions are long, and the same for every item.
+    for error in items.iter_mut().filter_map(|it| it.error.as_mut()) {
+        if let Some(advice) = app.handle.config_source.advice(error, true) {
+            *error = format!("{error}; {advice}");
+            break;
+        }
+    }
     Ok(Json(ImportResult { items }))
 }
 
@@ -175,6 +183,7 @@ impl Plan {
         }
         reject_older_members(handle, "item").map_err(reason)?;
         match config::items::parse(section.key, name, node_of(&settings)).map_err(reasons)? {
+            Resolved::Window(it) if is_scheduled(handle, &it) => return Ok(false),
             Resolved::Window(it) => {
                 windows::reject_over(&it, handle.clock.wall()).map_err(reason)?
             }
@@ -250,6 +259,20 @@ impl Plan {
         }
         self.outcomes
     }
+}
+
+/// Whether a stored window has the times and targets of `new`. A window keeps no name through a rename.
+fn is_scheduled(handle: &NodeHandle, new: &MaintenanceWindow) -> bool {
+    let effect = |window: &MaintenanceWindow| {
+        let mut window = window.clone();
+        (window.name, window.text, window.by) = Default::default();
+        window
+    };
+    let (new, items) = (effect(new), handle.items.load());
+    let stored = items.section(WINDOWS.key);
+    stored
+        .filter_map(|(_, item)| windows::window_of(item))
+        .any(|it| effect(it) == new)
 }
 
 /// The name under which an item is stored.

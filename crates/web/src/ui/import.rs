@@ -220,7 +220,7 @@ fn row(item: &ImportOutcome, is_saved: bool) -> Markup {
         tr {
             td { @if item.name.is_empty() { "/status" } @else { (item.name) } p.hint { (item.description) } }
             td {
-                @if let Some(error) = &item.error { span.invalid { (format::sentence(error)) } }
+                @if let Some(error) = &item.error { p { span.invalid { (format::sentence(error)) } } }
                 @else if item.outcome == ImportOutcome::EXISTS { "Already exists" }
                 @else if is_saved { "Added" } @else { "New" }
             }

@@ -129,7 +129,15 @@ async fn a_database_is_previewed_on_one_node_and_saved_on_another() {
 async fn a_second_import_adds_nothing_and_undoes_no_edit() {
     let (user, router) = admin().await;
     let preview = upload(&user, &database("")).await;
-    save(&user, &preview).await;
+    let other_tab = upload(&user, &database("")).await;
+    // Both clicks of a double-click show the result of the first.
+    let (first, second) = tokio::join!(save(&user, &preview), save(&user, &preview));
+    for saved in [first, second] {
+        assert!(saved.header("location").ends_with("added=6&existing=0"));
+    }
+    let window = |target: &str| json!({ "cron": "0 2 * * sun", "for": "1h", "zone": "UTC", "match": { "target": target } });
+    put(&router, "/v1/maintenance/Updates", &window("Shop $${HOME}")).await;
+    call(&router, "DELETE", "/v1/maintenance/Patches", "").await;
     let edited = json!({ "title": "Nightly", "push": "2d" });
     put(&router, "/v1/targets/Backup", &edited).await;
     put(&router, "/v1/status-page", &json!({ "title": "Mine" })).await;
@@ -140,13 +148,18 @@ async fn a_second_import_adds_nothing_and_undoes_no_edit() {
         &["0 items will", "Skipped 6", "Already exists"],
         &["id=\"save\""],
     );
-    let saved = save(&user, &preview).await;
+    let saved = save(&user, &other_tab).await;
     assert!(saved.header("location").ends_with("added=0&existing=6"));
+    assert_eq!(count(&router, "/v1/maintenance").await, 1);
     assert_eq!(count(&router, "/v1/targets").await, 5);
     get(&router, "/v1/targets/Backup")
         .await
         .assert_is(200, "Nightly");
     get(&router, "/v1/status-page").await.assert_is(200, "Mine");
+
+    put(&router, "/v1/maintenance/Updates", &window("Backup")).await;
+    let again = upload(&user, &database("")).await;
+    again.assert_is(200, "1 item will be added");
 }
 
 #[tokio::test]
@@ -155,7 +168,12 @@ async fn an_item_that_cannot_be_saved_is_explained_and_the_others_are_saved() {
     let more = "INSERT INTO monitor (id, name, type, url) VALUES \
         (4, 'Local', 'http', 'http://127.0.0.1:9/'), (5, 'denied', 'http', 'http://192.0.2.3/')";
     let preview = upload(&user, &database(more)).await;
-    assert_text(&preview.text, &["1 cannot be added", "allow_targets"], &[]);
+    let shown = [
+        "1 cannot be added",
+        "allow_targets",
+        "reads its config from",
+    ];
+    assert_text(&preview.text, &shown, &[]);
     let saved = save(&user, &preview).await;
     assert_text(
         &saved.text,

@@ -16,7 +16,7 @@ use crate::api::yaml;
 #[derive(Default)]
 pub(super) struct Secrets {
     /// Whether the secrets that this node knows are written.
-    is_literal: bool,
+    pub(super) is_literal: bool,
     /// How many variables begin with each text.
     stems: HashMap<String, usize>,
     /// Each variable with the value that it stands for.

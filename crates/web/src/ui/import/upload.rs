@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::Request;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use url::form_urlencoded::Serializer;
@@ -38,7 +38,7 @@ impl Upload {
     }
 }
 
-/// Turns an upload into an ordinary form with only the form token, and an [`Upload`]. Unless the viewer
+/// Turns an upload into an ordinary form with only its token and ID, and an [`Upload`]. Unless the viewer
 /// `may_upload`, nothing is kept. Other requests are returned as they are.
 pub(crate) async fn unpack(
     viewer: &Viewer,
@@ -66,11 +66,17 @@ pub(crate) async fn unpack(
     };
     let upload = tokio::task::spawn_blocking(split).await.ok().flatten();
     let upload = upload.ok_or_else(incomplete)?;
-    let token = upload.get(Form::TOKEN);
-    let token = String::from_utf8_lossy(&token[..token.len().min(256)]);
+    let start = |name| {
+        let value = upload.get(name);
+        String::from_utf8_lossy(&value[..value.len().min(256)]).into_owned()
+    };
+    // The items of each preview begin with a random nonce.
     let form = Serializer::new(String::new())
-        .append_pair(Form::TOKEN, &token)
+        .append_pair(Form::TOKEN, &start(Form::TOKEN))
+        .append_pair(Form::ID, &start(super::ITEMS))
         .finish();
+    let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
+    parts.headers.insert(header::CONTENT_TYPE, kind);
     parts.extensions.insert(upload);
     Ok(Request::from_parts(parts, form.into()))
 }
