@@ -29,6 +29,8 @@ const REDIRECT_KEPT: Duration = Duration::from_hours(24);
 const PAGE_KEPT: Duration = Duration::from_mins(1);
 /// The API or another node may switch back, which this one does not notice.
 const SWITCH_KEPT: Duration = Duration::from_secs(10);
+/// Covers a double-click. A later test must show the present state of the service.
+const TEST_KEPT: Duration = Duration::from_secs(10);
 const PATH_MAX: usize = 2_048;
 
 /// The submissions that this node is handling, and its responses to those that took effect.
@@ -59,6 +61,8 @@ enum Effect {
     Repeatable,
     /// It has switched between states, as pausing and signing in do. After the next switch, it may be repeated.
     Switched,
+    /// It has sent a test notification.
+    Tested,
     Done,
 }
 
@@ -69,10 +73,6 @@ pub(super) async fn run(
     request: Request,
     next: Next,
 ) -> Response {
-    let kind = request.headers().get(header::CONTENT_TYPE);
-    if kind.is_some_and(|it| it.as_bytes().starts_with(b"multipart/")) {
-        return loading::gate(&viewer, request, next).await;
-    }
     let (parts, body) = request.into_parts();
     let body = match is_checked {
         true => to_bytes(body, usize::MAX).await.unwrap_or_default(),
@@ -84,6 +84,9 @@ pub(super) async fn run(
     let has_id = form_urlencoded::parse(&body).any(|it| it.0 == Form::ID && !it.1.is_empty());
     let path = parts.uri.path_and_query().map_or("/", |it| it.as_str());
     let submission = Submission::of(viewer.author(), path, &body);
+    let is_test = viewer.path.starts_with("/notifications/")
+        && (viewer.path.ends_with("/test")
+            || form_urlencoded::parse(&body).any(|it| it.0 == "action" && it.1 == "test"));
     let request = Request::from_parts(parts, Body::from(body));
     let turn = has_id.then(|| viewer.app.submissions.begin(submission));
     let mut outcome = match turn.flatten() {
@@ -93,7 +96,7 @@ pub(super) async fn run(
             let outcome = sender.subscribe();
             // The second click of a double-click cancels the first request, and hyper would drop its handler.
             tokio::spawn(async move {
-                let (reply, effect) = handle(&viewer, submission, request, next).await;
+                let (reply, effect) = handle(&viewer, submission, is_test, request, next).await;
                 viewer.app.submissions.end(submission, &reply, effect);
                 sender.send_replace(Some(reply));
             });
@@ -110,12 +113,13 @@ pub(super) async fn run(
 async fn handle(
     viewer: &Viewer,
     submission: Submission,
+    is_test: bool,
     request: Request,
     next: Next,
 ) -> (Reply, Effect) {
     let node = &viewer.app.handle;
     if let Some(next) = submission.recorded(node) {
-        let text = "It has taken effect, and its result is shown only once.";
+        let text = "It has taken effect, and its result is shown only once. To repeat it, open the form again.";
         let response = match &*next {
             "" => viewer.message(
                 StatusCode::CONFLICT,
@@ -132,7 +136,7 @@ async fn handle(
     let response = tokio::spawn(handler).await;
     let response = response.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response());
     let reply = reply_of(response).await;
-    let effect = effect(&viewer.path, &reply);
+    let effect = effect(&viewer.path, is_test, &reply);
     if effect == Effect::Done && viewer.caller.token.is_some() {
         let location = reply.1.get(header::LOCATION);
         let location = location.and_then(|it| it.to_str().ok()).unwrap_or_default();
@@ -143,7 +147,7 @@ async fn handle(
     (reply, effect)
 }
 
-fn effect(path: &str, (status, headers, body): &Reply) -> Effect {
+fn effect(path: &str, is_test: bool, (status, headers, body): &Reply) -> Effect {
     // A test, a preview and a request for confirmation all show a form again.
     let is_result = || {
         let page = String::from_utf8_lossy(body);
@@ -152,10 +156,10 @@ fn effect(path: &str, (status, headers, body): &Reply) -> Effect {
     };
     let has_succeeded = status.is_redirection() || status.is_success() && is_result();
     match path.rsplit('/').next().unwrap_or_default() {
+        _ if is_test && (status.is_success() || status.is_redirection()) => Effect::Tested,
         _ if !has_succeeded => Effect::Repeatable,
         _ if headers.contains_key(header::SET_COOKIE) => Effect::Switched,
         "pause" | "resume" => Effect::Switched,
-        "test" => Effect::Repeatable,
         _ => Effect::Done,
     }
 }
@@ -200,6 +204,7 @@ impl Submissions {
             Effect::Repeatable => return,
             Effect::Done if reply.0.is_redirection() => REDIRECT_KEPT,
             Effect::Done => PAGE_KEPT,
+            Effect::Tested => TEST_KEPT,
             Effect::Switched => {
                 state.kept.retain(|it| it.effect != Effect::Switched);
                 SWITCH_KEPT

@@ -219,10 +219,17 @@ async fn a_secret_is_shown_again_only_by_its_node() {
     let accept = Filled::open(&guest, &format!("/invitation?code={code}"), "/invitation").await;
     let (first, second) = tokio::join!(accept.send(&guest), accept.send(&guest));
     assert!(first.status == 303 && first.header("set-cookie") == second.header("set-cookie"));
+    let guest = elsewhere(&handle, &guest);
+    assert_eq!(accept.send(&guest).await.status, 303);
+    let stranger = accept.with(&[("form_id", "other")]);
+    stranger
+        .send(&guest)
+        .await
+        .assert_is(410, "already been used");
 }
 
 #[tokio::test]
-async fn scripts_failures_tests_and_pauses_can_be_repeated() {
+async fn scripts_and_failures_can_be_repeated() {
     let (handle, user) = admin().await;
     let mut script = notice(&user).await;
     script.values.remove("form_id");
@@ -235,18 +242,20 @@ async fn scripts_failures_tests_and_pauses_can_be_repeated() {
     assert_eq!(child.send(&user).await.status, 422);
     put(&user.router, "/v1/targets/gate", &json!({ "push": "1h" })).await;
     assert_eq!(child.send(&user).await.status, 303);
+}
 
+#[tokio::test]
+async fn each_page_sends_one_test_notification() {
+    let (_, user) = admin().await;
     let server = testkit::http::Server::start(|_| testkit::http::empty(200));
     let sink = Filled::open(&user, "/notifications/new?kind=slack", "slack").await;
-    let sink = sink.with(&[("url", &server.url)]);
+    let sink = sink.with(&[("url", &server.url), ("action", "test")]);
     sink.send(&user).await;
-    let saved = Filled::open(&user, "/notifications", "/test").await;
-    for _ in 0..2 {
-        sink.with(&[("name", "other"), ("action", "test")])
-            .send(&user)
-            .await;
-        assert_ne!(saved.send(&user).await.status, 409);
-    }
+    let page = sink.send(&user).await;
+    page.assert_is(200, "was delivered");
+    assert_eq!(server.requests().len(), 1);
+    let again = Filled::of(&page.text, "slack").with(&[("action", "test")]);
+    again.send(&user).await;
     assert_eq!(server.requests().len(), 2);
 }
 
@@ -325,4 +334,14 @@ fn a_browser_keeps_the_id_through_updates_and_never_resubmits() {
     browser.eval("setTimeout(() => history.back())");
     browser.until("location.pathname === '/new-target' && document.querySelector('#address')");
     assert_eq!(handle.view.load().len(), 4);
+
+    // Back may restore the page with the ID of the first deletion.
+    browser.open(&format!("{url}/targets/192.0.2.1/delete"));
+    browser.follow("main button.danger");
+    browser.follow("#undo");
+    assert_eq!(handle.view.load().len(), 4);
+    browser.eval("setTimeout(() => history.go(-2))");
+    browser.until("location.pathname.endsWith('/delete') && document.readyState === 'complete'");
+    browser.follow("main button.danger");
+    assert_eq!(handle.view.load().len(), 3);
 }

@@ -26,7 +26,7 @@ use crate::api::extract::read_body;
 use crate::api::items::store;
 use crate::api::liveness::unavailable;
 use crate::api::session::sign;
-use crate::api::{App, AppState, NoQuery, Problem, time};
+use crate::api::{App, AppState, NoQuery, Problem, submission, time};
 
 /// The section of the replicated items that has the nonces.
 const USED: &str = "used_links";
@@ -35,6 +35,8 @@ const USED_MAX: usize = 100;
 const HOUR_MS: i64 = 3_600_000;
 /// The difference between clocks that is tolerated. A nonce is kept this much longer than its link.
 const SKEW_MS: i64 = HOUR_MS;
+/// How long the form that has used a link may use it again.
+const REPEAT_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -152,8 +154,12 @@ impl Link {
 
     fn reject_used(&self, handle: &NodeHandle) -> Result<(), Problem> {
         let used = || Problem::new(StatusCode::GONE, "this link has already been used");
-        let items = handle.items.load();
-        items.get(USED, &self.nonce).map_or(Ok(()), |_| Err(used()))
+        let (items, now) = (handle.items.load(), handle.clock.wall());
+        // A double-click discards the first response with its session, and may reach another node.
+        let record = items.get(USED, &self.nonce);
+        let record = record
+            .filter(|it| it.settings["form"] != form() || now.0.abs_diff(it.at.0) > REPEAT_MS);
+        record.map_or(Ok(()), |_| Err(used()))
     }
 
     /// Uses the link up, and returns the token of the new session.
@@ -169,10 +175,15 @@ impl Link {
             );
             return Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, detail));
         }
-        let record = json!({ "expiry": self.expiry.0 });
+        let record = json!({ "expiry": self.expiry.0, "form": form() });
         store(handle, USED, &self.nonce, Some((&record, name))).await?;
         Ok(token)
     }
+}
+
+/// The same for the duplicates of one form, and otherwise random.
+fn form() -> String {
+    URL_SAFE_NO_PAD.encode(submission::unique("link"))
 }
 
 /// The deletions run concurrently, because each waits for another node. The next use repeats those

@@ -124,8 +124,21 @@ async fn write(handle: &NodeHandle, form: &mut Form, by: &str) -> Result<Option<
             if is_closed { "tokens" } else { "open" }.into(),
         );
     }
+    let current = handle.url().unwrap_or_default();
+    // A script may leave the field out.
+    let is_outdated = form.has(WAS_URL) && form.get(WAS_URL) != &*current;
     match form.get(URL.name) {
         url if url == form.get(WAS_URL) => {}
+        url if is_outdated && url != &*current && !is_in_file(handle, URL.name) => {
+            form.set(WAS_URL, &*current);
+            let change = match &*current {
+                "" => "removed".to_owned(),
+                other => format!("changed to {other}"),
+            };
+            return Err(Problem::conflict(format!(
+                "the public address was {change} after you opened this page, so nothing was saved; save again to use yours"
+            )));
+        }
         "" => drop(after.remove(URL.name)),
         url => match address(handle, url) {
             Ok(url) => drop(after.insert(URL.name.to_owned(), url.into())),

@@ -236,7 +236,16 @@ impl Document {
 
     /// Records the errors of a parser at their fields.
     pub(crate) fn fail_all(&self, form: &mut Form, errors: &[ConfigError]) {
-        for error in errors {
+        // After an invalid URL, a sink's parser misses the URL and reads no further keys.
+        let is_consequence = |it: &ConfigError| {
+            it.message.ends_with("needs a 'url'")
+                || it.line >= FIELD_LINES && it.message.starts_with("unknown key")
+        };
+        let has_cause = !errors.iter().all(is_consequence);
+        for error in errors
+            .iter()
+            .filter(|it| !(has_cause && is_consequence(it)))
+        {
             self.fail(form, error.line, &error.message);
         }
     }

@@ -5,13 +5,14 @@ use super::form::Field;
 
 /// Phrases with a remedy that needs a file, or with a key that is not quoted, and their replacements.
 #[rustfmt::skip]
-const PHRASES: [(&str, &str); 6] = [
+const PHRASES: [(&str, &str); 7] = [
     ("to trust it, add its certificate to 'tls.ca_file'", "to accept it, set 'tls.verify: false'"),
     ("'tls.verify: false' to accept any certificate", "'tls.verify: false'"),
     ("either 'password' or 'password_file'", "'password'"),
     (", 'client_secret_file' or a client certificate", ""),
     (" is longer than interval ", " is longer than 'interval' "),
     (" or ${NAME}", ""),
+    (" or the key 'user'", " or enter 'user'"),
 ];
 /// After these words, quoted text is the user's own.
 const BEFORE_INPUT: &str = "not named header page pages step target key duration url regex zone";

@@ -32,21 +32,21 @@ use fields::{ADDRESS, KIND, NAME, SETTINGS};
 /// `GET /new-target`.
 pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     match start(&viewer, &query) {
-        Ok(form) => page::show(&viewer, None, &form, &html! {}),
+        Ok((form, note)) => page::show(&viewer, None, &form, &note),
         Err(problem) => viewer.error(&problem),
     }
 }
 
-fn start(viewer: &Viewer, query: &Query) -> Result<Form, Problem> {
+fn start(viewer: &Viewer, query: &Query) -> Result<(Form, Markup), Problem> {
     query.allow(&["kind", "clone"], &[])?;
     let kind = query.parse(
         "kind",
         "a kind such as 'http' or 'push'",
         fields::known_kind,
     )?;
-    let mut form = match query.get("clone") {
+    let (mut form, note) = match query.get("clone") {
         Some(name) => prefill::clone(&viewer.app.handle, name)?,
-        None => prefill::defaults(&viewer.app.handle),
+        None => (prefill::defaults(&viewer.app.handle), html! {}),
     };
     if let Some(kind) = kind {
         form.set(KIND.name, kind);
@@ -55,7 +55,7 @@ fn start(viewer: &Viewer, query: &Query) -> Result<Form, Problem> {
         "push" | "http_steps" => NAME.name,
         _ => ADDRESS.name,
     });
-    Ok(form)
+    Ok((form, note))
 }
 
 /// `POST /new-target`.

@@ -103,3 +103,21 @@ async fn ticks_are_merged_one_by_one() {
         json!(["login-eu-0001", "search-eu-0002"])
     );
 }
+
+#[tokio::test]
+async fn a_public_address_that_was_changed_meanwhile_is_shown_before_it_is_replaced() {
+    let (handle, user) = admin().await;
+    let page = user.get("/access").await.text;
+    let send = async |page: &str| {
+        let was = between(page, "name=\"was_url\" value=\"", "\"");
+        let fields = [("was_url", was), ("url", "http://mine.example")];
+        user.post("/access?form=settings", &fields).await
+    };
+    let theirs = json!({ "url": "http://theirs.example" });
+    put(&user.router, "/v1/settings", &theirs).await;
+    let conflict = send(&page).await;
+    conflict.assert_is(409, "changed to http://theirs.example");
+    assert_text(&conflict.text, &["value=\"http://mine.example\""], &[]);
+    assert_eq!(send(&conflict.text).await.status, 303);
+    assert_eq!(handle.url().as_deref(), Some("http://mine.example"));
+}

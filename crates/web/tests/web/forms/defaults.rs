@@ -62,7 +62,7 @@ async fn a_new_target_gets_a_forgiving_timeout_unless_one_is_set() {
 #[tokio::test]
 async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
     let (handle, user) = admin().await;
-    let labels = json!({ "status_page": "Shop", "status_page_group": "Web", "customer": "acme" });
+    let labels = json!({ "status_page": "Shop", "status_page_group": "Web", "customer": "acme", "team": "pay" });
     put(
         &user.router,
         "/v1/targets/t",
@@ -75,17 +75,26 @@ async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
     Filled::of(&page, "/new-target").send(&user).await;
     let edit = Filled::open(&user, "/targets/t/edit", "/edit").await;
     assert_eq!(edit.with(&[("group", "g")]).send(&user).await.status, 303);
-    assert_eq!((labels("t"), labels("t-2")), (3, 1));
+    assert_eq!((labels("t"), labels("t-2")), (4, 2));
 
-    let keys = config::items::node_of(&json!({ "match": { "customer": "acme" } }));
+    let keys = config::items::node_of(&json!({ "match": { "customer": "acme", "group": "g" } }));
     let Ok(config::shared::Resolved::Page(page)) =
         config::items::parse("status_pages", "acme", keys)
     else {
         panic!("an invalid page");
     };
     handle.named_pages.store(vec![page].into());
-    user.assert_sees("/new-target?clone=t", "<b>acme</b> will show this target")
-        .await;
+    let page = user.get("/new-target?clone=t").await.text;
+    let notes = ["label customer=acme is not copied", "group g is not copied"];
+    assert_text(&page, &notes, &["will show"]);
+    let clone = Filled::of(&page, "/new-target");
+    clone.send(&user).await;
+    assert_eq!(labels("t-3"), 1);
+    let selected = clone.with(&[("labels", "customer=acme"), ("group", "g")]);
+    selected
+        .send(&user)
+        .await
+        .assert_is(409, "<b>acme</b> will show this target");
 }
 
 #[test]
@@ -159,6 +168,10 @@ async fn errors_name_fields_and_offer_no_files() {
         ),
         (target.with(&[("rise", "timeout")]), "not 'timeout'"),
         (
+            target.with(&[("address", "postgres://127.0.0.1:9/shop")]),
+            "or enter 'User'",
+        ),
+        (
             target.with(&[("insecure", "on"), ("no_redirects", "on")]),
             "'Accept any certificate' has no effect",
         ),
@@ -169,6 +182,11 @@ async fn errors_name_fields_and_offer_no_files() {
     ] {
         form.send(&user).await.assert_is(422, expected);
     }
+
+    let switch = Filled::open(&user, "/notifications/new?kind=alive", "alive").await;
+    let switch = switch.with(&[("url", "127.0.0.1:9"), ("every", "1m")]);
+    let page = switch.send(&user).await.text;
+    assert_text(&page, &["'Ping URL' must be"], &["Unknown key", "needs a"]);
 
     let site = serve_https(Identity::self_signed("localhost").config());
     let tested = target.with(&[("address", &format!("https://{site}/")), ("action", "test")]);

@@ -25,7 +25,7 @@ use crate::ui::{Form, Viewer};
 const SUGGESTIONS_MAX: usize = 200;
 const RENAMING: &str = "A new name keeps the history, notifications and heartbeat URL.";
 
-/// `edited` is the name of the target that the form replaces, and `result` that of a test.
+/// `edited` is the name of the target that the form replaces, and `result` that of a test or of cloning.
 pub(super) fn show(
     viewer: &Viewer,
     edited: Option<&str>,

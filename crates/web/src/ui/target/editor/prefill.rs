@@ -1,12 +1,13 @@
 //! The values that a new target's form starts with: the config's `defaults`, or those of another target.
 
 use agent::handle::NodeHandle;
-use config::status_page::{GROUP_LABEL, LABEL};
+use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
 use config_reader::secret::is_public_header;
 use config_reader::{Decoder, duration_text};
 use discovery::config::FOUND_BY;
 use health::Definition;
 use health::redact::HIDDEN;
+use maud::{Markup, html};
 use serde_json::{Value, json};
 
 use super::fields::{KIND, KINDS, NAME};
@@ -55,8 +56,9 @@ pub(super) fn defaults(handle: &NodeHandle) -> Form {
     form
 }
 
-/// The form for an unpublished copy of the target `name`. Its placeholders must be replaced before it can be saved.
-pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<Form, Problem> {
+/// The form for an unpublished copy of the target `name`, and a note on what that leaves out. Its placeholders must be
+/// replaced before it can be saved.
+pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), Problem> {
     let view = handle.view.load();
     let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
     let kind = probes::kind_of(row.probe_tag());
@@ -83,9 +85,48 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<Form, Problem> {
         take(&mut keys, place, |_| Some(String::new()));
     }
     hide_references(&mut keys[kind]);
+    let note = unselect(handle, &original, &mut keys);
     let mut form = draft::form_of(kind, keys);
     form.set(NAME.name, address::unused(&view, row.title()));
-    Ok(form)
+    Ok((form, note))
+}
+
+/// Removes from `keys` the group and the labels by which a status page selects `original`, and lists them.
+fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Markup {
+    let mut pages = handle.pages();
+    let selects = |page: &StatusPage, target: &Definition| {
+        page.selection.as_ref().is_some_and(|it| it.selects(target))
+    };
+    pages.retain(|page| selects(page, original));
+    let mut removed = Vec::new();
+    let mut remove = |place: &[&str], text: String, without: Definition| {
+        if let Some(page) = pages.iter().find(|page| !selects(page, &without)) {
+            removed
+                .extend(take(keys, place, |_| Some(text)).map(|text| (text, page.id().to_owned())));
+        }
+    };
+    if let Some(group) = &original.group {
+        let without = Definition {
+            group: None,
+            ..original.clone()
+        };
+        remove(&["group"], format!("group {group}"), without);
+    }
+    for (key, value) in &original.labels {
+        let others = original.labels.iter().filter(|it| it.0 != *key);
+        let without = Definition {
+            labels: others.cloned().collect(),
+            ..original.clone()
+        };
+        remove(&["labels", key], format!("label {key}={value}"), without);
+    }
+    html! {
+        @for (text, page) in removed {
+            p.why.unknown role="status" {
+                "The " (text) " is not copied, because the status page " b { (page) } " would then show the clone."
+            }
+        }
+    }
 }
 
 /// Turns the variables and files that hold a file target's secrets into placeholders.
