@@ -118,7 +118,7 @@ async fn handle(
     next: Next,
 ) -> (Reply, Effect) {
     let node = &viewer.app.handle;
-    if let Some(next) = submission.recorded(node) {
+    if let Some(next) = submission.recorded(node).await {
         let text = "It has taken effect, and its result is shown only once. To repeat it, open the form again.";
         let response = match &*next {
             "" => viewer.message(
@@ -130,10 +130,18 @@ async fn handle(
         };
         return (reply_of(response).await, Effect::Repeatable);
     }
+    let is_claimed = viewer.caller.token.is_some() && node.view.load().cluster_view().is_some();
     let own = viewer.clone();
+    let handler = async move {
+        let claim = async {
+            if is_claimed {
+                submission.claim(&own.app.handle, own.author()).await;
+            }
+        };
+        tokio::join!(claim, loading::gate(&own, request, next)).1
+    };
     // A task of its own, so that a panic does not leave the submission running forever.
-    let handler = submission.scope(async move { loading::gate(&own, request, next).await });
-    let response = tokio::spawn(handler).await;
+    let response = tokio::spawn(submission.scope(handler)).await;
     let response = response.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response());
     let reply = reply_of(response).await;
     let effect = effect(&viewer.path, is_test, &reply);
@@ -143,6 +151,9 @@ async fn handle(
         let next = location.strip_prefix(&node.prefix()).unwrap_or_default();
         let next = if next.len() > PATH_MAX { "/" } else { next };
         submission.record(node, next, viewer.author()).await;
+    }
+    if is_claimed {
+        submission.release(node);
     }
     (reply, effect)
 }

@@ -19,6 +19,9 @@ const RECORDS_MAX: usize = 200;
 const RECORD_AGE_MAX_MS: i64 = 24 * 3_600_000;
 /// How long a response waits for its record. The write continues afterwards.
 const RECORD_WAIT: Duration = Duration::from_millis(500);
+/// How long a duplicate waits for another node, which may have died.
+const CLAIM_WAIT: Duration = Duration::from_secs(5);
+const CLAIM_POLL: Duration = Duration::from_millis(20);
 
 tokio::task_local! {
     static CURRENT: Option<Submission>;
@@ -57,10 +60,37 @@ impl Submission {
         URL_SAFE_NO_PAD.encode(self.derive("record"))
     }
 
-    /// If this submission has taken effect, the path that it led to. That is empty if it led to none.
-    pub(crate) fn recorded(self, handle: &NodeHandle) -> Option<String> {
+    fn claim_name(self) -> String {
+        URL_SAFE_NO_PAD.encode(self.derive("claim"))
+    }
+
+    /// Tells the other nodes that this one is handling the submission. They receive its effect long before its
+    /// record, so this write must be started before the handler's.
+    pub(crate) async fn claim(self, handle: &NodeHandle, by: &str) {
+        let (name, empty) = (self.claim_name(), json!({}));
+        let write = store(handle, SECTION, &name, Some((&empty, by)));
+        drop(tokio::time::timeout(RECORD_WAIT, write).await);
+    }
+
+    /// Ends the claim. One that remains is deleted like a record.
+    pub(crate) fn release(self, handle: &Arc<NodeHandle>) {
+        let handle = Arc::clone(handle);
+        tokio::spawn(async move { drop(store(&handle, SECTION, &self.claim_name(), None).await) });
+    }
+
+    /// If this submission has taken effect, the path that it led to. That is empty if it led to none. Waits while
+    /// the submission is claimed.
+    pub(crate) async fn recorded(self, handle: &NodeHandle) -> Option<String> {
+        let (claim, record) = (self.claim_name(), self.name());
+        let has = |name: &str| handle.items.load().get(SECTION, name).is_some();
+        let outcome = async {
+            while has(&claim) && !has(&record) {
+                tokio::time::sleep(CLAIM_POLL).await;
+            }
+        };
+        let _ = tokio::time::timeout(CLAIM_WAIT, outcome).await;
         let items = handle.items.load();
-        let next = items.get(SECTION, &self.name())?.settings["next"].as_str();
+        let next = items.get(SECTION, &record)?.settings["next"].as_str();
         next.map(str::to_owned)
     }
 
