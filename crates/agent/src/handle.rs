@@ -26,8 +26,8 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
-use arc_swap::ArcSwap;
-use base::Duration;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use base::{Duration, Time};
 use config::Config;
 use config::public_paths::{self, base_url};
 use config::status_page::StatusPage;
@@ -97,7 +97,8 @@ pub struct NodeHandle {
     /// Set from the start of a cluster member until it has first been ready, or has waited long enough.
     pub awaits_peers: AtomicBool,
     /// Set while a new data directory receives the cluster's data, which may begin long after the start.
-    pub is_syncing: AtomicBool,
+    /// It is the time at which reads stop waiting for that.
+    pub sync_deadline: ArcSwapOption<Time>,
     /// Startup progress and stall detection.
     pub liveness: LivenessMonitor,
     /// The log queue, for counting dropped lines.
@@ -225,7 +226,7 @@ impl NodeHandle {
             generated_token: OnceLock::new(),
             ready: AtomicBool::new(false),
             awaits_peers: AtomicBool::new(false),
-            is_syncing: AtomicBool::new(false),
+            sync_deadline: ArcSwapOption::empty(),
             liveness: LivenessMonitor::default(),
             log: None,
             supervisor: Supervisor::default(),

@@ -38,11 +38,14 @@ pub(super) async fn admit(
 ) -> Response {
     // The document is the same on every node, and is served while the node loads.
     let is_private = !matches!(route, Route::Api("/openapi.json", _));
-    if is_private && required(&app.handle, route, &request) == Some(Role::Read) {
-        reads::wait(&app.handle, request.headers()).await;
-    }
     // The order matters: a node that has loaded has all its tokens and settings.
-    let is_undecided = is_private && app.handle.are_reads_undecided();
+    let mut is_undecided = is_private && app.handle.are_reads_undecided();
+    if is_undecided
+        && required(&app.handle, route, &request) == Some(Role::Read)
+        && reads::is_anonymous(&app, request.headers())
+    {
+        is_undecided = !reads::wait(&app.handle).await;
+    }
     let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
     let is_catching_up = app.handle.is_catching_up();
     let tokens = Tokens::of(&app.handle);

@@ -12,16 +12,14 @@ use crate::telemetry::notices;
 
 impl Driver {
     pub(super) fn execute_outputs(&mut self) {
-        // The flag is set before the first entry of a peer is published, and cleared after the last.
+        // This is set before the first entry of a peer is published, and cleared after the last.
         if self.node.is_syncing() {
-            self.handle.is_syncing.store(true, Relaxed);
+            self.handle.set_syncing(true);
         }
         while let Some(output) = self.node.poll() {
             self.execute(output);
         }
-        if self.handle.is_syncing.load(Relaxed) && !self.node.is_syncing() {
-            self.handle.is_syncing.store(false, Relaxed);
-        }
+        self.handle.set_syncing(self.node.is_syncing());
     }
 
     fn execute(&mut self, output: Output) {

@@ -3,8 +3,8 @@
 //! The file and the replicated item are combined at each use, so a reload cannot drop the item for a moment.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
+use base::Duration;
 use serde_json::Value;
 
 use super::items::ApiItems;
@@ -15,6 +15,8 @@ use crate::telemetry::liveness::Liveness;
 pub const SECTION: &str = "settings";
 /// The name of the replicated item.
 pub const NAME: &str = "access";
+/// A first sync that has lost its peer never ends, and must not keep Prometheus from seeing the node.
+const SYNCED_WITHIN: Duration = Duration::from_mins(1);
 
 fn stored<'a>(items: &'a ApiItems, key: &str) -> Option<&'a Value> {
     items.get(SECTION, NAME)?.settings.get(key)
@@ -48,8 +50,21 @@ impl NodeHandle {
         // The order matters: the items are complete once these conditions have ended.
         let is_early = matches!(self.liveness(), Liveness::Loading(..))
             || self.is_catching_up()
-            || self.is_syncing.load(Relaxed);
+            || self.is_syncing();
         is_early && !self.settings.load().sets_read() && !self.are_reads_closed()
+    }
+
+    /// Records whether a new data directory is receiving the cluster's data.
+    pub fn set_syncing(&self, is_syncing: bool) {
+        if is_syncing != self.sync_deadline.load().is_some() {
+            let deadline = is_syncing.then(|| Arc::new(self.clock.now() + SYNCED_WITHIN));
+            self.sync_deadline.store(deadline);
+        }
+    }
+
+    /// Whether the node may have some of its peers' targets, but not yet their settings.
+    pub fn is_syncing(&self) -> bool {
+        (self.sync_deadline.load().as_deref()).is_some_and(|it| self.clock.now() < *it)
     }
 
     /// The address at which browsers reach the web UI, if one is set.

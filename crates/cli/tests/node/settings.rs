@@ -5,7 +5,7 @@ use std::process::Command;
 use testkit::free_address;
 
 use crate::cluster::member;
-use crate::support::client::{Client, request};
+use crate::support::client::Client;
 use crate::support::node::Node;
 use crate::support::process::roundsman;
 
@@ -17,11 +17,7 @@ fn boot_closed(node: &mut Node) {
     node.spawn();
     node.wait("it is ready", || {
         let is_ready = node.status("/readyz") == Some(200);
-        // A request with a wrong token is not delayed.
-        let status = node.status("/healthz").map(|_| {
-            let wrong = [("authorization", "Bearer wrong")];
-            request("GET", &node.url("/v1/targets"), &wrong, "").status
-        });
+        let status = node.status("/v1/targets");
         assert_ne!(status, Some(200));
         is_ready && status == Some(401)
     });

@@ -78,9 +78,9 @@ impl Caller {
     }
 
     /// Whether the token has been removed or changed, or open reads have been closed, since the request began.
-    pub(crate) fn is_revoked(&self, handle: &NodeHandle) -> bool {
+    pub(crate) async fn is_revoked(&self, handle: &NodeHandle) -> bool {
         if self.token.is_none() && self.are_reads_open {
-            return handle.are_reads_closed() || handle.are_reads_undecided();
+            return !reads::wait(handle).await || handle.are_reads_closed();
         }
         if let Some(is_valid) = self
             .session

@@ -97,7 +97,7 @@ async fn send(
     let head = format!("retry: 2000\n{}\n", id.unwrap_or_default());
     reader.send(head.into()).await?;
     loop {
-        if caller.is_revoked(handle) {
+        if caller.is_revoked(handle).await {
             return Ok(());
         }
         changed.mark_unchanged();

@@ -36,6 +36,9 @@ const ENDED_MAX: usize = 4_096;
 const RENEW_AFTER_MS: i64 = 3_600_000;
 /// The start of the ID of a session that lasts a month. Other IDs start with a hex digit.
 const MONTH: &str = "m";
+/// The end of the ID of a session that began over HTTPS. The request that renews it may not show its scheme.
+const HTTPS: &str = "s";
+const SECURE: &str = "; Secure";
 
 /// How long a session lasts without use.
 #[derive(Clone, Copy, Debug)]
@@ -104,10 +107,11 @@ pub(crate) fn open<'v>(
 }
 
 /// The value of the cookie of a new session.
-fn cookie_value(token: &Token, lifetime: Lifetime, now: Wall) -> String {
+fn cookie_value(token: &Token, lifetime: Lifetime, is_https: bool, now: Wall) -> String {
+    let scheme = if is_https { HTTPS } else { "" };
     let id = match lifetime {
-        Lifetime::Day => fresh_id().to_string(),
-        Lifetime::Month => format!("{MONTH}{}", fresh_id()),
+        Lifetime::Day => format!("{}{scheme}", fresh_id()),
+        Lifetime::Month => format!("{MONTH}{}{scheme}", fresh_id()),
     };
     seal(token, "session", Wall(now.0 + lifetime.millis()), &id)
 }
@@ -135,8 +139,8 @@ impl Session {
         headers: &HeaderMap,
     ) -> String {
         let (name, seconds) = (cookie_name(token), lifetime.millis() / 1_000);
-        let value = cookie_value(token, lifetime, handle.clock.wall());
-        let attributes = attributes(handle, headers);
+        let (attributes, now) = (attributes(handle, headers), handle.clock.wall());
+        let value = cookie_value(token, lifetime, attributes.ends_with(SECURE), now);
         format!("{name}={value}; Max-Age={seconds}; {attributes}")
     }
 
@@ -206,7 +210,9 @@ impl Session {
         let (name, millis) = (&self.cookie_name, self.lifetime(now).millis());
         let content = format!("{id}~{first}");
         let value = seal(&self.token, "session", Wall(now.0 + millis), &content);
-        format!("{name}={value}; Max-Age={}; {attributes}", millis / 1_000)
+        let lacks_secure = id.ends_with(HTTPS) && !attributes.ends_with(SECURE);
+        let (seconds, secure) = (millis / 1_000, if lacks_secure { SECURE } else { "" });
+        format!("{name}={value}; Max-Age={seconds}; {attributes}{secure}")
     }
 
     /// Whether the session still grants its user the same role. `None` without single sign-on.
@@ -256,7 +262,7 @@ fn attributes_at(path: &str, handle: &NodeHandle, headers: &HeaderMap) -> String
         Some(origin) => origin.as_bytes().starts_with(b"https://"),
         None => handle.settings.load().secured.is_some() || has_https_address(handle, headers),
     };
-    let secure = if is_https { "; Secure" } else { "" };
+    let secure = if is_https { SECURE } else { "" };
     // With `Strict`, a link in a notification would open the page signed out.
     format!("Path={path}; HttpOnly; SameSite=Lax{secure}")
 }
@@ -327,7 +333,7 @@ mod tests {
             secret: Secret::new("t0ken"),
         };
         let start = 1_800_000_000_000;
-        let value = cookie_value(token, Lifetime::Day, Wall(start));
+        let value = cookie_value(token, Lifetime::Day, false, Wall(start));
         let session = Session::verify(token, &value, Wall(start)).unwrap();
         let claim = &session.claim;
         let is_valid = |value: &str, now| Session::verify(token, value, Wall(now)).is_some();

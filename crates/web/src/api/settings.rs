@@ -70,7 +70,7 @@ pub(super) fn validate(handle: &NodeHandle, settings: &Value) -> Result<Value, P
     match ignoring_settings(handle, &view).next() {
         Some(member) if after.iter().any(is_new) => Err(Problem::conflict(format!(
             "node '{}' is still starting, or runs a release that would ignore this setting; upgrade \
-             all nodes and try again",
+             all nodes, or forget that one if it is gone, and try again",
             member.name
         ))),
         _ => Ok(after.into()),

@@ -134,3 +134,18 @@ async fn a_session_in_use_is_renewed_and_keeps_its_forms_and_its_sign_out() {
         assert_eq!(old.get("/").await.status, 401);
     }
 }
+
+#[tokio::test]
+async fn a_renewal_keeps_a_cookie_secure_behind_a_proxy_that_has_no_public_address() {
+    let router = node(private).1;
+    for (origin, is_secure) in [("https://node:7717", true), ("http://node:7717", false)] {
+        let (mut user, token) = (User::anonymous(&router), [("token", "otto-token")]);
+        let origin = [("origin", origin)];
+        let reply = user.send("POST", "/sign-in", &origin, &token).await;
+        follow(&mut user, reply).await;
+        let reply = aged(&user, 2).get("/").await;
+        let cookie = reply.header("set-cookie");
+        assert!(cookie.contains("Max-Age=86400;"));
+        assert_eq!(cookie.ends_with("; Secure"), is_secure);
+    }
+}

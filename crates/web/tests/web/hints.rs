@@ -65,7 +65,7 @@ async fn instructions_for_the_config_file_fit_the_node_and_show_paths_only_to_ad
         send(&router, "GET", "/probe", "")
             .await
             .assert_is(404, expected);
-        let body = r#"{"http": {"url": "http://a.example", "auth": {"bearer_file": "/x"}}}"#;
+        let body = r#"{"http": {"url": "http://a", "auth": {"bearer": {"token_file": "/x"}}}}"#;
         send(&router, "PUT", "/v1/targets/a", body)
             .await
             .assert_is(422, expected);

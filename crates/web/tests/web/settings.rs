@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use agent::handle::NodeHandle;
 use axum::Router;
 use health::{Reason, State};
 use serde_json::json;
@@ -160,30 +161,46 @@ async fn a_warning_about_open_reads_ends_when_they_are_closed() {
     );
 }
 
-#[tokio::test]
-async fn a_node_that_may_lack_the_setting_shows_nothing_without_a_token() {
-    let (handle, router) = node(|_| {});
+/// Makes the node look restarted, or new and receiving its peers' data.
+fn set_behind(handle: &NodeHandle, is_new: bool, is_behind: bool) {
     handle.ready.store(false, Relaxed);
-    for flag in [&handle.awaits_peers, &handle.is_syncing] {
-        flag.store(true, Relaxed);
-        // A request with any token does not wait.
-        let reply = send_as(&router, "Bearer wrong", "GET", "/v1/targets", "").await;
-        reply.assert_is(503, "catching up");
-        assert_text(
-            &visit(&router, "/sign-in").await.text,
-            &[],
-            &["alice", " down)"],
-        );
-        assert_eq!(send(&router, "GET", "/v1/targets", "").await.status, 200);
-        let arrival = async {
-            put(&router, API, &json!({ "read": "tokens" })).await;
-            flag.store(false, Relaxed);
-        };
-        let (early, ()) = tokio::join!(biased; visit(&router, "/v1/targets"), arrival);
-        assert!([401, 503].contains(&early.status.as_u16()));
-        call(&router, "DELETE", API, "").await;
-        assert!(is_open(&router).await);
+    handle.awaits_peers.store(is_behind && !is_new, Relaxed);
+    handle.set_syncing(is_behind && is_new);
+}
+
+#[tokio::test]
+async fn a_node_that_may_lack_the_setting_delays_reads_without_a_valid_token() {
+    for is_new in [false, true] {
+        for (read, status) in [("tokens", 401), ("open", 200)] {
+            let (handle, router) = node(|_| {});
+            set_behind(&handle, is_new, true);
+            let sign_in = visit(&router, "/sign-in").await;
+            assert_text(&sign_in.text, &[], &["alice", " down)"]);
+            assert_eq!(send(&router, "GET", "/v1/targets", "").await.status, 200);
+            let arrival = async {
+                put(&router, API, &json!({ "read": read })).await;
+                set_behind(&handle, is_new, false);
+            };
+            let by_proxy = send_as(&router, "Bearer of-a-proxy", "GET", "/v1/targets", "");
+            let (plain, by_proxy, ()) =
+                tokio::join!(biased; visit(&router, "/v1/targets"), by_proxy, arrival);
+            assert_eq!([plain.status, by_proxy.status], [status; 2]);
+        }
     }
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_catch_up_serves_open_reads_in_the_end() {
+    let ((restarted, first), (new, second)) = (node(|_| {}), node(|_| {}));
+    set_behind(&restarted, false, true);
+    set_behind(&new, true, true);
+    let (served, refused) = tokio::join!(visit(&first, "/metrics"), visit(&second, "/metrics"));
+    assert_eq!(served.status, 200);
+    refused.assert_is(503, "catching up");
+
+    new.sync_deadline.store(Some(new.clock.now().into()));
+    new.set_syncing(true);
+    assert_eq!(visit(&second, "/metrics").await.status, 200);
 }
 
 #[tokio::test]

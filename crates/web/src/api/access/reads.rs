@@ -6,28 +6,40 @@ use agent::handle::NodeHandle;
 use agent::telemetry::liveness::Liveness;
 use axum::http::HeaderMap;
 use base::Duration;
+use tokio::time::Instant;
 
 use super::bearer_token;
-use crate::api::session::session_cookies;
+use super::tokens::Tokens;
+use crate::api::AppState;
 
-/// A member that finds no peer decides after 5 s.
+/// A member that finds no peer decides after 5 s. Prometheus waits 10 s by default.
 const DECIDED_WITHIN: Duration = Duration::from_secs(6);
 const WATCH_EVERY: Duration = Duration::from_millis(500);
 
+/// Whether a request can succeed only if reads are open. A proxy may add a token that means nothing here.
+pub(crate) fn is_anonymous(app: &AppState, headers: &HeaderMap) -> bool {
+    let (handle, tokens) = (&*app.handle, Tokens::of(&app.handle));
+    let session = app.sessions.find(handle, headers);
+    let token = bearer_token(headers).and_then(|it| tokens.find(it));
+    token.is_none()
+        && session.is_none_or(|it| handle.is_catching_up() && tokens.depends_on_peers(&it.token))
+}
+
 /// Delays an anonymous read while the node catches up, so that the clients of an open cluster see no error.
-pub(crate) async fn wait(handle: &NodeHandle, headers: &HeaderMap) {
-    let has_credentials = bearer_token(headers).or(session_cookies(headers).next().map(|it| it.1));
-    let must_wait =
-        || handle.are_reads_undecided() && !matches!(handle.liveness(), Liveness::Loading(..));
-    if has_credentials.is_some() || !must_wait() {
-        return;
-    }
-    let decided = async {
-        while must_wait() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
+///
+/// Returns whether the setting that the node then has applies. If the wait ends early, it does only for a
+/// restarted node, which has one on its disk.
+pub(crate) async fn wait(handle: &NodeHandle) -> bool {
+    let deadline = Instant::now() + DECIDED_WITHIN;
+    loop {
+        let is_loading = matches!(handle.liveness(), Liveness::Loading(..));
+        match handle.are_reads_undecided() {
+            false => return true,
+            true if is_loading => return false,
+            true if Instant::now() >= deadline => return !handle.is_syncing(),
+            true => tokio::time::sleep(Duration::from_millis(20)).await,
         }
-    };
-    let _ = tokio::time::timeout(DECIDED_WITHIN, decided).await;
+    }
 }
 
 /// Logs a warning whenever reads have become open to other machines without `api.read: open`.

@@ -100,8 +100,8 @@ fn steps(done: [bool; 5]) -> Markup {
                 details {
                     summary { "Import from Uptime Kuma or Gatus" }
                     p {
-                        a href="/new-targets" { "Upload your Kuma database or Gatus file" }
-                        ", or paste a list of addresses or a spreadsheet there."
+                        a href="/new-targets/import" { "Upload your Kuma database or Gatus file" }
+                        ", or " a href="/new-targets" { "paste a list of addresses or a spreadsheet" } "."
                     }
                 }
             }
