@@ -128,7 +128,7 @@ fn title(target: &Target) -> &str {
 }
 
 fn print_table(targets: &mut [Target]) {
-    targets.sort_by_cached_key(|target| (rank(target), title(target).to_owned()));
+    targets.sort_by_cached_key(|target| (rank(target), title(target).to_lowercase()));
     let rows: Vec<Row> = targets.iter().flat_map(with_zones).map(Row::of).collect();
     let layout = Layout::of(&rows, out::columns());
     if !rows.is_empty() {

@@ -31,7 +31,7 @@ pub(crate) fn add(handle: &NodeHandle, caller: &Caller, mut response: Response) 
 }
 
 /// The name or title that `typed` is most likely a mistake for.
-fn nearest<'v>(view: &'v View, typed: &str) -> Option<&'v str> {
+pub(crate) fn nearest<'v>(view: &'v View, typed: &str) -> Option<&'v str> {
     let length = typed.chars().count();
     if length > LENGTH_MAX {
         return None;

@@ -172,10 +172,9 @@ fn describe(
                 by: it.by.to_string(),
                 comment: it.comment.to_string(),
             });
-    let (zones, id) = (incident.zones.iter(), format_cursor(incident));
-    api::Incident {
-        note: notes::get(items, &id).filter(|_| caller.token.is_some()),
-        id,
+    let zones = incident.zones.iter();
+    let mut described = api::Incident {
+        id: format_cursor(incident),
         kind: incident.kind.name().into(),
         target: incident.target.to_string(),
         title: super::titles::field(view, &incident.target)
@@ -194,7 +193,12 @@ fn describe(
             .collect(),
         notifications: notifications.collect(),
         acknowledgements: acknowledgements.collect(),
+        note: None,
+    };
+    if caller.token.is_some() {
+        described.note = notes::get(items, &described);
     }
+    described
 }
 
 /// Unlike [`failure`], this keeps all lines of the detail, such as the output of a job.

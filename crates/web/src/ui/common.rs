@@ -15,6 +15,7 @@ pub(super) mod period;
 pub(super) mod picker;
 pub(super) mod timeline;
 pub(super) mod undo;
+pub(super) mod untouched;
 pub(super) mod viewer;
 
 pub(super) use crate::api::yaml;

@@ -11,12 +11,14 @@ use api::Incidents;
 use axum::response::Response;
 use base::Wall;
 use config::Role;
+use config_reader::text::encode_segment;
 use health::journal::{IncidentKind, Selection};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
+use super::common::parts;
 use super::status_page::notices;
 use super::{Viewer, bad_request};
 use crate::api::incidents::{Part, find, parse_cursor, parse_kind};
@@ -69,7 +71,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
             (card("ongoing", "Ongoing", &ongoing))
             @if only.is_none() && !is_filtered(&query) { (notices::card(&viewer)) }
             (card("past", "Past", &past))
-            @if is_empty { div.empty { p { (nothing(&viewer, &selection)) } } }
+            @if is_empty { div.empty { (nothing(&viewer, &selection)) } }
         }
     };
     viewer.live_page("Incidents", &content, query.get("fragment").is_some())
@@ -150,16 +152,18 @@ fn filter(query: &Query) -> Markup {
     }
 }
 
-fn nothing(viewer: &Viewer, selection: &Selection) -> String {
+fn nothing(viewer: &Viewer, selection: &Selection) -> Markup {
     let view = viewer.app.handle.view.load();
     let is_filtered = selection.since.or(selection.until).is_some()
         || selection.kind.is_some()
         || selection.after.is_some();
     match selection.target.as_deref() {
-        Some(name) if view.resolve(name).is_none() => {
-            format!("There is no target “{name}”. Enter its full name.")
+        Some(name) if view.resolve(name).is_none() => parts::no_target(&view, name, |near| {
+            format!("/incidents?target={}", encode_segment(near))
+        }),
+        None if !is_filtered => {
+            html! { p { "No incidents yet. Each outage will be recorded here." } }
         }
-        None if !is_filtered => "No incidents yet. Each outage will be recorded here.".to_owned(),
-        _ => "No incidents match this filter.".to_owned(),
+        _ => html! { p { "No incidents match this filter." } },
     }
 }

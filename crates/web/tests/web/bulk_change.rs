@@ -42,6 +42,7 @@ async fn a_change_keeps_secrets_and_other_settings_and_names_the_targets_of_the_
             "Invalid duration",
         ),
         (&[("labels", "a")], "is not a label"),
+        (&[("removed_labels", "a=1")], "only the names"),
         (
             &[("group", "new"), ("ungroup", "on")],
             "conflicts with the group",

@@ -1,6 +1,7 @@
 //! What an outage leads to: acknowledgement, notice and internal note.
 
-use health::{ApiItem, ItemId};
+use base::Wall;
+use health::{ApiItem, ItemId, OpenRow, Reason, Source, State, Status};
 use serde_json::json;
 
 use crate::fake;
@@ -100,7 +101,7 @@ async fn the_oldest_note_gives_way_at_the_limit() {
     for number in 0..1_000 {
         let (section, name) = ("notes".into(), format!("n{number}").into());
         let item = ApiItem {
-            at: base::Wall(1_000 - number),
+            at: Wall(1_000 - number),
             ..ApiItem::default()
         };
         let items = handle
@@ -109,7 +110,10 @@ async fn the_oldest_note_gives_way_at_the_limit() {
             .with(ItemId { section, name }, Some(&item));
         handle.items.store(items.into());
     }
-    let list = call(&router, "GET", "/v1/incidents", "").await.json();
+    // Only the target's status knows of the second incident, as if an older release had declared it.
+    let list = call(&router, "GET", "/v1/incidents?target=login-eu-0001", "")
+        .await
+        .json();
     let path = format!(
         "/v1/incidents/{}/note",
         list["items"][1]["id"].as_str().unwrap()
@@ -120,4 +124,48 @@ async fn the_oldest_note_gives_way_at_the_limit() {
     );
     let items = handle.items.load();
     assert!(items.section("notes").count() == 1_000 && items.get("notes", "n999").is_none());
+}
+
+#[tokio::test]
+async fn a_note_stays_with_an_incident_whose_start_moves_back_and_not_with_the_next() {
+    let now = fake::handle(Vec::new()).clock.wall();
+    let down_for = |seconds: i64| {
+        let (row, at) = (fake::row(0, "shop"), Wall(now.0 - seconds * 1_000));
+        let status = Status::new(Wall(0)).changed(State::Down, at, Reason::Refused, None, 1);
+        let row = OpenRow::new(row.slot, row.definition, (Source::Api, false), status, None);
+        let handle = fake::handle(vec![row]);
+        (roundsman_web::router(handle.clone()), handle)
+    };
+    let newest = async |router: &axum::Router| {
+        call(router, "GET", "/v1/incidents", "").await.json()["items"][0].take()
+    };
+    let write = async |router: &axum::Router, text: &str| {
+        let path = format!(
+            "/v1/incidents/{}/note",
+            newest(router).await["id"].as_str().unwrap()
+        );
+        assert_eq!(
+            put(router, &path, &json!({ "text": text })).await.status,
+            204
+        );
+    };
+    let (router, first) = down_for(60);
+    write(&router, "disk full").await;
+    for (seconds, note) in [(90, json!("disk full")), (30, json!(null))] {
+        let (router, handle) = down_for(seconds);
+        handle.items.store(first.items.load_full());
+        assert_eq!(newest(&router).await["note"]["text"], note);
+        write(&router, "").await;
+        assert!(newest(&router).await["note"].is_null());
+    }
+}
+
+#[tokio::test]
+async fn a_mistyped_target_links_to_the_nearest_name() {
+    let router = node(|_| {}).1;
+    for path in ["/targets/", "/incidents?target="] {
+        let page = visit(&router, &format!("{path}lgoin-eu-0001")).await.text;
+        let link = between(&page, "Did you mean <a href=\"", "\"");
+        assert_eq!(link, format!("{path}login-eu-0001"));
+    }
 }

@@ -219,7 +219,7 @@ async fn a_list_of_one_alertmanager_keeps_its_secret() {
     assert_eq!(replaced.status, 200, "{}", replaced.text);
     let saved = submit(&admin, "/notifications/s/edit", &[]).await;
     assert_eq!(saved.status, 303, "{}", saved.text);
-    assert_eq!(stored(&handle, "s"), json!({ "alertmanager": url }));
+    assert_eq!(stored(&handle, "s"), json!({ "alertmanager": [url] }));
 }
 
 #[tokio::test]

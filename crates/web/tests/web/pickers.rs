@@ -11,7 +11,7 @@ use testkit::http::{Server, empty};
 use crate::browser::{browser, serve};
 use crate::maintenance::submit;
 use crate::page_settings::apply;
-use crate::schema::{assert_text, put};
+use crate::schema::{assert_text, call, put};
 use crate::user::{User, between, configure, node};
 use crate::{fake, notifications};
 
@@ -176,6 +176,15 @@ async fn the_groups_of_a_page_are_set_beside_its_targets_and_keep_their_order() 
             &[("group:login-eu-0001", " ")],
             "Z=Absent+Search, By label=",
         ),
+        // After a search, an unticked target has no fields.
+        (
+            &[("group:login-eu-0001", "Y")],
+            "Z=Absent+Search, By label=, Y=Login",
+        ),
+        (
+            &[("target:login-eu-0001", ""), ("group:login-eu-0001", "")],
+            "Z=Absent+Search, By label=",
+        ),
         // The form of an earlier release has all groups in one field.
         (&[("keep_groups", "")], ""),
     ] {
@@ -191,4 +200,133 @@ async fn the_groups_of_a_page_are_set_beside_its_targets_and_keep_their_order() 
             .map(|it| format!("{}={}", it.0, it.1.join("+")));
         assert_eq!(Vec::from_iter(groups).join(", "), expected);
     }
+}
+
+#[tokio::test]
+async fn a_search_lists_a_group_or_label_that_is_part_of_many_others() {
+    let rows = (0..300).map(|n| {
+        let row = fake::row(n, &format!("t{n:03}"));
+        let text = if n == 299 {
+            "db".to_owned()
+        } else {
+            format!("a{n}-db")
+        };
+        let definition = health::Definition {
+            group: Some(text.as_str().into()),
+            labels: [(text.into(), "1".into())].into(),
+            ..health::Definition::clone(&row.definition)
+        };
+        let origin = (health::Source::Api, false);
+        health::OpenRow::new(
+            row.slot,
+            definition.into(),
+            origin,
+            row.status.clone(),
+            None,
+        )
+    });
+    let handle = fake::handle(rows.collect());
+    configure(&handle, |_| {});
+    let ada = User::sign_in(&web::router(handle), "ada-token").await;
+    let fields = [
+        ("find:groups", "db"),
+        ("find:labels", "db=1"),
+        ("search:groups", "true"),
+    ];
+    let page = ada.post("/maintenance/new", &fields).await.text;
+    assert_text(&page, &["\"group:db\"", "\"label:db=1\""], &[]);
+}
+
+#[tokio::test]
+async fn a_save_changes_only_the_keys_that_were_edited() {
+    let (handle, router) =
+        node(|it| it.allow_targets = vec!["127.0.0.1/32".parse().expect("valid")]);
+    let server = Server::start(|_| empty(200));
+    let ada = User::sign_in(&router, "ada-token").await;
+    let filter = json!({ "target": ["shop-eu-0000", "gone", "login-eu-0001"] });
+    let log = async || call(&router, "GET", "/v1/changes", "").await.json()["items"].take();
+    for (route, settings, form, (key, value)) in [
+        (
+            "/v1/sinks/chat",
+            json!({ "webhook": { "url": server.url }, "match": filter, "states": ["up", "down"] }),
+            "/notifications/chat/edit",
+            ("after", "1m"),
+        ),
+        (
+            "/v1/maintenance/once",
+            json!({ "start": "2099-01-01T10:00:00+02:00", "for": "2h", "match": filter }),
+            "/maintenance/edit?name=once",
+            ("text", "Soon"),
+        ),
+        (
+            "/v1/maintenance/weekly",
+            json!({ "cron": "00 3 * * 7,1", "for": "1h", "match": { "group": ["web"] } }),
+            "/maintenance/edit?name=weekly",
+            ("text", "Soon"),
+        ),
+        (
+            "/v1/status-page",
+            json!({
+                "targets": filter["target"], "days": 30, "embed": "https://example.org",
+                "groups": [{ "name": "Z", "services": ["shop-eu-0000", "gone"] }, { "name": "A" }],
+            }),
+            "/page",
+            ("title", "Acme"),
+        ),
+    ] {
+        assert_eq!(put(&router, route, &settings).await.status, 201, "{route}");
+        let (items, before) = (handle.items.load_full(), log().await);
+        assert_eq!(submit(&ada, form, &[]).await.status, 303, "{route}");
+        assert_eq!(log().await, before);
+        assert!(Arc::ptr_eq(&items, &handle.items.load_full()), "{route}");
+        submit(&ada, form, &[(key, value)]).await;
+        let (after, before) = (log().await, before.as_array().unwrap());
+        let mut added = after.as_array().unwrap().iter();
+        let keys = &added.find(|it| !before.contains(it)).unwrap()["changes"][0]["keys"];
+        assert!(keys[0]["key"] == key && keys[1].is_null(), "{keys}");
+    }
+}
+
+#[tokio::test]
+async fn a_conflict_keeps_the_other_change_of_a_group() {
+    let router = node(|_| {}).1;
+    let ada = User::sign_in(&router, "ada-token").await;
+    let field = "group:shop-eu-0000";
+    submit(
+        &ada,
+        "/page",
+        &[("target:shop-eu-0000", "on"), (field, "Old")],
+    )
+    .await;
+    let page = ada.get("/page").await.text;
+    let hidden = |name| {
+        (
+            name,
+            between(&page, &format!("name=\"{name}\" value=\""), "\""),
+        )
+    };
+    submit(&ada, "/page", &[(field, "New")]).await;
+    let stale = [
+        hidden("revision"),
+        hidden("initial"),
+        (field, "Old"),
+        ("title", "Mine"),
+    ];
+    let reply = submit(&ada, "/page", &stale).await;
+    assert_eq!(reply.status, 409);
+    let parts = [
+        "Group: shop-eu-0000",
+        "\"group:shop-eu-0000\" value=\"New\"",
+        "value=\"Mine\"",
+    ];
+    assert_text(&reply.text, &parts, &[]);
+}
+
+#[tokio::test]
+async fn the_public_page_sorts_services_without_regard_to_case() {
+    let (handle, router) = node(|_| {});
+    fake::label(&handle, "shop-eu-0000", "status_page", "iPhone app");
+    fake::label(&handle, "search-eu-0002", "status_page", "Website");
+    let page = crate::schema::visit(&router, "/status").await.text;
+    assert!(page.find("iPhone app").unwrap() < page.find("Website").unwrap());
 }

@@ -89,7 +89,8 @@ pub(crate) fn show(form: &Form, overview: &Overview) -> Markup {
     let targets = Options::of_targets(view, &TARGETS.search(form), |_| true);
     let (groups, search) = (overview.groups.iter(), GROUPS.search(form));
     let groups = groups.filter_map(|it| it.name.as_deref());
-    let groups = Options::of(groups.filter(|it| search.finds(&[it])));
+    let others = (groups.clone()).filter(|it| search.finds(&[it]) && !search.is(it));
+    let groups = Options::of(groups.filter(|it| search.is(it)).chain(others));
     let labels = labels(view, form);
     html! {
         (form.segments(SCOPE, &SCOPES))
@@ -106,18 +107,17 @@ fn labels(view: &View, form: &Form) -> Options {
     } else {
         usize::MAX
     };
-    let mut text = String::new();
+    let (mut text, mut exact) = (String::new(), None);
     for (key, value) in view.all_rows().take(limit).flat_map(health::Row::labels) {
         text.clear();
         text.extend([key, "=", value]);
-        if search.finds(&[&text]) && !found.contains(&text) {
+        if search.is(&text) {
+            exact = Some(text.clone());
+        } else if found.len() <= LISTED_MAX && search.finds(&[&text]) && !found.contains(&text) {
             found.insert(text.clone());
         }
-        if found.len() > LISTED_MAX {
-            break;
-        }
     }
-    let mut options = Options::of(found.iter());
+    let mut options = Options::of(exact.iter().chain(&found));
     options.has_more |= view.len() > limit;
     options
 }

@@ -137,6 +137,18 @@ pub(crate) fn target_path(name: &str) -> String {
     format!("/targets/{}", encode_target(name))
 }
 
+/// States that no target is called `typed`, and links the nearest one to the address that `link` gives for its name.
+pub(crate) fn no_target(view: &health::View, typed: &str, link: impl Fn(&str) -> String) -> Markup {
+    html! {
+        p {
+            "There is no target “" (typed) "”."
+            @if let Some(near) = crate::api::hints::nearest(view, typed) {
+                " Did you mean " a href=(link(view.name_of(near))) { (near) } "?"
+            }
+        }
+    }
+}
+
 /// Like [`moment`], without seconds.
 pub(crate) fn time(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="zoned" { (&format::moment(at)[..16]) " UTC" } }

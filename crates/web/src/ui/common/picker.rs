@@ -58,6 +58,11 @@ impl Search {
         self.text.is_empty()
     }
 
+    /// Whether `text` is the whole search. It must be listed, although it may be part of too many others.
+    pub(crate) fn is(&self, text: &str) -> bool {
+        self.text == text
+    }
+
     /// Whether each word occurs in one of `texts`.
     pub(crate) fn finds(&self, texts: &[&str]) -> bool {
         let mut words = self.words.iter();

@@ -64,7 +64,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
         Err(problem) => return viewer.error(&problem),
     };
     let (handle, _lock) = (&*viewer.app.handle, viewer.app.editing.lock().await);
-    incident.note = notes::get(&handle.items.load(), &id);
+    incident.note = notes::get(&handle.items.load(), &incident);
     let write = async |form: &mut Form| {
         if let Some(note) = &incident.note
             && form.get("revision") != revision(&incident)
@@ -75,7 +75,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
                 note.by, note.text
             )));
         }
-        notes::set(handle, &id, form.get(TEXT.name), viewer.author()).await?;
+        notes::set(handle, &incident, form.get(TEXT.name), viewer.author()).await?;
         Ok(Some(back(form)))
     };
     let page = |form: &Form| page(&viewer, &incident, form);

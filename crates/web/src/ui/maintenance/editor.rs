@@ -21,7 +21,7 @@ use crate::api::windows::{self, window_of};
 use crate::api::{Freshness, Problem, Query};
 use crate::ui::common::document::{self, Document};
 use crate::ui::common::form::Field;
-use crate::ui::common::{assets, coverage, picker, yaml};
+use crate::ui::common::{assets, coverage, picker, untouched, yaml};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -170,17 +170,21 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
         true => original.clone(),
         false => form.get(NAME.name).to_owned(),
     };
-    let Some((settings, window)) = read(form, &name) else {
+    let Some((mut settings, window)) = read(form, &name) else {
         return Ok(None);
     };
     if let Err(problem) = windows::reject_over(&window, handle.clock.wall()) {
         form.reject(schedule::last_field(&window), &problem);
     }
     let previous = editable(handle, &original).ok();
-    let is_coverage_new = previous
-        .as_deref()
-        .and_then(window_of)
-        .is_none_or(|it| it.of != window.of);
+    let previous = previous.as_ref().map(|it| &it.settings);
+    if let Some(stored) = previous
+        && let Ok(mut opened) = filled(viewer, &original)
+        && let Some((opened, _)) = read(&mut opened, &name)
+    {
+        untouched::restore(&mut settings, &opened, stored, &schedule::KEYS);
+    }
+    let is_coverage_new = previous.is_none_or(|it| it.get("match") != settings.get("match"));
     if is_coverage_new && form.get(ANYWAY.name).is_empty() {
         let overview = viewer.app.overview(Freshness::ThisView);
         let search =
@@ -203,9 +207,11 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     if !form.is_valid() {
         return Ok(None);
     }
-    WINDOWS
-        .put(handle, &name, settings, viewer.author())
-        .await?;
+    if name != original || previous != Some(&settings) {
+        WINDOWS
+            .put(handle, &name, settings, viewer.author())
+            .await?;
+    }
     // The write may have deleted the original already, if that had ended.
     if name != original && editable(handle, &original).is_ok() {
         WINDOWS.delete(handle, &original, viewer.author()).await?;

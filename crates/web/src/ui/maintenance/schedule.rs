@@ -47,6 +47,7 @@ pub(super) const FIELDS: [Field; 7] = [
     ZONE.field,
     TIME,
 ];
+pub(super) const KEYS: [&str; 5] = ["start", "end", "cron", "for", "zone"];
 const HOUR_MS: i64 = 3_600_000;
 
 const fn text(field: Field, keys: &'static [&'static str]) -> Setting {

@@ -15,7 +15,7 @@ use crate::api::{Freshness, Name, Problem, Query, sinks};
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
-use crate::ui::common::{assets, coverage, picker, yaml};
+use crate::ui::common::{assets, coverage, picker, untouched, yaml};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -168,7 +168,7 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
         document.add(form, setting);
     }
     document.add(form, &UNCHECKED);
-    document.labels.name(MATCH, &["match"]);
+    document.labels.name(coverage::SCOPE, &["match"]);
     document.labels.name(STATES, &["states"]);
     if !form.get(coverage::SCOPE.name).is_empty() {
         coverage::read(form, &mut document);
@@ -281,7 +281,10 @@ async fn apply(
             Ok((_, saved)) if saved.revision() == form.revision() => {}
             Ok((service, saved)) => {
                 let fields = settings(service).chain([&UNCHECKED]).map(|it| it.field);
-                form.merge(&saved, &Vec::from_iter(fields.chain([MATCH, REST])));
+                form.merge(
+                    &saved,
+                    &Vec::from_iter(fields.chain([coverage::SCOPE, MATCH, REST])),
+                );
                 return Ok(Applied::Changed(service));
             }
             Err(gone) if gone.status() == StatusCode::NOT_FOUND => {
@@ -300,21 +303,45 @@ async fn apply(
     let Some(document) = read(form, service) else {
         return Ok(Applied::Invalid);
     };
-    let (sink, settings) = match sinks::parse(handle, &name, Node::clone(&document.root)).await {
-        Ok(parsed) => parsed,
+    let sink = match sinks::parse(handle, &name, Node::clone(&document.root)).await {
+        Ok((sink, _)) => sink,
         Err(errors) => {
             document.fail_all(form, &errors);
             return Ok(Applied::Invalid);
         }
     };
     if form.get("action") != "test" {
-        SINKS.put(handle, &name, settings, viewer.author()).await?;
+        save(viewer, &name, document.root.into_value()).await?;
         return Ok(Applied::Saved);
     }
     drop(lock);
     sinks::check_addresses(handle, &sink).await?;
     let trial = sinks::trial(&viewer.app, sink).await;
     trial.map(|_| Applied::Tested)
+}
+
+/// Stores valid settings, unless the sink has them already.
+async fn save(viewer: &Viewer, name: &str, mut settings: Value) -> Result<(), Problem> {
+    let handle = &*viewer.app.handle;
+    let stored = handle.items.load().get(SINKS.key, name).cloned();
+    if let Some(stored) = stored
+        && let Ok((service, mut form)) = filled(viewer, name)
+        && let Some(opened) = read(&mut form, service)
+    {
+        untouched::restore(
+            &mut settings,
+            &opened.root.into_value(),
+            &stored.settings,
+            &[],
+        );
+        if settings == stored.settings {
+            return Ok(());
+        }
+    }
+    SINKS
+        .put(handle, name, settings, viewer.author())
+        .await
+        .map(drop)
 }
 
 fn page(

@@ -130,10 +130,14 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
             );
             return Ok(None);
         }
-        let Some(settings) = fields::read(handle, &subject, form, &headers) else {
+        let Some(mut settings) = fields::read(handle, &subject, form, &headers) else {
             return Ok(None);
         };
-        section.put(handle, name, settings, viewer.author()).await?;
+        if matches!(subject, Subject::New(_))
+            || fields::restore_untouched(handle, &subject, &mut settings)
+        {
+            section.put(handle, name, settings, viewer.author()).await?;
+        }
         Ok(Some(match subject {
             Subject::Default => format!("{PATH}?saved=1"),
             _ => format!("{PATH}?name={name}&saved=1"),

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, latency};
 use agent::storage::history::{Uptime, slice};
 use api::Incidents;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use base::Duration;
 use config_reader::text::encode_segment;
@@ -51,7 +51,8 @@ pub(in crate::ui) async fn show(
     let handle = &viewer.app.handle;
     let view = handle.view.load_full();
     let Some(row) = view.get(&name) else {
-        return not_found(&viewer, &format!("There is no target “{name}”."));
+        let content = html! { (parts::no_target(&view, &name, parts::target_path)) p { a href="/" { "All targets" } } };
+        return viewer.page(StatusCode::NOT_FOUND, "Not found", &content);
     };
     let has_zones = view.zone_rows(row).count() > usize::from(view.cluster_view().is_none());
     let zone = match selected(&view, &name, &query) {

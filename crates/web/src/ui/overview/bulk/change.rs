@@ -32,7 +32,7 @@ const INTERVAL: Setting = Setting {
         "interval",
         "Interval",
         "Unchanged",
-        "Such as 30s or 5m. A longer timeout is shortened to match.",
+        "Such as 30s or 5m. A longer timeout is shortened to match. Heartbeats keep their schedules.",
     ),
     keys: &["interval"],
     control: Control::Text,
@@ -82,6 +82,13 @@ impl Change {
                 ),
             }
         }
+        let removed = items(form, REMOVED);
+        if removed.iter().any(|it| it.contains('=')) {
+            form.fail(
+                REMOVED.name,
+                "enter only the names of the labels, such as team",
+            );
+        }
         let sample = parse_target_node("sample", document.root.clone(), &|_| None);
         let sample = sample
             .map_err(|errors| document.fail_all(form, &errors))
@@ -103,7 +110,7 @@ impl Change {
         form.is_valid().then(|| Self {
             group: (is_ungrouped || sample.group.is_some()).then_some(sample.group),
             labels: sample.labels,
-            removed: items(form, REMOVED),
+            removed,
             interval: has_interval.then_some(sample.interval),
         })
     }

@@ -19,7 +19,7 @@ use crate::ui::Form;
 use crate::ui::common::document::{self, Control, Document, Setting};
 use crate::ui::common::form::Field;
 use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
-use crate::ui::common::yaml;
+use crate::ui::common::{untouched, yaml};
 
 const TITLE: Setting = Setting {
     field: Field::new("title", "Title", "Status", ""),
@@ -176,6 +176,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
             );
         }
         document::take(&mut rest, &["groups"], |_| Some(String::new()));
+        Groups::of(&handle.view.load(), &page, &form).fill(&mut form);
     }
     form.set(YAML.name, yaml::write(&rest));
     form
@@ -336,6 +337,20 @@ pub(super) fn read(
         other => document.fail_all(form, &other.err().unwrap_or_default()),
     }
     form.is_valid().then(|| document.root.into_value())
+}
+
+/// Keeps what the user has not edited as it is stored. Returns whether `settings` has any change.
+pub(super) fn restore_untouched(
+    handle: &NodeHandle,
+    subject: &Subject,
+    settings: &mut Value,
+) -> bool {
+    let (stored, mut form) = (saved(handle, subject).0, filled(handle, subject));
+    form.set(groups::KEPT, "true");
+    if let Some(opened) = read(handle, subject, &mut form, &HeaderMap::new()) {
+        untouched::restore(settings, &opened, &stored, &["targets", "groups"]);
+    }
+    *settings != stored
 }
 
 /// The entries for the ticked targets, and for lines such as "shop" or "shop = Web shop".

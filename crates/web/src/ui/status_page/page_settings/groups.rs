@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::api::published::{former_name, public_name};
 use crate::ui::Form;
 use crate::ui::common::form::Field;
-use crate::ui::common::picker;
+use crate::ui::common::picker::{self, LISTED_MAX};
 
 /// The prefix of the field with each target's group.
 const GROUP: &str = "group:";
@@ -73,6 +73,23 @@ impl<'a> Groups<'a> {
             .unwrap_or_default()
     }
 
+    /// Gives the fields their stored values, so that a conflict can tell who has changed them.
+    pub(super) fn fill(&self, form: &mut Form) {
+        let (ticked, groups) = (&self.page.targets, &self.page.groups);
+        let is_grouped = |target: &&str| !self.stored(target).is_empty();
+        let others = self.view.rows(None).take_while(|_| !groups.is_empty());
+        let others = others
+            .map(health::Row::name)
+            .filter(|it| !ticked.contains_key(*it));
+        let ticked = ticked.keys().map(|it| &**it).filter(is_grouped);
+        for target in ticked.chain(others.filter(is_grouped).take(LISTED_MAX)) {
+            form.set(&format!("{GROUP}{target}"), self.stored(target));
+        }
+        for (at, (group, _)) in (1_usize..).zip(groups).filter(|_| groups.len() > 1) {
+            form.set(&format!("{POSITION}{group}"), at.to_string());
+        }
+    }
+
     pub(super) fn is_edited(&self, target: &str) -> bool {
         self.entered
             .get(target)
@@ -120,10 +137,11 @@ impl<'a> Groups<'a> {
             .iter()
             .filter_map(|it| Some((service(self.view, new, it.0)?, it.1.as_str())));
         let mut wanted = BTreeMap::from_iter(wanted);
-        let former = BTreeSet::from_iter(
-            rows.iter()
-                .filter_map(|it| service(self.view, self.page, it.0)),
-        );
+        // A search drops the row of a target that is no longer ticked.
+        let removed = self.page.targets.keys().map(|it| &**it);
+        let removed = removed.filter(|it| service(self.view, new, it).is_none());
+        let former = rows.iter().map(|it| it.0.as_str()).chain(removed);
+        let former = BTreeSet::from_iter(former.filter_map(|it| service(self.view, self.page, it)));
         let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
         for (group, services) in &self.page.groups {
             let mut kept =

@@ -121,15 +121,24 @@ pub(super) fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) ->
     }
     let mut groups = Vec::from_iter(groups);
     for (_, members) in &mut groups {
-        members.sort_by_key(|(name, service)| {
+        members.sort_by_cached_key(|(name, service)| {
             let rank = listed.get(name).map_or(usize::MAX, |(rank, _)| *rank);
-            (service.condition != Condition::Down, rank)
+            (
+                service.condition != Condition::Down,
+                rank,
+                name.to_lowercase(),
+            )
         });
     }
-    groups.sort_by_key(|(group, members)| {
+    groups.sort_by_cached_key(|(group, members)| {
         let rank = group.and_then(|group| ranks.get(group).copied());
         let has_outage = members[0].1.condition == Condition::Down;
-        (!has_outage, group.is_none(), rank.unwrap_or(usize::MAX))
+        (
+            !has_outage,
+            group.is_none(),
+            rank.unwrap_or(usize::MAX),
+            group.map(str::to_lowercase),
+        )
     });
     groups
 }
