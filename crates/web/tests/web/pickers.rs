@@ -239,8 +239,7 @@ async fn a_search_lists_a_group_or_label_that_is_part_of_many_others() {
 
 #[tokio::test]
 async fn a_save_changes_only_the_keys_that_were_edited() {
-    let (handle, router) =
-        node(|it| it.allow_targets = vec!["127.0.0.1/32".parse().expect("valid")]);
+    let router = node(|it| it.allow_targets = vec!["127.0.0.1/32".parse().expect("valid")]).1;
     let server = Server::start(|_| empty(200));
     let ada = User::sign_in(&router, "ada-token").await;
     let filter = json!({ "target": ["shop-eu-0000", "gone", "login-eu-0001"] });
@@ -275,10 +274,11 @@ async fn a_save_changes_only_the_keys_that_were_edited() {
         ),
     ] {
         assert_eq!(put(&router, route, &settings).await.status, 201, "{route}");
-        let (items, before) = (handle.items.load_full(), log().await);
+        let item = async || call(&router, "GET", route, "").await.text;
+        let (saved, before) = (item().await, log().await);
         assert_eq!(submit(&ada, form, &[]).await.status, 303, "{route}");
         assert_eq!(log().await, before);
-        assert!(Arc::ptr_eq(&items, &handle.items.load_full()), "{route}");
+        assert_eq!(item().await, saved);
         submit(&ada, form, &[(key, value)]).await;
         let (after, before) = (log().await, before.as_array().unwrap());
         let mut added = after.as_array().unwrap().iter();

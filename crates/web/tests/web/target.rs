@@ -284,8 +284,10 @@ async fn rare_figures_and_periods_beyond_the_targets_life_are_folded() {
         &[],
     );
     record_a_year(&handle);
-    // Reads and messages from peers take turns, so only the second read is certain to follow the message.
-    get(&router, UP).await;
+    // Reads and messages from peers take turns, and each of the three targets has a message.
+    for _ in 0..3 {
+        get(&router, UP).await;
+    }
     let page = get(&router, UP).await.text;
     assert_text(
         between(&page, "aria-label=\"Uptime\"", "<summary>Details"),
