@@ -64,7 +64,8 @@ impl Load {
                 add_items(&mut entry, diff, [&before.sections, after.1]);
                 add_targets(&mut entry, diff, view.as_deref(), after.0);
                 if entry.changes.is_empty() {
-                    return;
+                    // The next start must not report this file, which another node may have applied first.
+                    return handle.queue_version(subject, &fingerprint);
                 }
                 (entry.source, entry.by) = ("reload".into(), by);
             }

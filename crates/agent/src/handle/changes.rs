@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
-use api::LoggedChange;
-use base::{Duration, Wall, hash64};
+use api::{KeyChange, LoggedChange};
+use base::{Duration, hash64};
 use health::{Answer, ApiItem, ItemId};
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -17,13 +17,15 @@ use super::{NodeHandle, NodeRequest, RequestError};
 const ENTRIES: &str = "changes/";
 const VERSIONS: &str = "versions/";
 const SHARDS: u64 = 32;
-/// The most entries and bytes in one shard. All shards hold about 10,000 entries.
-const SHARD_MAX: (usize, usize) = (320, 1 << 20);
+/// The most entries and bytes of one [`Class`] in one shard. All shards hold about 5,000 entries of each.
+const SHARD_MAX: (usize, usize) = (160, 512 << 10);
 /// The same for one subject, so that a script that keeps changing it cannot displace the others.
 const SUBJECT_MAX: (usize, usize) = (50, 256 << 10);
 /// The most bytes of an entry, and the most characters of a value in it.
 const ENTRY_MAX: usize = 32 << 10;
 const VALUE_MAX: usize = 300;
+/// The characters before the first difference of two long values that are kept.
+const CONTEXT: usize = 40;
 /// How long a write waits for its entry. The entry is stored all the same if a slow peer takes longer.
 const WAIT: Duration = Duration::from_millis(500);
 
@@ -43,7 +45,7 @@ impl Subject {
         Self(hash64(format!("{section}\0{name}").as_bytes()))
     }
 
-    /// An ID consists of a time, the subject and a random number.
+    /// An ID consists of a time, the subject, the action and the class.
     fn of(id: &str) -> Option<Self> {
         let hash = u64::from_str_radix(id.split('-').nth(1)?, 16);
         hash.ok().map(Self)
@@ -52,6 +54,33 @@ impl Subject {
     fn section(self, kind: &str) -> String {
         format!("{kind}{}", self.0 % SHARDS)
     }
+}
+
+/// Each class has its own limit, so that an import displaces no version, and edits displace no deletion.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Class {
+    /// It has the version that was deleted.
+    Deletion,
+    /// It has another version.
+    Edit,
+    Other,
+}
+
+impl Class {
+    /// The last character of an ID.
+    const fn letter(self) -> char {
+        match self {
+            Self::Deletion => 'd',
+            Self::Edit => 'e',
+            Self::Other => 'a',
+        }
+    }
+}
+
+/// The part of an ID that is the same for all changes of one form.
+#[must_use]
+pub fn action_of(id: &str) -> Option<&str> {
+    id.rsplit('-').next()?.get(..8)
 }
 
 /// A stored entry.
@@ -64,6 +93,12 @@ pub struct Entry<'a> {
 }
 
 impl Entry<'_> {
+    /// Whether it is about a deletion, and has the deleted version.
+    #[must_use]
+    pub fn is_deletion(self) -> bool {
+        self.id.ends_with(Class::Deletion.letter())
+    }
+
     /// The content, without `at` and `restorable`.
     #[must_use]
     pub fn read(self) -> LoggedChange {
@@ -85,14 +120,13 @@ impl ApiItems {
         entries.map(|(id, item)| Entry { id, item })
     }
 
-    /// The entries that were written at `since` or later, newest first.
+    /// The entries that `is_wanted` accepts, newest first.
     #[must_use]
-    pub fn changes(&self, since: Wall) -> Vec<Entry<'_>> {
-        let shards = (0..SHARDS).map(|it| self.shard(Subject(it)));
-        let recent = shards.flat_map(|it| it.take_while(move |it| it.item.at >= since));
-        let mut all = Vec::from_iter(recent);
-        all.sort_unstable_by(|a, b| b.id.cmp(a.id));
-        all
+    pub fn changes(&self, is_wanted: impl Fn(&Entry<'_>) -> bool) -> Vec<Entry<'_>> {
+        let all = (0..SHARDS).flat_map(|it| self.shard(Subject(it)));
+        let mut found = Vec::from_iter(all.filter(is_wanted));
+        found.sort_unstable_by(|a, b| b.id.cmp(a.id));
+        found
     }
 
     /// The entry with this ID.
@@ -115,17 +149,18 @@ impl ApiItems {
         Some(text(item))
     }
 
-    /// The entries to delete so that one more of `subject` fits.
-    fn excess(&self, subject: Subject) -> impl Iterator<Item = &Arc<str>> {
-        let (mut shard, mut own) = ((1, 0), (1, 0));
+    /// The entries to delete so that one more of `subject` and `class` fits.
+    fn excess(&self, subject: Subject, class: Class) -> impl Iterator<Item = &Arc<str>> {
+        let (mut shard, mut own, versions) = ((1, 0), (1, 0), subject.section(VERSIONS));
         let exceeds = |sum: &mut (usize, usize), bytes: usize, limit: (usize, usize)| {
             *sum = (sum.0 + 1, sum.1 + bytes);
             sum.0 > limit.0 || sum.1 > limit.1
         };
         let excess = self.shard(subject).filter(move |it| {
-            let bytes = text(it.item).len() + self.version(it.id).map_or(0, str::len);
+            let version = self.get(&versions, it.id);
+            let bytes = text(it.item).len() + version.map_or(0, |it| text(it).len());
             Subject::of(it.id) == Some(subject) && exceeds(&mut own, bytes, SUBJECT_MAX)
-                || exceeds(&mut shard, bytes, SHARD_MAX)
+                || it.id.ends_with(class.letter()) && exceeds(&mut shard, bytes, SHARD_MAX)
         });
         excess.map(|it| it.id)
     }
@@ -135,10 +170,16 @@ type Write = (ItemId, Option<Arc<ApiItem>>);
 
 impl NodeHandle {
     /// Adds an entry, with the version that the change has replaced. Returns once another node has it too.
-    pub async fn log_change(&self, subject: Subject, entry: LoggedChange, version: Option<&Value>) {
+    /// Deletions with the same `action` are undone together.
+    pub async fn log_change(
+        &self,
+        (subject, action): (Subject, u32),
+        entry: LoggedChange,
+        version: Option<&Value>,
+    ) {
         let stored = async {
             let mut answers = Vec::new();
-            for write in self.log_writes(subject, entry, version) {
+            for write in self.log_writes((subject, action), entry, version) {
                 let mut answer = self.submit(write.clone());
                 // A bulk change can fill the queue for a moment.
                 for _ in 0..100 {
@@ -165,9 +206,26 @@ impl NodeHandle {
 
     /// Like [`Self::log_change`], but does not wait.
     pub(crate) fn queue_change(&self, subject: Subject, entry: LoggedChange, version: &Value) {
-        let mut writes = self.log_writes(subject, entry, Some(version)).into_iter();
+        let mut writes = self
+            .log_writes((subject, 0), entry, Some(version))
+            .into_iter();
         if !writes.all(|write| self.submit(write).is_some()) {
             warn(RequestError::Busy);
+        }
+    }
+
+    /// Replaces the version of the newest entry of a subject, and does not wait.
+    pub(crate) fn queue_version(&self, subject: Subject, version: &Value) {
+        let (items, version) = (self.items.load(), version.to_string());
+        let latest = items.latest_change(subject);
+        if let Some(latest) = latest.filter(|it| items.version(it.id) != Some(&version)) {
+            let (section, name) = (subject.section(VERSIONS).into(), Arc::clone(latest.id));
+            let item = ApiItem {
+                content: version.into_bytes().into(),
+                by: Arc::clone(&latest.item.by),
+                at: self.clock.wall(),
+            };
+            drop(self.submit((ItemId { section, name }, Some(Arc::new(item)))));
         }
     }
 
@@ -179,7 +237,7 @@ impl NodeHandle {
 
     fn log_writes(
         &self,
-        subject: Subject,
+        (subject, action): (Subject, u32),
         entry: LoggedChange,
         version: Option<&Value>,
     ) -> Vec<Write> {
@@ -188,8 +246,19 @@ impl NodeHandle {
         let latest = items.latest_change(subject);
         let latest = latest.and_then(|it| i64::from_str_radix(it.id.split('-').next()?, 16).ok());
         let order = at.0.max(latest.map_or(0, |it| it + 1));
-        let random = getrandom::u32().unwrap_or_default();
-        let id: Arc<str> = format!("{order:012x}-{:x}-{random:x}", subject.0).into();
+        let version = version.map(|it| it.to_string().into_bytes());
+        let version = version.filter(|it| it.len() <= ApiItem::CONTENT_MAX);
+        let class = match (&version, &*entry.source, &entry.changes[..]) {
+            (None, ..) => Class::Other,
+            (_, "api", [only]) if only.change == "removed" => Class::Deletion,
+            _ => Class::Edit,
+        };
+        let id: Arc<str> = format!(
+            "{order:012x}-{:x}-{action:08x}{}",
+            subject.0,
+            class.letter()
+        )
+        .into();
         let by: Arc<str> = entry.by.as_str().into();
         let write = |kind, name: &Arc<str>, content: Option<Vec<u8>>| {
             let (section, name) = (subject.section(kind).into(), Arc::clone(name));
@@ -201,7 +270,7 @@ impl NodeHandle {
             (ItemId { section, name }, item.map(Arc::new))
         };
         let mut writes = Vec::new();
-        for old in items.excess(subject) {
+        for old in items.excess(subject, class) {
             writes.extend(items.version(old).map(|_| write(VERSIONS, old, None)));
             writes.push(write(ENTRIES, old, None));
         }
@@ -211,24 +280,40 @@ impl NodeHandle {
             &id,
             Some(encode(LoggedChange { node, ..entry })),
         ));
-        let version = version.map(|it| it.to_string().into_bytes());
-        let version = version.filter(|it| it.len() <= ApiItem::CONTENT_MAX);
         writes.extend(version.map(|it| write(VERSIONS, &id, Some(it))));
         writes
+    }
+}
+
+/// Cuts long values down to the part where they begin to differ.
+fn shorten(key: &mut KeyChange) {
+    let texts =
+        [&key.old, &key.new].map(|it| it.as_str().map_or_else(|| it.to_string(), String::from));
+    if texts.iter().all(|it| it.chars().nth(VALUE_MAX).is_none()) {
+        return;
+    }
+    let [old, new] = texts.each_ref().map(|it| it.chars());
+    let same = old.zip(new).take_while(|(a, b)| a == b).count();
+    let skipped = if key.old == key.new {
+        0
+    } else {
+        same.saturating_sub(CONTEXT)
+    };
+    for (value, text) in [&mut key.old, &mut key.new].into_iter().zip(texts) {
+        let mut rest = text.chars().skip(skipped);
+        let kept = String::from_iter(rest.by_ref().take(VALUE_MAX));
+        let [before, after] =
+            [skipped > 0, rest.next().is_some()].map(|is_cut| if is_cut { "…" } else { "" });
+        if kept != text {
+            *value = format!("{before}{kept}{after}").into();
+        }
     }
 }
 
 /// Shortens an entry until it fits.
 fn encode(mut entry: LoggedChange) -> Vec<u8> {
     let keys = entry.changes.iter_mut().flat_map(|it| &mut it.keys);
-    for value in keys.flat_map(|it| [&mut it.old, &mut it.new]) {
-        let text = value
-            .as_str()
-            .map_or_else(|| value.to_string(), String::from);
-        if let Some((end, _)) = text.char_indices().nth(VALUE_MAX) {
-            *value = format!("{}…", &text[..end]).into();
-        }
-    }
+    keys.for_each(shorten);
     entry.by.clear();
     loop {
         let bytes = serde_json::to_vec(&entry).expect("it has string keys");

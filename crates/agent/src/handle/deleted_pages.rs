@@ -13,7 +13,8 @@ use serde_json::Value;
 use super::NodeHandle;
 use super::items::ApiItems;
 
-const SECTION: &str = "deleted_status_pages";
+/// The section of those items.
+pub const SECTION: &str = "deleted_status_pages";
 
 /// Whether `notice` was posted on an earlier page with this name.
 pub fn is_withdrawn(items: &ApiItems, page: &str, notice: &Notice) -> bool {

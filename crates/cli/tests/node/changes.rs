@@ -81,6 +81,8 @@ fn loads_of_the_file_are_logged_without_secrets_and_outlast_a_restore() {
         "{printed}"
     );
 
+    // This changes the file, but nothing in effect.
+    node.reload(&config("120s", "second-secret"));
     node.restart();
     let backup = node.backup();
     node.stop();
@@ -88,4 +90,33 @@ fn loads_of_the_file_are_logged_without_secrets_and_outlast_a_restore() {
     node.recover(&backup);
     wait_for(&node, 3);
     assert_eq!(sources(&node), ["start", "reload", "start"]);
+}
+
+#[test]
+fn a_restored_status_page_shows_its_notices_again_but_not_those_of_an_earlier_page() {
+    let node = Node::start("targets: []");
+    let write = |method: &str, path: &str, body: Value| {
+        let status = node.send(method, path, &body.to_string()).status;
+        assert!(status < 300, "{path}: {status}");
+    };
+    for title in ["Earlier", "Later"] {
+        write("PUT", "/v1/status-pages/acme", json!({ "title": "Acme" }));
+        node.wait("the page is served", || {
+            node.status("/status/acme") == Some(200)
+        });
+        write(
+            "POST",
+            "/v1/notices",
+            json!({ "title": title, "text": "x", "pages": ["acme"] }),
+        );
+        write("DELETE", "/v1/status-pages/acme", json!({}));
+        node.wait("the page is gone", || {
+            node.status("/status/acme") == Some(404)
+        });
+    }
+    let deletion = entries(&node, "acme").remove(0);
+    node.cli(&["changes", "--restore", deletion["id"].as_str().unwrap()])
+        .success();
+    node.wait_shows("/status/acme", "Later");
+    assert!(!node.text("/status/acme").contains("Earlier"));
 }

@@ -11,7 +11,6 @@ use api::{ChangeLog, LoggedChange, Restored};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
-use base::Wall;
 use config::Role;
 use health::section::MAINTENANCE;
 
@@ -67,9 +66,11 @@ pub(crate) async fn find(
             let mut texts = names.chain(entry.title.as_deref()).chain([&*entry.by]);
             caller.may(reader(entry)) && texts.any(|it| it.to_lowercase().contains(&search))
         };
-        let all = items.changes(Wall(i64::MIN)).into_iter();
-        let older = all.filter(|it| after.as_deref().is_none_or(|after| &**it.id < after));
-        let mut found = older.map(|it| read(&items, it)).filter(is_wanted);
+        let older = items.changes(|it| after.as_deref().is_none_or(|after| &**it.id < after));
+        let mut found = older
+            .into_iter()
+            .map(|it| read(&items, it))
+            .filter(is_wanted);
         let page = Vec::from_iter(found.by_ref().take(limit));
         ChangeLog {
             next: found.next().and(page.last()).map(|it| it.id.clone()),

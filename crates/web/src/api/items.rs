@@ -183,8 +183,7 @@ impl Section {
             by,
             "config item defined through the API"
         );
-        let old = stored.get(self.key, name).map(|it| &it.settings);
-        record::item(handle, (self.key, name), [old, Some(&settings)], by).await;
+        record::item(handle, (self.key, name), (&stored, Some(&settings)), by).await;
         Ok(matches!(answer, Answer::Created(_)))
     }
 
@@ -207,8 +206,7 @@ impl Section {
             by,
             "config item removed through the API"
         );
-        let old = stored.get(self.key, name).map(|it| &it.settings);
-        record::item(handle, (self.key, name), [old, None], by).await;
+        record::item(handle, (self.key, name), (&stored, None), by).await;
         Ok(())
     }
 

@@ -83,7 +83,7 @@ pub(crate) async fn end(handle: &NodeHandle, name: &str, by: &str) -> Result<(),
         by,
         "maintenance window ended early"
     );
-    let versions = [Some(&item.settings), Some(&settings)];
+    let versions = (&*stored, Some(&settings));
     super::changes::record::item(handle, (MAINTENANCE, name), versions, by).await;
     Ok(())
 }

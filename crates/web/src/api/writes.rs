@@ -165,7 +165,18 @@ pub(crate) async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<
     match handle.delete(name).await? {
         Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
             tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
-            record::target(handle, old, None, by).await;
+            match old {
+                Some(_) => record::target(handle, old, None, by).await,
+                None => {
+                    record::event(
+                        handle,
+                        (record::TARGETS, name, None),
+                        [Some(Value::Null), None],
+                        by,
+                    )
+                    .await
+                }
+            }
             super::pauses::forget(handle, name).await;
             if handle.view.load().get(name).is_none() {
                 published::drop_entries(handle, name, by).await?;

@@ -1,5 +1,6 @@
 //! `/-/changes`: who changed what, with Restore. `common/undo.rs` offers Undo after a deletion.
 
+use agent::handle::changes::action_of;
 use api::{Change, KeyChange, LoggedChange};
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -14,6 +15,7 @@ use super::common::{format, parts};
 use super::{Form, Viewer, bad_request};
 use crate::api::changes::record::{PAUSES, TARGETS};
 use crate::api::changes::{find, restore, writer};
+use crate::api::items::Section;
 use crate::api::{Problem, Query};
 
 const PAGE: usize = 50;
@@ -41,21 +43,38 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         @if found.items.is_empty() {
             p.quiet { @if search.is_some() { "No change matches." } @else { "Nothing has been changed yet." } }
         } @else {
-            ul.rows.changes { @for entry in &found.items { (row(&viewer, entry)) } }
+            ul.rows.changes {
+                @for action in found.items.chunk_by(|a, b| action_of(&a.id) == action_of(&b.id)) {
+                    @for (at, entry) in action.iter().enumerate() { (row(&viewer, entry, at == 0)) }
+                }
+            }
         }
         @if let Some(next) = &found.next {
             p.more { a rel="next" href={ "/-/changes?search=" (encode_segment(search.unwrap_or_default())) "&after=" (next) } { "Older changes" } }
+        } @else {
+            p.quiet.limits { "The log keeps about 5,000 deletions, 5,000 edits and 5,000 other changes, and at most 50 of one item. Older ones are dropped." }
         }
     };
     viewer.page(StatusCode::OK, "Changes", &content)
 }
 
-fn row(viewer: &Viewer, entry: &LoggedChange) -> Markup {
+/// The first row of an action offers to restore all of its deletions.
+fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
     let is_deletion = entry
         .changes
         .first()
         .is_some_and(|it| it.change == "removed");
     let is_back = is_deletion && restore::exists(&viewer.app.handle, entry);
+    let may_restore = entry.restorable && viewer.may(writer(entry));
+    let together = match is_first && is_deletion && may_restore {
+        true => restore::deletions(&viewer.app.handle, &entry.id).len(),
+        false => 0,
+    };
+    let has_versions = |it: &Change| {
+        it.change != "added" && (it.section == TARGETS || Section::named(&it.section).is_some())
+    };
+    let is_lost =
+        entry.source == "api" && !entry.restorable && entry.changes.iter().any(has_versions);
     let by =
         html! { b { @if entry.by.is_empty() { "Node " (entry.node) } @else { (entry.by) } } " " };
     html! {
@@ -76,11 +95,19 @@ fn row(viewer: &Viewer, entry: &LoggedChange) -> Markup {
                 }
                 @if let Some(at) = parse_rfc3339(&entry.at) { p.quiet { (parts::time(at)) } }
                 (details(viewer, entry))
+                @if is_lost { p.quiet { "The previous version was not kept." } }
             }
-            @if entry.restorable && !is_back && viewer.may(writer(entry)) {
-                div.buttons { (viewer.form("/-/changes/restore", &html! {
-                    button name="id" value=(entry.id) { @if is_deletion { "Restore" } @else { "Restore previous version" } }
-                })) }
+            @if may_restore && (!is_back || together > 1) {
+                div.buttons {
+                    @if together > 1 {
+                        (viewer.form("/-/changes/undo", &html! { button name="id" value=(entry.id) { "Restore all " (together) } }))
+                    }
+                    @if !is_back {
+                        (viewer.form("/-/changes/restore", &html! {
+                            button name="id" value=(entry.id) { @if is_deletion { "Restore" } @else { "Restore previous version" } }
+                        }))
+                    }
+                }
             }
         }
     }
@@ -175,7 +202,11 @@ pub(super) async fn restore(viewer: Viewer, form: Form) -> Response {
 
 /// `POST /-/changes/undo`.
 pub(super) async fn undo(viewer: Viewer, form: Form) -> Response {
-    let entries = restore::deletions(&viewer.app.handle, viewer.author(), Some(form.get("id")));
+    let entries = restore::deletions(&viewer.app.handle, form.get("id"));
+    if entries.is_empty() {
+        // That explains why nothing is left to undo.
+        return restore(viewer, form).await;
+    }
     let (errors, warnings) =
         restore::all(&viewer.app, (&viewer.caller, viewer.author()), &entries).await;
     finish(&viewer, &entries, &errors, &warnings)
@@ -217,6 +248,7 @@ fn finish(
         Some((ALERTS, _)) => "/notifications",
         Some((MAINTENANCE, _)) => "/maintenance",
         Some((STATUS_PAGE | STATUS_PAGES, _)) => "/page",
+        Some((agent::handle::access::SECTION, _)) => "/access",
         Some(_) | None => "/-/changes",
     };
     viewer.redirect(path)

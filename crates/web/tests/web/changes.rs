@@ -4,7 +4,7 @@ use axum::Router;
 use serde_json::{Value, json};
 
 use crate::fake::TOKEN;
-use crate::schema::{assert_text, send, send_as};
+use crate::schema::{Reply, assert_text, send, send_as};
 use crate::user::{User, between, node};
 
 async fn write(router: &Router, method: &str, path: &str, body: &Value) -> Value {
@@ -112,7 +112,6 @@ async fn undo_restores_the_last_deletions_with_their_titles_and_places() {
         );
         ids.push(between(between(&overview, "id=\"undo\"", ">"), "value=\"", "\"").to_owned());
     }
-    // Whether the deletions count as one action depends on the machine's speed.
     for id in ids.iter().rev() {
         assert_eq!(
             user.post("/-/changes/undo", &[("id", id)]).await.status,
@@ -125,12 +124,129 @@ async fn undo_restores_the_last_deletions_with_their_titles_and_places() {
         page["targets"]
     );
     assert_text(&user.get("/").await.text, &[], &["/-/changes/undo"]);
-    let again = user.post("/-/changes/restore", &[("id", &ids[0])]).await;
-    assert!(
-        again.status == 409 && again.text.contains("exists again"),
-        "{}",
-        again.text
+    for path in ["/-/changes/restore", "/-/changes/undo"] {
+        let again = user.post(path, &[("id", &ids[0])]).await;
+        assert!(
+            again.status == 409 && again.text.contains("exists again"),
+            "{}",
+            again.text
+        );
+        assert_eq!(user.post(path, &[("id", "f-f-f")]).await.status, 404);
+    }
+}
+
+/// Submits the form at `action` of a page, as a browser would.
+async fn submit(user: &User, page: &str, action: &str, fields: &[(&str, &str)]) -> Reply {
+    let form = between(page, &format!("action=\"{action}\""), "</form>");
+    let values = form
+        .split('<')
+        .filter(|it| it.contains("name=\"") && it.contains("value=\""));
+    let values = values.map(|it| (between(it, "name=\"", "\""), between(it, "value=\"", "\"")));
+    let values = values.filter(|it| it.0 != "form_token" && fields.iter().all(|own| own.0 != it.0));
+    user.post(
+        action,
+        &Vec::from_iter(values.chain(fields.iter().copied())),
+    )
+    .await
+}
+
+#[tokio::test]
+async fn a_selection_is_restored_as_a_whole_also_later_and_by_a_colleague() {
+    let (handle, router) = node(|_| {});
+    let body = json!({ "push": "1h" });
+    for name in ["a", "b", "c"] {
+        write(&router, "PUT", &format!("/v1/targets/{name}"), &body).await;
+    }
+    let (user, ada) = (
+        User::sign_in(&router, TOKEN).await,
+        User::sign_in(&router, "ada-token").await,
     );
+    write(&router, "DELETE", "/v1/targets/c", &Value::Null).await;
+    let ticked = [("target:a", "on"), ("target:b", "on")];
+    let confirmation = user.post("/selection/delete", &ticked).await.text;
+    submit(&user, &confirmation, "/selection/delete", &[]).await;
+    // A script that shares the token does not take Undo away.
+    write(&router, "PUT", "/v1/targets/d", &body).await;
+    user.assert_sees("/", " and 1 more.").await;
+    let page = ada.get("/-/changes").await.text;
+    assert_text(
+        &page,
+        &["Restore all 2", "Older ones are dropped"],
+        &["You deleted"],
+    );
+    assert_eq!(
+        submit(&ada, &page, "/-/changes/undo", &[]).await.status,
+        303
+    );
+    assert_eq!(
+        ["a", "b", "c"].map(|it| handle.view.load().get(it).is_some()),
+        [true, true, false]
+    );
+}
+
+#[tokio::test]
+async fn an_older_version_of_a_deleted_target_returns_to_its_page_and_a_diff_names_what_changed() {
+    let (_, router) = node(|_| {});
+    for every in ["1h", "2h"] {
+        write(&router, "PUT", "/v1/targets/job", &json!({ "push": every })).await;
+    }
+    let mut names = Vec::from_iter((0..50).map(|it| format!("a-long-name-{it}")));
+    for _ in 0..2 {
+        write(
+            &router,
+            "PUT",
+            "/v1/status-page",
+            &json!({ "targets": names }),
+        )
+        .await;
+        let sink = json!({ "slack": "https://example.org/", "match": { "target": names } });
+        write(&router, "PUT", "/v1/sinks/chat", &sink).await;
+        names.push("job".to_owned());
+    }
+    let entries = log(&router, "").await;
+    let keys = |at: usize| &entries[at]["changes"][0]["keys"];
+    assert_text(&keys(0)[0]["new"].to_string(), &["job"], &[]);
+    assert_eq!(
+        *keys(1),
+        json!([{ "key": "targets.job", "old": null, "new": "listed" }])
+    );
+    let user = User::sign_in(&router, TOKEN).await;
+    for path in ["/page", "/notifications/chat/edit"] {
+        user.assert_sees(path, "Changed by ").await;
+    }
+    write(&router, "DELETE", "/v1/targets/job", &Value::Null).await;
+    write(
+        &router,
+        "POST",
+        &restore_path(&log(&router, "job").await[1]),
+        &Value::Null,
+    )
+    .await;
+    assert_text(
+        &get(&router, "/v1/status-page").await.to_string(),
+        &["\"job\""],
+        &[],
+    );
+}
+
+#[tokio::test]
+async fn the_first_change_of_the_access_settings_can_be_undone() {
+    let (_, router) = node(|_| {});
+    write(
+        &router,
+        "PUT",
+        "/v1/settings",
+        &json!({ "url": "https://example.org" }),
+    )
+    .await;
+    write(
+        &router,
+        "POST",
+        &restore_path(&log(&router, "").await[0]),
+        &Value::Null,
+    )
+    .await;
+    assert_eq!(get(&router, "/v1/settings").await["url"], Value::Null);
 }
 
 #[tokio::test]
@@ -206,14 +322,25 @@ async fn a_busy_item_keeps_its_latest_versions_and_displaces_no_other() {
 }
 
 #[tokio::test]
-async fn the_log_is_bounded() {
-    let (handle, _) = node(|_| {});
-    for nth in 0..11_000 {
-        let subject = agent::handle::changes::Subject::new("targets", &nth.to_string());
-        handle
-            .log_change(subject, api::LoggedChange::default(), None)
-            .await;
+async fn the_log_is_bounded_and_an_import_or_edits_displace_no_deletion() {
+    let (handle, router) = node(|_| {});
+    write(&router, "PUT", "/v1/targets/old", &json!({ "push": "1h" })).await;
+    write(&router, "DELETE", "/v1/targets/old", &Value::Null).await;
+    for version in [None, Some(&Value::Null)] {
+        for nth in 0..6_000 {
+            let subject = agent::handle::changes::Subject::new("targets", &nth.to_string());
+            handle
+                .log_change((subject, nth), api::LoggedChange::default(), version)
+                .await;
+        }
     }
-    let kept = handle.items.load().changes(base::Wall(0)).len();
-    assert!((10_000..=10_240).contains(&kept), "{kept}");
+    let kept = handle.items.load().changes(|_| true).len();
+    assert!((10_000..=10_241).contains(&kept), "{kept}");
+    write(
+        &router,
+        "POST",
+        &restore_path(&log(&router, "old").await[0]),
+        &Value::Null,
+    )
+    .await;
 }

@@ -29,7 +29,7 @@ const JOURNAL: Allowance = (500, 250);
 const EVENT: Allowance = (200, 150);
 /// A silence, for five days after its end.
 const SILENCE: Allowance = (1_500, 250);
-/// An entry of the change log or its version. The log holds about 10,000 of each.
+/// An entry of the change log or its version. The log holds about 15,000 entries.
 const CHANGE: Allowance = (1_500, 1_000);
 /// A deleted target: its history for eight days, and its entries in the ledger.
 const TARGET: Allowance = (300, 600);

@@ -2,21 +2,30 @@
 
 use agent::handle::NodeHandle;
 use agent::handle::changes::Subject;
+use agent::handle::items::ApiItems;
 use api::{Change, KeyChange, LoggedChange};
 use base::Wall;
 use config::diff;
 use config::items::without_secrets;
+use config::shared::{STATUS_PAGE, STATUS_PAGES};
 use health::{Definition, Selector};
 use probes::target::{target_to_json, target_with_secrets};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::api::items::SETTINGS;
+use crate::api::notices::is_on;
 use crate::api::published::{Place, places};
+use crate::api::submission;
 
 pub(crate) const TARGETS: &str = "targets";
 pub(crate) const TOKENS: &str = "tokens";
 pub(crate) const NOTICES: &str = "notices";
 pub(crate) const PAUSES: &str = "pauses";
+/// The key in the version of a deleted status page with the IDs of the notices that it showed.
+pub(super) const SHOWN_NOTICES: &str = "shown_notices";
+/// The keys of a version that hold what a deletion has removed along with the item.
+pub(super) const BELONGINGS: [&str; 3] = ["places", "pause", SHOWN_NOTICES];
 
 /// A target as the log stores it. The other fields hold what a deletion removes along with it.
 #[derive(Debug, Default, Deserialize, Serialize)]
@@ -63,6 +72,19 @@ fn entry(section: &str, name: &str, kind: &str, keys: Vec<KeyChange>, by: &str) 
     }
 }
 
+async fn log(
+    handle: &NodeHandle,
+    (section, name): (&str, &str),
+    entry: LoggedChange,
+    version: Option<&Value>,
+) {
+    // All changes of one form are one action.
+    let action = u128::from_be_bytes(submission::unique("change")) as u32;
+    handle
+        .log_change((Subject::new(section, name), action), entry, version)
+        .await;
+}
+
 const fn kind<T>(old: Option<&T>, new: Option<&T>) -> &'static str {
     match (old, new) {
         (None, _) => "added",
@@ -92,33 +114,69 @@ pub(crate) async fn target(
     keys.retain(|it| it.key != "name");
     let mut entry = entry(TARGETS, &shown.name, kind(old, new), keys, by);
     entry.title = shown.title.as_deref().map(String::from);
-    let (subject, version) = (
-        Subject::new(TARGETS, &shown.name),
-        version.map(|it| json!(it)),
-    );
-    handle.log_change(subject, entry, version.as_ref()).await;
+    let version = version.map(|it| json!(it));
+    log(handle, (TARGETS, &shown.name), entry, version.as_ref()).await;
 }
 
-/// Logs the creation, change or deletion of a sink, window, status page or other item.
+/// Logs the creation, change or deletion of a sink, window, status page or other item. `before` has the items
+/// from before the write.
 pub(crate) async fn item(
     handle: &NodeHandle,
     (section, name): (&str, &str),
-    [old, new]: [Option<&Value>; 2],
+    (before, new): (&ApiItems, Option<&Value>),
     by: &str,
 ) {
+    // Absent settings are the defaults, so their first change can be undone too.
+    let defaults = (section == SETTINGS.key).then(|| json!({}));
+    let old = before.get(section, name).map(|it| &it.settings);
+    let [old, new] = [old, new].map(|it| it.or(defaults.as_ref()));
     if old == new {
         return;
     }
-    let actual = [old, new].map(|it| it.unwrap_or(&Value::Null));
-    let shown = [old, new].map(|it| {
-        it.map(|it| without_secrets(section, it))
-            .unwrap_or_default()
+    let actual = [old, new].map(|it| comparable(section, it.cloned().unwrap_or_default()));
+    let shown = actual.each_ref().map(|it| match it {
+        Value::Null => Value::Null,
+        _ => {
+            let mut shown = without_secrets(section, it);
+            if let Some(logo) = shown.get_mut("logo") {
+                *logo = "(an image)".into();
+            }
+            shown
+        }
     });
-    let keys = diff::settings(actual, shown.each_ref());
+    let keys = diff::settings(actual.each_ref(), shown.each_ref());
+    let mut version = old.cloned();
+    if let (Some(version), None, STATUS_PAGES) = (&mut version, new, section) {
+        let view = handle.view.load();
+        let shown = view.notices.iter().filter(|it| is_on(before, name, it));
+        version[SHOWN_NOTICES] = shown.map(|it| &*it.id).collect();
+    }
     let entry = entry(section, name, kind(old, new), keys, by);
-    handle
-        .log_change(Subject::new(section, name), entry, old)
-        .await;
+    log(handle, (section, name), entry, version.as_ref()).await;
+}
+
+/// Turns the targets of a status page into a mapping, so that a diff names those that came and went.
+fn comparable(section: &str, mut settings: Value) -> Value {
+    if [STATUS_PAGE, STATUS_PAGES].contains(&section)
+        && let Some(targets) = settings.get_mut("targets")
+        && let Value::Array(entries) = targets
+    {
+        let pairs = entries.iter().map(|it| {
+            let target = it.get("target").unwrap_or(it);
+            let target = target
+                .as_str()
+                .map_or_else(|| target.to_string(), String::from);
+            (
+                target,
+                it.get("name").cloned().unwrap_or_else(|| "listed".into()),
+            )
+        });
+        *targets = match entries.is_empty() {
+            true => Value::Null,
+            false => pairs.collect(),
+        };
+    }
+    settings
 }
 
 /// Logs a change that cannot be restored. Its values must not be secret.
@@ -132,9 +190,7 @@ pub(crate) async fn event(
     let kind = kind(old.as_ref(), new.as_ref());
     let mut entry = entry(section, name, kind, diff::settings(values, values), by);
     entry.title = title.map(String::from);
-    handle
-        .log_change(Subject::new(section, name), entry, None)
-        .await;
+    log(handle, (section, name), entry, None).await;
 }
 
 /// Logs a pause with its details, or its end. `labels` describes a selector that is not a name.
@@ -159,7 +215,5 @@ pub(crate) async fn pause(
     let others = names[1..].iter();
     all.changes
         .extend(others.flat_map(|name| entry(PAUSES, name, kind, Vec::new(), by).changes));
-    handle
-        .log_change(Subject::new(PAUSES, first), all, None)
-        .await;
+    log(handle, (PAUSES, first), all, None).await;
 }

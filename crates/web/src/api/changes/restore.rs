@@ -2,24 +2,23 @@
 
 use std::sync::Arc;
 
-use agent::handle::NodeHandle;
+use agent::handle::changes::{Subject, action_of};
+use agent::handle::{NodeHandle, deleted_pages};
 use api::LoggedChange;
 use axum::http::StatusCode;
-use base::{Duration, Wall};
+use base::Duration;
 use health::Selector;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
-use super::record::{TARGETS, TargetVersion};
+use super::record::{BELONGINGS, SHOWN_NOTICES, TARGETS, TargetVersion};
 use super::{read, reader, writer};
 use crate::api::access::Caller;
-use crate::api::items::Section;
-use crate::api::{AppState, Problem, pauses, published, writes};
+use crate::api::items::{Section, store};
+use crate::api::{AppState, Problem, pauses, published, titles, writes};
 
 /// How long after a deletion its author is offered Undo, in milliseconds.
 const OFFERED_FOR: i64 = 120_000;
-/// Deletions that follow each other within this many milliseconds are undone together.
-const BURST: i64 = 1_000;
 /// The targets that are written at once.
 const BATCH: usize = 100;
 
@@ -41,28 +40,31 @@ pub(crate) fn exists(handle: &NodeHandle, entry: &LoggedChange) -> bool {
     }
 }
 
-/// The latest deletions by `by` that have not been undone, newest first. `latest` is the ID of the first of
-/// them; without it, only recent ones are found.
-pub(crate) fn deletions(handle: &NodeHandle, by: &str, latest: Option<&str>) -> Vec<LoggedChange> {
+/// The deletions of the same action as the entry `id` that have not been undone, newest first. There are none
+/// if the action did more than delete, as when a window is renamed.
+pub(crate) fn deletions(handle: &NodeHandle, id: &str) -> Vec<LoggedChange> {
     let items = handle.items.load();
-    let first = latest.and_then(|id| items.change(id));
-    let until = first.map_or(handle.clock.wall(), |it| it.item.at);
-    let own = items.changes(Wall(until.0 - OFFERED_FOR)).into_iter();
-    let own = own.filter(|it| *it.item.by == *by && latest.is_none_or(|id| &**it.id <= id));
-    let (mut found, mut previous) = (Vec::new(), None);
-    for entry in own {
-        let logged = read(&items, entry);
-        let is_next = previous
-            .replace(entry.item.at.0)
-            .is_none_or(|at| at - entry.item.at.0 <= BURST);
-        // Any other change ends the search, so Undo always refers to the user's last action.
-        if !is_next || !logged.restorable || !subject(&logged).2 {
-            break;
-        }
-        found.push(logged);
+    let Some(by) = items.change(id).map(|it| &it.item.by) else {
+        return Vec::new();
+    };
+    let action = action_of(id);
+    let entries = items.changes(|it| it.item.by == *by && action_of(it.id) == action);
+    let mut found = Vec::from_iter(entries.into_iter().map(|it| read(&items, it)));
+    if !found.iter().all(|it| subject(it).2) {
+        return Vec::new();
     }
-    found.retain(|it| !exists(handle, it));
+    found.retain(|it| it.restorable && !exists(handle, it));
     found
+}
+
+/// What Undo offers to `by`: the [`deletions`] of their latest one, if that is recent.
+pub(crate) fn offered(handle: &NodeHandle, by: &str) -> Vec<LoggedChange> {
+    let (items, since) = (handle.items.load(), handle.clock.wall().0 - OFFERED_FOR);
+    let recent =
+        items.changes(|it| it.item.at.0 >= since && it.is_deletion() && *it.item.by == *by);
+    recent
+        .first()
+        .map_or_else(Vec::new, |it| deletions(handle, it.id))
 }
 
 /// Restores the entry `id`, and returns it with what could not be restored.
@@ -93,7 +95,7 @@ pub(crate) async fn all(
     for entry in entries {
         let (section, name, _) = subject(entry);
         let done = match (version(handle, caller, entry), Section::named(section)) {
-            (Ok(version), Some(section)) => section.put(handle, name, version, by).await.map(drop),
+            (Ok(version), Some(section)) => item(handle, (section, name), version, by).await,
             (Ok(version), None) => {
                 let version: TargetVersion = serde_json::from_value(version).unwrap_or_default();
                 targets.push((Arc::<str>::from(name), version));
@@ -135,7 +137,7 @@ fn version(handle: &NodeHandle, caller: &Caller, entry: &LoggedChange) -> Result
         (handle.items.load(), writer(entry), subject(entry));
     let is_known = entry.restorable && (section == TARGETS || Section::named(section).is_some());
     let version = items.version(&entry.id).filter(|_| is_known);
-    let Some(version) = version.and_then(|it| serde_json::from_str(it).ok()) else {
+    let Some(mut version) = version.and_then(|it| serde_json::from_str::<Value>(it).ok()) else {
         return Err(Problem::conflict(
             "this change has no earlier version; only edits and deletions of targets, sinks, windows, pages and \
              settings outside a config file can be restored",
@@ -145,12 +147,48 @@ fn version(handle: &NodeHandle, caller: &Caller, entry: &LoggedChange) -> Result
         let detail = format!("restoring '{name}' requires the role '{}'", role.name());
         return Err(Problem::new(StatusCode::FORBIDDEN, detail));
     }
-    match is_deletion && exists(handle, entry) {
-        true => Err(Problem::conflict(format!(
-            "'{name}' exists again; delete it first to restore the deleted one"
-        ))),
-        false => Ok(version),
+    if exists(handle, entry) {
+        let detail = format!("'{name}' exists again; delete it first to restore the deleted one");
+        return if is_deletion {
+            Err(Problem::conflict(detail))
+        } else {
+            Ok(version)
+        };
     }
+    // The version before an edit also brings back what a later deletion has removed.
+    let latest = items.latest_change(Subject::new(section, name));
+    let deleted = latest.filter(|it| !is_deletion && it.is_deletion());
+    let deleted = deleted.and_then(|it| serde_json::from_str::<Value>(items.version(it.id)?).ok());
+    for key in BELONGINGS {
+        if let Some(value) = deleted.as_ref().and_then(|it| it.get(key)) {
+            version[key] = value.clone();
+        }
+    }
+    Ok(version)
+}
+
+/// Writes an item. A status page shows the notices again that its deletion has withdrawn.
+async fn item(
+    handle: &NodeHandle,
+    (section, name): (Section, &str),
+    mut version: Value,
+    by: &str,
+) -> Result<(), Problem> {
+    let shown = version
+        .as_object_mut()
+        .and_then(|it| it.remove(SHOWN_NOTICES));
+    section.put(handle, name, version, by).await?;
+    let withdrawn = handle
+        .items
+        .load()
+        .get(deleted_pages::SECTION, name)
+        .cloned();
+    if let (Some(Value::Array(shown)), Some(withdrawn)) = (shown, withdrawn) {
+        let ids = withdrawn.settings.as_array().into_iter().flatten();
+        let others = Value::from_iter(ids.filter(|it| !shown.contains(it)).cloned());
+        store(handle, deleted_pages::SECTION, name, Some((&others, by))).await?;
+    }
+    Ok(())
 }
 
 /// Defines a target, and returns a warning if it could not be paused again.
@@ -162,6 +200,13 @@ async fn target(
 ) -> Result<Option<String>, Problem> {
     let definition = probes::target::parse_target(name, settings, &|_| None)
         .map_err(|errors| Problem::refused(errors.into_iter().map(|it| it.message).collect()))?;
+    // The usual advice, to choose another name, does not apply here.
+    titles::admit(&handle.view.load(), &definition).map_err(|_| {
+        Problem::conflict(format!(
+            "another target now has the name of '{}'; rename or delete that one first",
+            definition.title()
+        ))
+    })?;
     writes::define(handle, definition, by).await?;
     let now = handle.clock.wall().0;
     let Some((until, comment)) = pause.filter(|it| it.0.is_none_or(|until| until > now + 1_000))

@@ -24,16 +24,16 @@ pub(crate) fn noun(section: &str) -> (String, bool) {
         NOTICES => "the notice",
         PAUSES => "",
         STATUS_PAGE => return ("the status page".to_owned(), false),
-        "settings" => return ("the settings".to_owned(), false),
+        agent::handle::access::SECTION => return ("the access settings".to_owned(), false),
         other => return (format!("the section '{other}'"), false),
     };
     (noun.to_owned(), true)
 }
 
-/// The banner that offers to undo the viewer's last action, if that was a recent deletion.
+/// The banner that offers to undo the viewer's latest deletion, if it is recent.
 pub(crate) fn banner(viewer: &Viewer) -> Markup {
     let deleted = match viewer.caller.session.is_some() && viewer.may(Role::Operate) {
-        true => restore::deletions(&viewer.app.handle, viewer.author(), None),
+        true => restore::offered(&viewer.app.handle, viewer.author()),
         false => Vec::new(),
     };
     let latest = deleted

@@ -348,6 +348,7 @@ fn page(
     let fields = html! {
         (form.alert())
         (result)
+        @if let Some(name) = edited { (crate::ui::common::undo::changed_by(viewer, SINKS.key, name)) }
         @if edited.is_some() {
             input type="hidden" name="kind" value=(service.kind);
             (form.revision_fields())
@@ -396,7 +397,7 @@ pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response
         return viewer.error(&problem);
     }
     let fields = html! {
-        p { "It receives no more notifications, not even the recoveries of current outages. Its secrets are deleted too." }
+        p { "It receives no more notifications, not even the recoveries of current outages. You can restore it under Changes, so its secrets stay stored." }
         p.buttons {
             button.danger { "Delete" }
             a.button href=(PATH) { "Cancel" }

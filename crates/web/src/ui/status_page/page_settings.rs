@@ -210,6 +210,7 @@ fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form:
     html! {
         section.card #page-settings {
             h2 { "Settings" }
+            @if item.is_some() && !is_in_file { (crate::ui::common::undo::changed_by(viewer, section.key, name)) }
             @if let Some(error) = item.as_ref().and_then(|it| it.error.as_ref()) {
                 p.why.down { "This node cannot serve the page as it is configured: " (error) }
             }
