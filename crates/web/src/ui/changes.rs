@@ -35,8 +35,8 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     let content = html! {
         form.period method="get" action="/-/changes" role="search" aria-label="Search changes" {
             div.field {
-                label for="search" { "Name or author" }
-                input #search name="search" type="search" value=[search];
+                label for="changes-search" { "Name or author" }
+                input #changes-search name="search" type="search" value=[search];
             }
             p.buttons { button { "Search" } @if search.is_some() { a.button href="/-/changes" { "Clear" } } }
         }
