@@ -175,9 +175,9 @@ fn audit(browser: &mut Browser, url: &str, note: &str) -> Vec<String> {
         {
             browser.open(&format!("{url}{page}"));
             if page.ends_with("?conflict") {
-                browser.eval("for (const name of ['revision', 'initial', 'group']) document.querySelector(`[name=${name}]`).value = 'old'");
+                browser.eval("for (const name of ['revision', 'initial', 'name']) document.querySelector(`[name=${name}]`).value = 'old'");
                 browser.follow("#save");
-                browser.until_text("#conflict", "Group was changed");
+                browser.until_text("#conflict", "Name was changed");
             }
             browser.eval(&axe);
             let violations = browser.eval(

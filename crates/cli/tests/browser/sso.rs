@@ -57,7 +57,7 @@ fn a_user_signs_in_at_the_provider_and_is_the_author_of_changes() {
         sign_in_at_provider(&mut browser, "ann");
         assert_eq!(browser.eval("location.href"), format!("{url}{page}"));
         browser.until_text(".account", "sso:ann");
-        browser.until_text(".account", "operate");
+        browser.until("document.querySelector('.account .user').title === 'Role: operate'");
     }
     browser.until("document.querySelector('#pulse').dataset.state === 'live'");
 

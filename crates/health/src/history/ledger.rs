@@ -263,10 +263,7 @@ impl Ledger {
         let previous = previous.into_iter().flat_map(|it| it.logs.values());
         let previous = previous.filter_map(|it| it.checksum).max().map(|it| it.1);
         let foreign = foreign.max().unwrap_or_default();
-        let mut lists = all.map(|it| it.0);
-        let latest = lists.clone().max();
-        let is_tied = lists.any(|it| latest.is_some_and(|to| it.0 == to.0 && it != to));
-        let latest = (latest, (foreign, is_tied), previous);
+        let latest = (all.map(|it| it.0).max(), foreign, previous);
         if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
             self.append(self.log.month, records);
         }

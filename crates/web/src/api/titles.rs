@@ -79,9 +79,8 @@ fn items(value: Option<&mut Value>) -> &mut [Value] {
 }
 
 fn replace<'a>(value: &mut Value, name_of: impl Fn(&str) -> Option<&'a str>) {
-    let name = value
-        .as_str()
-        .and_then(|text| name_of(text).filter(|name| *name != text));
+    let text = value.as_str().map(|it| it.replace("$$", "$"));
+    let name = text.and_then(|text| name_of(&text).filter(|name| *name != text));
     if let Some(name) = name {
         *value = escape(name).into();
     }

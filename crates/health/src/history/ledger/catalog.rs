@@ -76,19 +76,17 @@ pub(super) struct Catalog {
 
 impl Catalog {
     /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum, and
-    /// `foreign` the time of the latest one from another log. With `is_tied`, another list has the time of `latest`.
-    /// `previous` is the previous month's latest.
+    /// `foreign` the time of the latest one from another log. `previous` is the previous month's latest.
     pub(super) fn update<'a>(
         &mut self,
         (now, wall): (Time, Wall),
         view: &'a View,
-        (latest, (foreign, is_tied), previous): (Option<(Wall, u64)>, (Wall, bool), Option<u64>),
+        (latest, foreign, previous): (Option<(Wall, u64)>, Wall, Option<u64>),
     ) -> Option<impl Iterator<Item = Record> + use<'a>> {
         let (counts, waited) = (view.counts(), now.since(self.compared_at));
         let own = self.list.as_ref().map(|(sum, _)| *sum);
         // A node that was cut off may have written its own list between two of this node's changes.
-        let is_mixed =
-            is_tied || foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
+        let is_mixed = foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
         let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum) && !is_mixed;
         let is_same = self.token.0.is_same(view.placement())
             && (self.token.1, self.token.2) == (counts.paused, counts.unknown);

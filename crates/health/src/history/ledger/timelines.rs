@@ -182,14 +182,16 @@ impl Timelines {
         for chunk in part.chunks.into_values() {
             holes.extend((chunk.head.number != next).then_some(until));
             (next, month) = (chunk.head.number + 1, Some(chunk.head.month));
+            // A list that repeats the previous month's has been true since this month began.
+            let start = chunk.head.month.start();
             for record in chunk.records() {
                 let Record::Phase(name, mut at, phase) = record else {
                     match record {
                         Record::Reset(at) if Some(at) == part.repeat => {
-                            self.lists.repeated.extend([at])
+                            self.lists.repeated.insert(start);
                         }
                         Record::Define(at, it) if Some(at) == part.repeat => {
-                            self.add_change(name_of(&it.name), at, Change::Repeat(it));
+                            self.add_change(name_of(&it.name), start, Change::Repeat(it));
                         }
                         Record::Summary(name, span, it) => {
                             let side = sides
