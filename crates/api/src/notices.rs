@@ -12,7 +12,7 @@ use crate::{NoticeState, Time};
 pub struct NoticeDraft {
     #[schemars(length(min = 1, max = 200))]
     pub title: Option<String>,
-    /// Up to 4,096 bytes of plain text. URLs and `[text](URL)` become links.
+    /// Up to 16 KiB of Markdown: paragraphs, lists, bold, italics, code and links. HTML stays text.
     #[serde(default)]
     #[schemars(length(min = 1))]
     pub text: String,
@@ -24,6 +24,23 @@ pub struct NoticeDraft {
     /// An update cannot change them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pages: Option<Vec<String>>,
+}
+
+/// New values for an update that has been published. An absent field keeps its value.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct NoticeCorrection {
+    /// The ID of the update.
+    pub update: String,
+    #[schemars(length(min = 1))]
+    pub text: Option<String>,
+    pub state: Option<NoticeState>,
+    /// Only for an update that sets the title, as the first one does.
+    #[schemars(length(min = 1, max = 200))]
+    pub title: Option<String>,
+    /// Only for the first update, or one that sets the services.
+    #[schemars(length(max = 50))]
+    pub services: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -42,8 +59,10 @@ pub struct Notice {
     /// The names of the pages that show the notice; `default` is the page at /status.
     pub pages: Vec<String>,
     pub created_at: Time,
-    /// Increases with every update.
+    /// Increases with every update and correction.
     pub updated_at: Time,
+    /// Null while the notice is open. Further resolved updates do not change it.
+    pub resolved_at: Option<Time>,
     /// Oldest first.
     pub updates: Vec<NoticeUpdate>,
 }
@@ -51,7 +70,13 @@ pub struct Notice {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct NoticeUpdate {
+    /// Unique within the notice. The first update has the ID `0`.
+    pub id: String,
     pub at: Time,
+    /// Null unless the update has been corrected.
+    pub corrected_at: Option<Time>,
+    /// Null unless the update sets the title.
+    pub title: Option<String>,
     pub state: NoticeState,
     pub text: String,
     /// The name of the author's token; null if the request has no token.

@@ -8,6 +8,7 @@
 mod changes;
 mod import;
 mod items;
+mod notices;
 mod reports;
 mod tokens;
 
@@ -19,6 +20,7 @@ use crate::*;
 pub use changes::*;
 pub use import::*;
 pub use items::*;
+pub use notices::*;
 pub use reports::*;
 pub use tokens::*;
 
@@ -60,10 +62,6 @@ impl Operation {
                 404,
                 "There is no such target, or it is not checked from this zone.",
             )
-    }
-
-    fn of_notice(self) -> Self {
-        self.named("The ID of the notice.", "No notice has this ID.")
     }
 
     fn of_silence(self) -> Self {
@@ -148,17 +146,6 @@ impl Operation {
     fn selection(self) -> Self {
         self.json::<PauseResult>(200, "The change is stored.")
             .error(404, "No target matches.")
-    }
-
-    fn draft(self) -> Self {
-        self.body::<NoticeDraft>()
-            .json::<Notice>(
-                201,
-                "The notice, which is stored on this node and one other.",
-            )
-            .error(404, "No notice has this ID.")
-            .error(409, "The limit on open notices or on updates is reached.")
-            .error(422, "A field is invalid.")
     }
 
     fn membership(self) -> Self {
@@ -451,36 +438,6 @@ pub fn put_incident_note() -> Operation {
         .body::<IncidentNoteDraft>()
         .empty(204, "The note is stored.")
         .error(422, "The text is too long.")
-}
-
-pub fn list_notices() -> Operation {
-    Operation::read("listNotices", "List incident notices, open ones first")
-        .json::<Notices>(200, "All notices.")
-}
-
-pub fn post_notice() -> Operation {
-    Operation::write("postNotice", "Publish an incident notice").draft()
-}
-
-pub fn get_notice() -> Operation {
-    Operation::read("getNotice", "Get an incident notice")
-        .of_notice()
-        .json::<Notice>(200, "The notice.")
-}
-
-pub fn delete_notice() -> Operation {
-    Operation::write(
-        "deleteNotice",
-        "Delete an incident notice with all its updates",
-    )
-    .of_notice()
-    .empty(204, "The notice is deleted.")
-}
-
-pub fn update_notice() -> Operation {
-    Operation::write("updateNotice", "Add an update to an incident notice")
-        .of_notice()
-        .draft()
 }
 
 pub fn list_silences() -> Operation {

@@ -1,11 +1,11 @@
-//! `notice`: post, update, list and delete the incident notices of the public page.
+//! `notice`: post, update, correct, list and delete the incident notices of the public page.
 
-use api::{Notice, NoticeDraft, Notices};
+use api::{Notice, NoticeCorrection, NoticeDraft, Notices};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use health::notice::Progress;
 
-use crate::client::{Client, segment};
+use crate::client::{Client, query, segment};
 use crate::failure::Failure;
 use crate::out;
 use crate::table::plain;
@@ -32,6 +32,27 @@ pub(crate) enum NoticeCommand {
         #[command(flatten)]
         update: Content,
     },
+    /// Print the updates of a notice with their IDs
+    Show {
+        /// ID of the notice, as shown by `roundsman notices`
+        id: String,
+    },
+    /// Correct a published update without notifying subscribers
+    Correct {
+        /// ID of the notice, as shown by `roundsman notices`
+        id: String,
+        /// ID of the update, as shown by `roundsman notice show`; the first is 0
+        update: String,
+        #[command(flatten)]
+        values: Corrected,
+    },
+    /// Remove one update of a notice
+    Remove {
+        /// ID of the notice, as shown by `roundsman notices`
+        id: String,
+        /// ID of the update, as shown by `roundsman notice show`
+        update: String,
+    },
     /// The same as `roundsman notices`
     #[command(hide = true)]
     List {
@@ -48,8 +69,8 @@ pub(crate) enum NoticeCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct Content {
-    /// Text to publish; URLs become links
-    #[arg(long)]
+    /// Text to publish, in Markdown; URLs become links
+    #[arg(long, allow_hyphen_values = true)]
     text: String,
 
     /// State of the incident [default: the current state, or investigating]
@@ -57,6 +78,26 @@ pub(crate) struct Content {
     state: Option<String>,
 
     /// Public name of an affected service (can be repeated) [default: unchanged]
+    #[arg(long, value_name = "NAME")]
+    service: Vec<String>,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub(crate) struct Corrected {
+    /// Corrected text
+    #[arg(long, allow_hyphen_values = true)]
+    text: Option<String>,
+
+    /// Corrected state
+    #[arg(long, value_parser = PossibleValuesParser::new(Progress::ALL.map(Progress::name)))]
+    state: Option<String>,
+
+    /// Corrected title, if the update sets the title
+    #[arg(long)]
+    title: Option<String>,
+
+    /// Public name of an affected service, if the update sets them (can be repeated)
     #[arg(long, value_name = "NAME")]
     service: Vec<String>,
 }
@@ -85,10 +126,41 @@ pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failu
             let state = plain(&post(&path, title.as_ref(), update, &[])?.state);
             out::print_line(format!("updated notice {} ({state})", plain(id)));
         }
+        NoticeCommand::Show { id } => show(node, id)?,
+        NoticeCommand::Correct { id, update, values } => {
+            let body = NoticeCorrection {
+                update: update.clone(),
+                text: values.text.clone(),
+                state: values.state.as_ref().map(Into::into),
+                title: values.title.clone(),
+                services: (!values.service.is_empty()).then(|| values.service.clone()),
+            };
+            let path = format!("/v1/notices/{}/corrections", segment(id));
+            node.post_json::<Notice>(&path, &body)?;
+            out::print_line(plain(&format!("corrected update {update} of notice {id}")));
+        }
+        NoticeCommand::Remove { id, update } => {
+            let query = query(&[("update", update.as_str())]);
+            node.delete(&format!("/v1/notices/{}/updates{query}", segment(id)))?;
+            out::print_line(plain(&format!("removed update {update} of notice {id}")));
+        }
         NoticeCommand::List { json } => list(node, *json)?,
         NoticeCommand::Delete { id } => {
             node.delete(&format!("/v1/notices/{}", segment(id)))?;
             out::print_line(format!("deleted notice {}", plain(id)));
+        }
+    }
+    Ok(())
+}
+
+fn show(node: &Client, id: &str) -> Result<(), Failure> {
+    let notice: Notice = node.get(&format!("/v1/notices/{}", segment(id)))?;
+    out::print_line(plain(&notice.title));
+    for it in &notice.updates {
+        let fields: [&str; 3] = [&it.id, &it.state, &it.at];
+        out::print_line(plain(&fields.join("  ")));
+        for line in it.text.lines() {
+            out::print_line(format!("    {}", plain(line)));
         }
     }
     Ok(())

@@ -4,6 +4,7 @@ pub mod api;
 mod auth;
 pub mod generated_token;
 mod loading;
+mod markdown;
 mod oidc;
 mod once;
 mod route;
@@ -25,6 +26,7 @@ use api::{AppState, ErrorText, Problem};
 use auth::Route;
 
 pub use server::{serve, serve_public};
+pub use ui::notify_subscribers;
 
 /// Builds the router for the API and the UI, with a limit of 512 event streams.
 pub fn router(handle: Arc<NodeHandle>) -> Router {

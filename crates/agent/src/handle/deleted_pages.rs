@@ -1,6 +1,6 @@
 //! Keeps the notices of a deleted status page off a later page with the same name.
 //!
-//! A notice is immutable and may have other pages, so it is neither edited nor deleted. Instead, an item
+//! The pages of a notice are fixed, and it may have others, so it is neither edited nor deleted. Instead, an item
 //! with the name of the deleted page lists the IDs of its notices.
 
 use std::collections::BTreeSet;

@@ -44,6 +44,11 @@ fn a_notice_survives_the_death_of_its_node_and_a_restore() {
 
     let restored = Node::restored("", &third.backup());
     assert!(cli(&restored, &["notice", "list"]).starts_with(&format!("{id}  resolved")));
+    cli(&restored, &["notice", "correct", &id, "0", "--text", "- Found"]);
+    let shown = cli(&restored, &["notice", "show", &id]);
+    let resolving = shown.lines().find_map(|it| it.split_once("  resolved"));
+    cli(&restored, &["notice", "remove", &id, resolving.unwrap().0]);
+    assert!(cli(&restored, &["notice", "show", &id]).ends_with("    - Found"));
     cli(&restored, &["notice", "delete", &id]);
     assert_eq!(cli(&restored, &["notice", "list"]), "");
 }

@@ -69,7 +69,7 @@ pub enum Input {
     RecentResults(StatsQuery, Box<RecentResults>),
     /// Send a message of the uptime history protocol to the node with this name.
     Post(Arc<str>, Vec<u8>),
-    /// Post or delete an incident notice.
+    /// Post, change or delete an incident notice.
     ChangeNotice(Request, crate::view::notice::Change),
     /// The alerting config; sent after the first load, and when it changes.
     Alerting(Arc<Plan>),

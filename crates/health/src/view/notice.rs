@@ -1,4 +1,4 @@
-//! Incident notices on the public status page. Each notice is a set of immutable updates.
+//! Incident notices on the public status page. Each notice is a set of updates.
 //!
 //! docs/internals/notices.md has the specification. Start reading at [`Ledger::apply`].
 
@@ -56,9 +56,11 @@ pub struct Update {
     pub order: Wall,
     /// The time of posting, on the posting node's wall clock. Set by the node.
     pub at: Wall,
+    /// The time of the last correction. Set by the node.
+    pub corrected: Option<Wall>,
     /// The state of the incident.
     pub progress: Progress,
-    /// The message, as plain text.
+    /// The message, as Markdown.
     pub text: Arc<str>,
     /// The author, who is not shown to the public.
     pub by: Arc<str>,
@@ -74,6 +76,8 @@ pub struct Update {
 impl Update {
     /// The ID of the update that creates a notice.
     pub const FIRST: u64 = 0;
+    /// The ID of the empty update that marks a notice as deleted.
+    const MARKER: u64 = u64::MAX;
 
     fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -90,6 +94,9 @@ impl Update {
         }
         for page in &self.pages {
             w.field_bytes(8, page.as_bytes());
+        }
+        if let Some(corrected) = self.corrected {
+            w.field(9, |w| w.signed(corrected.0));
         }
         w.finish()
     }
@@ -119,6 +126,7 @@ impl Update {
                     }
                 }
                 8 => update.pages.push(field.rest_text()?.into()),
+                9 => update.corrected = Some(Wall(field.signed()?)),
                 _ => {}
             }
         }
@@ -140,6 +148,12 @@ impl Notice {
     #[must_use]
     pub fn updates(&self) -> &[Arc<Update>] {
         &self.updates
+    }
+
+    /// The update with this ID.
+    #[must_use]
+    pub fn update(&self, id: u64) -> Option<&Update> {
+        self.updates.iter().find(|u| u.id == id).map(|u| &**u)
     }
 
     /// The update that determines the state.
@@ -182,15 +196,29 @@ impl Notice {
         self.updates[0].at
     }
 
-    /// The time of the notice's last change. One millisecond is added per update after the first, so that the
-    /// time also increases when a delayed update is sorted before the latest one.
+    /// When the incident was resolved, unless it is open. A later post-mortem does not change this time.
+    #[must_use]
+    pub fn resolved(&self) -> Option<Wall> {
+        let updates = self.updates.iter().rev();
+        let trailing = updates.take_while(|u| u.progress == Progress::Resolved);
+        trailing.last().map(|u| u.at)
+    }
+
+    /// The time of the notice's last update or correction. One millisecond is added per update after the first, so
+    /// that the time also increases when a delayed update is sorted before the latest one.
     #[must_use]
     pub fn updated(&self) -> Wall {
         let later = i64::try_from(self.updates.len() - 1).unwrap_or(0);
-        Wall(self.latest().order.0.saturating_add(later))
+        let corrections = self.updates.iter().filter_map(|u| u.corrected);
+        let last = corrections.fold(self.latest().order, Wall::max);
+        Wall(last.0.saturating_add(later))
     }
 
-    fn has_first(&self) -> bool {
-        self.updates.iter().any(|u| u.id == Update::FIRST)
+    fn is_deleted(&self) -> bool {
+        self.update(Update::MARKER).is_some()
+    }
+
+    fn is_visible(&self) -> bool {
+        self.update(Update::FIRST).is_some() && !self.is_deleted()
     }
 }

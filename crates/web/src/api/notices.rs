@@ -1,5 +1,7 @@
 //! `/v1/notices`: incident notices of the public page. The web UI's forms use [`post`] too.
 
+pub(crate) mod corrections;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -27,7 +29,7 @@ use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, submis
 /// In characters.
 const TITLE_MAX: usize = 200;
 /// In bytes.
-const TEXT_MAX: usize = 4_096;
+const TEXT_MAX: usize = 16 << 10;
 const SERVICES_MAX: usize = 50;
 
 /// The invalid fields of a [`NoticeDraft`], each with its error.
@@ -185,6 +187,16 @@ fn not_found(id: &str) -> Problem {
     Problem::not_found(format!("there is no notice '{id}'"))
 }
 
+fn too_many_open() -> Problem {
+    Problem::conflict(format!(
+        "too many open notices (limit: {OPEN_MAX}); resolve or delete one first"
+    ))
+}
+
+fn refused(errors: FieldErrors) -> Problem {
+    Problem::refused(errors.into_iter().map(|(_, error)| error).collect())
+}
+
 /// Stores an update of `notice`, or a new notice, on this node and one other. Returns its ID.
 pub(crate) async fn post(
     handle: &NodeHandle,
@@ -193,7 +205,7 @@ pub(crate) async fn post(
 ) -> Result<Arc<str>, Problem> {
     let id = notice.map_or_else(|| derived_id("notice"), |notice| Arc::clone(&notice.id));
     // The duplicate of a form would otherwise make its update the latest.
-    if find(handle, &id).is_ok_and(|it| it.updates().iter().any(|it| it.id == update.id)) {
+    if find(handle, &id).is_ok_and(|it| it.update(update.id).is_some()) {
         return Ok(id);
     }
     let (state, by) = (update.progress.name(), Arc::clone(&update.by));
@@ -206,9 +218,7 @@ pub(crate) async fn post(
                 "the notice has too many updates (limit: {UPDATES_MAX}); resolve it and post a new one"
             )))
         }
-        Answer::Full => Err(Problem::conflict(format!(
-            "too many open notices (limit: {OPEN_MAX}); resolve or delete one first"
-        ))),
+        Answer::Full => Err(too_many_open()),
         _ => {
             tracing::info!(
                 target: "roundsman_agent::web::api::notices", event = "notice_posted",
@@ -248,7 +258,10 @@ async fn log(handle: &NodeHandle, [old, new]: [Option<&Notice>; 2], by: &str) {
 
 fn describe(notice: &Notice, shows_authors: bool) -> api::Notice {
     let updates = notice.updates().iter().map(|update| NoticeUpdate {
+        id: update.id.to_string(),
         at: time(update.at),
+        corrected_at: update.corrected.map(time),
+        title: update.title.as_deref().map(String::from),
         state: update.progress.name().into(),
         text: update.text.to_string(),
         by: shows_authors.then(|| update.by.to_string()),
@@ -261,6 +274,7 @@ fn describe(notice: &Notice, shows_authors: bool) -> api::Notice {
         pages: pages_of(notice).into_iter().map(String::from).collect(),
         created_at: time(notice.created()),
         updated_at: time(notice.updated()),
+        resolved_at: notice.resolved().map(time),
         updates: updates.collect(),
     }
 }
@@ -325,8 +339,7 @@ async fn submit(
 ) -> Result<Response, Problem> {
     let draft: NoticeDraft = read_json(body, "notice").await?;
     let notice = id.map(|id| find(handle, id)).transpose()?;
-    let update = validate(&draft, handle, notice.as_ref(), by)
-        .map_err(|errors| Problem::refused(errors.into_iter().map(|(_, e)| e).collect()))?;
+    let update = validate(&draft, handle, notice.as_ref(), by).map_err(refused)?;
     let id = post(handle, notice.as_ref(), update).await?;
     let location = [(header::LOCATION, format!("/v1/notices/{id}"))];
     let body = Json(describe(&find(handle, &id)?, true));

@@ -88,6 +88,8 @@ pub(crate) fn routes() -> Vec<Route> {
         GET    "/v1/notices/{name}"            READ    notices::one => get_notice,
         DELETE "/v1/notices/{name}"            OPERATE notices::delete => delete_notice,
         POST   "/v1/notices/{name}/updates"    OPERATE notices::update => update_notice,
+        DELETE "/v1/notices/{name}/updates"    OPERATE notices::corrections::delete => remove_notice_update,
+        POST   "/v1/notices/{name}/corrections" OPERATE notices::corrections::post => correct_notice_update,
         GET    "/api/v2/silences"              READ    silences::list => list_silences,
         POST   "/api/v2/silences"              OPERATE silences::put => post_silence,
         GET    "/api/v2/silence/{name}"        READ    silences::one => get_silence,

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::maintenance::submit;
 use crate::schema::{assert_text, call, get, put, visit};
-use crate::user::{User, between, node, private};
+use crate::user::{User, node, private};
 use crate::{fake, public};
 
 #[test]
@@ -126,7 +126,7 @@ async fn only_http_urls_in_a_notice_become_links() {
     let link =
         |url: &str, text: &str| format!("<a href=\"{url}\" rel=\"nofollow noopener\">{text}</a>");
     let bare = |url: &str| link(url, url);
-    let unchanged = "[a](javascript:b) [c](/d) ftp://e xhttps://f https:// **g**";
+    let unchanged = "[a](javascript:b) [c](/d) ftp://e xhttps://f https://";
     for (text, expected) in [
         (
             "See https://a.example/b.",
@@ -147,10 +147,7 @@ async fn only_http_urls_in_a_notice_become_links() {
         let notice = json!({ "title": "a", "text": text }).to_string();
         call(&router, "POST", "/v1/notices", &notice).await;
         let page = visit(&router, "/status").await.text;
-        assert_eq!(
-            between(&page, "class=\"text\" dir=\"auto\">", "</p>"),
-            expected
-        );
+        assert!(page.contains(&format!("<p>{expected}</p>")), "{page}");
         let feed = visit(&router, "/status/feed.atom").await.text;
         assert!(
             feed.contains(&maud::html! { (expected) }.into_string()),

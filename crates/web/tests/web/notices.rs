@@ -121,8 +121,8 @@ async fn invalid_notices_are_refused_with_the_reason() {
         (json!({ "title": "a\nb", "text": "b" }), "'title'"),
         (json!({ "title": "a", "text": " " }), "'text'"),
         (
-            json!({ "title": "a", "text": "é".repeat(2_049) }),
-            "limit: 4096",
+            json!({ "title": "a", "text": "é".repeat(8_193) }),
+            "limit: 16384",
         ),
         (
             json!({ "title": "a", "text": "b", "state": "over" }),

@@ -116,15 +116,53 @@ fn a_deleted_notice_stays_deleted_despite_a_concurrent_update() {
     assert_eq!(change(&mut cluster, 2, delete()), Answer::NotFound);
 }
 
+fn correct(cluster: &mut TestCluster, at: usize, text: &str) -> Answer {
+    let update = Update {
+        text: text.into(),
+        ..Update::clone(&cluster.view(at).notices[0].updates()[0])
+    };
+    change(cluster, at, Change::Correct("x".into(), Box::new(update)))
+}
+
+#[test]
+fn a_correction_and_a_removal_reach_every_node_and_survive_a_restart() {
+    let mut cluster = new_cluster([0, 0, -YEAR_MS]);
+    post(&mut cluster, 0, 0, Progress::Identified);
+    post(&mut cluster, 0, 1, Progress::Resolved);
+    cluster.run(2);
+    let before = cluster.view(1).notices[0].updated();
+    assert_eq!(correct(&mut cluster, 2, "new"), Answer::Accepted);
+    assert_all_show(&mut cluster, "title a,b: new 1 resolved");
+    assert!(cluster.view(1).notices[0].updated() > before);
+    change(&mut cluster, 1, Change::Remove("x".into(), 1));
+    cluster.boot(0);
+    assert_all_show(&mut cluster, "title a,b: new identified");
+}
+
+#[test]
+fn a_deleted_notice_stays_deleted_despite_a_later_correction_in_a_partition() {
+    let mut cluster = new_cluster([0; 3]);
+    post(&mut cluster, 0, 0, Progress::Investigating);
+    cluster.run(2);
+    cluster.isolate(0);
+    change(&mut cluster, 1, Change::Delete("x".into()));
+    cluster.run(2);
+    correct(&mut cluster, 0, "new");
+    cluster.heal();
+    assert_all_show(&mut cluster, "");
+    cluster.world.skip(Duration::from_hours(48));
+    assert_all_show(&mut cluster, "");
+}
+
 #[test]
 fn a_notice_expires_on_all_nodes_only_after_it_is_resolved() {
     let mut cluster = new_cluster([0; 3]);
-    let month = Duration::from_hours(31 * 24);
+    let kept = Duration::from_hours(763 * 24);
     post(&mut cluster, 1, 0, Progress::Identified);
-    cluster.world.skip(month);
+    cluster.world.skip(kept);
     assert_all_show(&mut cluster, "title a,b: 0 identified");
     post(&mut cluster, 2, 1, Progress::Resolved);
     assert_all_show(&mut cluster, "title a,b: 0 1 resolved");
-    cluster.world.skip(month);
+    cluster.world.skip(kept);
     assert_all_show(&mut cluster, "");
 }

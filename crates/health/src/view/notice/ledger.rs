@@ -14,10 +14,12 @@ use crate::cluster::Answer;
 pub const OPEN_MAX: usize = 50;
 /// The most updates in one notice. An update that resolves an open notice is accepted beyond the limit.
 pub const UPDATES_MAX: usize = 50;
-/// Beyond this many notices, posting a new notice deletes the oldest resolved notice.
-const TOTAL_MAX: usize = 100;
-/// How long a resolved notice is kept.
-const KEPT: Duration = Duration::from_hours(30 * 24);
+/// Beyond this many resolved notices, a post deletes the oldest.
+const RESOLVED_MAX: usize = 1_000;
+/// The same for the bytes of their texts, which every node holds in memory.
+const RESOLVED_BYTES_MAX: usize = 32 << 20;
+/// How long a resolved notice is kept: 25 months.
+const KEPT: Duration = Duration::from_hours(762 * 24);
 /// An expired notice is deleted only after this process has seen no change to it for this long.
 const HELD_MIN: Duration = Duration::from_hours(24);
 
@@ -29,6 +31,10 @@ type Write = (Vec<u8>, Option<Vec<u8>>);
 pub enum Change {
     /// Adds an update. [`Update::FIRST`] creates the notice.
     Post(Arc<str>, Box<Update>),
+    /// Replaces the text, state, title and services of the update with the same ID.
+    Correct(Arc<str>, Box<Update>),
+    /// Removes the update with this ID, which must not be the first.
+    Remove(Arc<str>, u64),
     /// Deletes the notice with all its updates.
     Delete(Arc<str>),
 }
@@ -37,7 +43,7 @@ pub enum Change {
 #[derive(Debug, Default)]
 pub struct Ledger {
     /// The notices by ID, each with the time when this process last saw the notice change. A notice whose
-    /// first update is missing is in this map too, but is not shown to users.
+    /// first update is missing, or that is marked as deleted, is in this map too, but is not shown to users.
     entries: BTreeMap<Arc<str>, (Notice, Time)>,
     is_changed: bool,
 }
@@ -50,8 +56,20 @@ impl Ledger {
     pub fn apply(&mut self, now: Time, wall: Wall, change: Change) -> Result<Vec<Write>, Answer> {
         match change {
             Change::Post(id, update) => self.post(now, wall, &id, *update),
-            Change::Delete(id) if self.get(&id).is_some() => Ok(self.delete(&id)),
-            Change::Delete(_) => Err(Answer::NotFound),
+            Change::Correct(id, update) => self.correct(now, wall, &id, *update),
+            Change::Remove(_, Update::FIRST) => Err(Answer::NotFound),
+            Change::Remove(id, update) => self.rewrite(now, &id, update, None),
+            Change::Delete(id) => {
+                let marker = Update {
+                    id: Update::MARKER,
+                    pages: self.get(&id).ok_or(Answer::NotFound)?.pages().to_vec(),
+                    ..Update::default()
+                };
+                let mut writes = self.delete(&id);
+                writes.push((update_key(&id, &marker), Some(marker.encode())));
+                self.set(now, &id, marker.id, Some(marker));
+                Ok(writes)
+            }
         }
     }
 
@@ -63,7 +81,8 @@ impl Ledger {
         mut update: Update,
     ) -> Result<Vec<Write>, Answer> {
         let known = self.get(id);
-        if known.is_none() && update.id != Update::FIRST {
+        let is_deleted = self.entries.get(id).is_some_and(|(a, _)| a.is_deleted());
+        if is_deleted || known.is_none() && update.id != Update::FIRST {
             return Err(Answer::NotFound);
         }
         let was_open = known.is_some_and(Notice::is_open);
@@ -85,10 +104,65 @@ impl Ledger {
         }
         let mut writes = vec![(update_key(id, &update), Some(update.encode()))];
         self.set(now, id, update.id, Some(update));
-        let excess = self.visible().count().saturating_sub(TOTAL_MAX);
-        let all = self.list();
-        let oldest = all.iter().rev().filter(|a| !a.is_open() && a.id != *id);
-        writes.extend(oldest.take(excess).flat_map(|old| self.delete(&old.id)));
+        writes.extend(self.make_room(id));
+        Ok(writes)
+    }
+
+    /// Deletes the oldest resolved notices beyond the limits, except `kept`.
+    fn make_room(&mut self, kept: &str) -> Vec<Write> {
+        let mut resolved = Vec::from_iter(self.visible().filter(|one| !one.is_open()));
+        resolved.sort_by_key(|one| Reverse((*one.id == *kept, one.latest().order)));
+        let (mut bytes, mut excess) = (0, Vec::new());
+        for (index, one) in resolved.into_iter().enumerate() {
+            bytes += one.updates.iter().map(|u| u.text.len()).sum::<usize>();
+            if index >= RESOLVED_MAX || bytes > RESOLVED_BYTES_MAX {
+                excess.push(Arc::clone(&one.id));
+            }
+        }
+        excess.iter().flat_map(|id| self.delete(id)).collect()
+    }
+
+    fn correct(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        id: &Arc<str>,
+        new: Update,
+    ) -> Result<Vec<Write>, Answer> {
+        let known = self.get(id).ok_or(Answer::NotFound)?;
+        let old = known.update(new.id).ok_or(Answer::NotFound)?;
+        let update = Update {
+            corrected: Some(wall.max(Wall(known.updated().0.saturating_add(1)))),
+            progress: new.progress,
+            text: new.text,
+            title: new.title,
+            services: new.services,
+            ..old.clone()
+        };
+        self.rewrite(now, id, update.id, Some(update))
+    }
+
+    /// Replaces or removes an existing update.
+    fn rewrite(
+        &mut self,
+        now: Time,
+        id: &Arc<str>,
+        update: u64,
+        value: Option<Update>,
+    ) -> Result<Vec<Write>, Answer> {
+        let known = self.get(id).ok_or(Answer::NotFound)?;
+        let key = update_key(id, known.update(update).ok_or(Answer::NotFound)?);
+        let latest = known.updates.iter().rev().find_map(|u| match u.id == update {
+            true => value.as_ref().map(|new| new.progress),
+            false => Some(u.progress),
+        });
+        let reopens = !known.is_open() && latest != Some(Progress::Resolved);
+        if reopens && self.visible().filter(|one| one.is_open()).count() >= OPEN_MAX {
+            return Err(Answer::Full);
+        }
+        let mut writes = vec![(key, value.as_ref().map(Update::encode))];
+        self.set(now, id, update, value);
+        writes.extend(self.make_room(id));
         Ok(writes)
     }
 
@@ -125,19 +199,30 @@ impl Ledger {
         let expired = self.entries.values().filter(|(one, changed)| {
             let held = now.since(*changed);
             let is_old = held >= KEPT || after(one.latest().order, KEPT) <= wall;
-            held >= HELD_MIN && (!one.has_first() || !one.is_open() && is_old)
+            held >= HELD_MIN && (!one.is_visible() || !one.is_open() && is_old)
         });
         let ids: Vec<Arc<str>> = expired.map(|(one, _)| Arc::clone(&one.id)).collect();
-        ids.iter().flat_map(|id| self.delete(id)).collect()
+        let mut writes = Vec::from_iter(ids.iter().flat_map(|id| self.delete(id)));
+        // Older releases do not know the marker, and would show what a concurrent correction has written.
+        let deleted = self.entries.values().filter(|(one, _)| one.is_deleted());
+        let revived = deleted.filter(|(one, _)| one.update(Update::FIRST).is_some());
+        for one in Vec::from_iter(revived.map(|(one, _)| one.clone())) {
+            for update in one.updates.iter().filter(|u| u.id != Update::MARKER) {
+                writes.push((update_key(&one.id, update), None));
+                self.set(now, &one.id, update.id, None);
+            }
+        }
+        writes
     }
 
     fn get(&self, id: &str) -> Option<&Notice> {
-        self.visible().find(|one| *one.id == *id)
+        let entry = self.entries.get(id);
+        entry.map(|(one, _)| one).filter(|one| one.is_visible())
     }
 
     fn visible(&self) -> impl Iterator<Item = &Notice> {
         let all = self.entries.values().map(|(one, _)| one);
-        all.filter(|one| one.has_first())
+        all.filter(|one| one.is_visible())
     }
 
     /// The open notices and then the resolved ones, each most recently updated first.
@@ -199,13 +284,38 @@ mod tests {
     fn the_oldest_resolved_notice_is_replaced_at_the_limit() {
         let ledger = &mut Ledger::default();
         post(ledger, 0, 0, Investigating);
-        assert!((1..TOTAL_MAX).all(|id| post(ledger, id, 0, Resolved) == Some(1)));
-        assert_eq!(post(ledger, TOTAL_MAX, 0, Investigating), Some(2));
+        assert!((1..=RESOLVED_MAX).all(|id| post(ledger, id, 0, Resolved) == Some(1)));
+        assert_eq!(post(ledger, RESOLVED_MAX + 1, 0, Resolved), Some(2));
         assert!(ledger.get("0").is_some() && ledger.get("1").is_none());
     }
 
     #[test]
-    fn a_resolved_notice_expires_once_it_is_30_days_old_and_was_held_unchanged_for_a_day() {
+    fn long_resolved_notices_are_replaced_earlier() {
+        let ledger = &mut Ledger::default();
+        let update = Box::new(Update {
+            progress: Resolved,
+            text: "a".repeat(RESOLVED_BYTES_MAX / 2).into(),
+            ..Update::default()
+        });
+        for id in 0..3 {
+            let change = Change::Post(id.to_string().into(), update.clone());
+            ledger.apply(Time::ZERO, Wall(id), change).unwrap();
+        }
+        assert!(ledger.get("0").is_none() && ledger.get("1").is_some());
+    }
+
+    #[test]
+    fn a_removal_cannot_reopen_a_notice_beyond_the_limit() {
+        let ledger = &mut Ledger::default();
+        post(ledger, 0, 0, Investigating);
+        post(ledger, 0, 1, Resolved);
+        assert!((1..=OPEN_MAX).all(|id| post(ledger, id, 0, Investigating).is_some()));
+        let result = ledger.apply(Time::ZERO, Wall(0), Change::Remove("0".into(), 1));
+        assert_eq!(result, Err(Answer::Full));
+    }
+
+    #[test]
+    fn a_resolved_notice_expires_once_it_is_25_months_old_and_was_held_unchanged_for_a_day() {
         let remaining = |held_days: u64, wall_days: i64| {
             let mut ledger = Ledger::default();
             post(&mut ledger, 0, 0, Investigating);
@@ -221,8 +331,8 @@ mod tests {
             Vec::from_iter(ledger.entries.into_keys()).join("")
         };
         assert_eq!(remaining(0, 1_000), "012");
-        assert_eq!(remaining(29, 29), "01");
-        assert_eq!(remaining(1, 31), "0");
-        assert_eq!(remaining(30, -1_000), "0");
+        assert_eq!(remaining(761, 761), "01");
+        assert_eq!(remaining(1, 763), "0");
+        assert_eq!(remaining(762, -1_000), "0");
     }
 }

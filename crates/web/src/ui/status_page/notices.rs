@@ -1,5 +1,7 @@
 //! `/notices`: the pages for posting, updating, resolving and deleting incident notices.
 
+pub(in crate::ui) mod corrections;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -8,12 +10,13 @@ use axum::response::Response;
 use config::Role;
 use config::status_page::{DEFAULT, StatusPage};
 use health::Row;
-use health::notice::{Notice, Progress};
+use health::notice::{Notice, Progress, Update};
 use maud::{Markup, html};
+use serde_json::json;
 
-use super::public::notice::{Shown, article, label};
 use crate::api::published::public_name;
 use crate::api::{Name, Problem, Query, notices};
+use crate::markdown;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
@@ -45,7 +48,7 @@ const STATE: Field = Field {
 const TEXT: Field = Field {
     name: "text",
     label: "Text",
-    hint: "The text is public. URLs and [text](URL) become links. Your name is not published.",
+    hint: "The text is public, but your name is not. You can use **bold**, [text](URL), and lines that start with - for a list.",
     example: "",
 };
 const SERVICES: Field = Field {
@@ -54,6 +57,15 @@ const SERVICES: Field = Field {
     hint: "",
     example: "",
 };
+
+const fn label(progress: Progress) -> &'static str {
+    match progress {
+        Progress::Investigating => "Investigating",
+        Progress::Identified => "Identified",
+        Progress::Monitoring => "Monitoring",
+        Progress::Resolved => "Resolved",
+    }
+}
 
 /// `GET /notices`, with `page` or `target` to prefill the form.
 pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
@@ -157,7 +169,7 @@ fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
     let links = pages.map(|page| {
         let name = page.name.as_ref().map(|name| format!("Status page {name}"));
         let label = name.unwrap_or_else(|| "Public status page".to_owned());
-        (format!("{}#notice-{}", page.path, notice.id), label)
+        (format!("{}?incident={}", page.path, notice.id), label)
     });
     links.collect()
 }
@@ -168,13 +180,57 @@ pub(in crate::ui) async fn show(viewer: Viewer, Name(id): Name) -> Response {
         Ok(notice) => notice,
         Err(problem) => return viewer.error(&problem),
     };
+    notice_page(&viewer, &notice, &current(&viewer, &notice))
+}
+
+/// The form for the next update.
+fn current(viewer: &Viewer, notice: &Notice) -> Form {
+    let progress = notice.latest().progress;
+    filled(viewer, (notice.title(), progress, notice.services()), "")
+}
+
+/// A form with saved values and their revision.
+fn filled(
+    viewer: &Viewer,
+    (title, progress, services): (&str, Progress, &[Arc<str>]),
+    text: &str,
+) -> Form {
     let mut form = Form::default();
-    form.set(TITLE.name, notice.title());
-    form.set(STATE.name, notice.latest().progress.name());
-    for service in notice.services() {
+    form.set(TITLE.name, title);
+    form.set(STATE.name, progress.name());
+    form.set(TEXT.name, text);
+    for service in services {
         form.set(&format!("{SERVICE}{service}"), "on");
     }
-    notice_page(&viewer, &notice, &form)
+    let values = json!([title, progress.name(), services.join("\n"), text]);
+    form.set_revision(viewer.revision(&values));
+    form
+}
+
+/// The title and the updates, newest first.
+fn updates(notice: &Notice) -> Markup {
+    html! {
+        h2 dir="auto" { (notice.title()) }
+        @if !notice.services().is_empty() { p.quiet { "Affects " (notice.services().join(", ")) } }
+        ul.updates {
+            @for update in notice.updates().iter().rev() {
+                li {
+                    p {
+                        b { (label(update.progress)) } " "
+                        span.quiet {
+                            (parts::time(update.at)) " by " (&*update.by)
+                            @if let Some(at) = update.corrected { ", corrected " (parts::time(at)) }
+                        }
+                        " · "
+                        a.correct href=(corrections::path(notice, update, "correct")) {
+                            "Correct" @if update.id != Update::FIRST { " or remove" }
+                        }
+                    }
+                    div.written dir="auto" { (markdown::html(&update.text)) }
+                }
+            }
+        }
+    }
 }
 
 fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
@@ -183,7 +239,7 @@ fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
         p.buttons { button.danger { "Delete notice" } }
     };
     let content = html! {
-        (article(&Shown::whole(notice), true))
+        (updates(notice))
         p {
             @for (url, label) in links(viewer, notice) { a href=(url) { (label) } " · " }
             a href=(PATH) { "All notices" }
@@ -198,40 +254,83 @@ fn notice_page(viewer: &Viewer, notice: &Notice, form: &Form) -> Response {
     viewer.page(form.status(), "Notice", &content)
 }
 
-fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
-    let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
-    let view = viewer.app.handle.view.load();
+fn states(form: &Form) -> Markup {
+    form.select(STATE, &Progress::ALL.map(|it| (it.name(), label(it))))
+}
+
+fn preview(form: &Form) -> Markup {
+    html! {
+        @if form.has("preview") && form.is_valid() {
+            section #preview aria-label="Preview" {
+                p.quiet { "Preview. This is not published yet." }
+                div.written dir="auto" { (markdown::html(form.get(TEXT.name))) }
+            }
+        }
+    }
+}
+
+/// The pages that show `notice`, or all for a new one.
+fn pages(viewer: &Viewer, notice: Option<&Notice>) -> Vec<Arc<StatusPage>> {
     let mut pages = viewer.app.handle.pages();
     let items = viewer.app.handle.items.load();
     pages.retain(|page| notice.is_none_or(|it| notices::is_on(&items, page.id(), it)));
-    let names = Vec::from_iter(pages.iter().map(|page| page.id()));
-    let public = pages.iter();
-    let public = public.flat_map(|page| {
+    pages
+}
+
+fn services(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
+    let (view, pages) = (viewer.app.handle.view.load(), pages(viewer, notice));
+    let public = pages.iter().flat_map(|page| {
         view.rows(None)
             .filter_map(move |row| public_name(page, row))
     });
     let mut services = Vec::from_iter(BTreeSet::from_iter(public.chain(form.checked(SERVICE))));
     services.sort_by_cached_key(|it| it.to_lowercase());
+    html! { @if !services.is_empty() { (form.checkboxes(SERVICES, SERVICE, &services)) } }
+}
+
+fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
+    let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
+    let pages = pages(viewer, notice);
+    let names = Vec::from_iter(pages.iter().map(|page| page.id()));
     let fields = html! {
         (form.alert())
+        @if notice.is_some() { (form.revision_fields()) }
         (form.input(TITLE))
-        (form.select(STATE, &Progress::ALL.map(|state| (state.name(), label(state)))))
+        (states(form))
         (form.textarea(TEXT, 5))
+        (preview(form))
         @if notice.is_none() && (names.len() > 1 || form.invalid(PAGES.name).is_some()) {
             (form.checkboxes(PAGES, PAGE, &names))
         }
-        @if !services.is_empty() { (form.checkboxes(SERVICES, SERVICE, &services)) }
+        (services(viewer, notice, form))
         p.buttons {
             button.primary { "Publish " @if notice.is_some() { "update" } @else { "notice" } }
             @if notice.is_some_and(Notice::is_open) {
                 button name="resolve" value="true" { "Publish and resolve" }
             }
+            button name="preview" value="true" { "Preview" }
         }
     };
     viewer.form(&path, &fields)
 }
 
-/// Returns the path of the notice, or records the errors in `form`.
+fn fail(form: &mut Form, errors: notices::FieldErrors) {
+    for (field, error) in errors {
+        form.fail(field, error.replace(&format!("'{field}'"), "this field"));
+    }
+}
+
+/// Whether `form` was opened before a change that `saved` has. If so, it now has that change and shows the
+/// conflict. Scripts and pages of older releases send no revision.
+fn is_stale(form: &mut Form, saved: &Form) -> bool {
+    let is_stale = !form.revision().is_empty() && form.revision() != saved.revision();
+    if is_stale {
+        form.merge(saved, &[TITLE, STATE, TEXT]);
+    }
+    is_stale
+}
+
+/// Returns the path of the notice, or `None` if the form is to be shown again.
 async fn publish(
     viewer: &Viewer,
     notice: Option<&Notice>,
@@ -253,14 +352,21 @@ async fn publish(
         services: Some(form.checked(SERVICE).map(str::to_owned).collect()),
     };
     match notices::validate(&draft, handle, notice, viewer.author()) {
+        Ok(_) if form.has("preview") => {
+            form.focus(TEXT.name);
+            Ok(None)
+        }
         Ok(update) => {
+            // The duplicate of a form must not conflict with its own effect.
+            let changed = notice.filter(|it| it.update(update.id).is_none());
+            if changed.is_some_and(|it| is_stale(form, &current(viewer, it))) {
+                return Ok(None);
+            }
             let id = notices::post(handle, notice, update).await?;
             Ok(Some(format!("{PATH}/{id}")))
         }
         Err(errors) => {
-            for (field, error) in errors {
-                form.fail(field, error.replace(&format!("'{field}'"), "this field"));
-            }
+            fail(form, errors);
             Ok(None)
         }
     }

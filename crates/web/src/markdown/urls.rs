@@ -1,0 +1,54 @@
+//! Decides which URLs become links, and finds the bare ones, which Markdown leaves as text.
+
+use maud::{Markup, html};
+use url::Url;
+
+pub(super) const REL: &str = "nofollow noopener";
+
+pub(super) fn is_allowed(url: &str) -> bool {
+    let has_prefix = |prefix: &str| {
+        let start = url.get(..prefix.len());
+        start.is_some_and(|it| it.eq_ignore_ascii_case(prefix))
+    };
+    ["http://", "https://", "mailto:"].into_iter().any(has_prefix) && Url::parse(url).is_ok()
+}
+
+/// The text, with its HTTP URLs as links.
+pub(super) fn linked(text: &str) -> Markup {
+    let (mut pieces, mut done, mut from) = (Vec::new(), 0, 0);
+    while let Some(found) = text[from..].find("http") {
+        let (start, before) = (from + found, &text[done..from + found]);
+        let rest = &text[start..];
+        let has_scheme = rest.starts_with("http://") || rest.starts_with("https://");
+        if !has_scheme || before.ends_with(|c: char| c.is_ascii_alphanumeric()) {
+            from = start + "http".len();
+            continue;
+        }
+        let run = &rest[..length(rest)];
+        from = start + run.len();
+        let url = run.trim_end_matches(['.', ',', ';', ':', '!', '?', '\'']);
+        if is_allowed(url) {
+            pieces.push((before, url));
+            done = start + url.len();
+        }
+    }
+    html! {
+        @for (before, url) in pieces { (before) a href=(url) rel=(REL) { (url) } }
+        (&text[done..])
+    }
+}
+
+/// The length of the URL at the start of `text`. A bracket that it has not opened ends it.
+fn length(text: &str) -> usize {
+    let mut depth = 0_usize;
+    let is_end = |c: char| {
+        match c {
+            '(' | '[' => depth += 1,
+            ')' | ']' if depth == 0 => return true,
+            ')' | ']' => depth -= 1,
+            _ => {}
+        }
+        c.is_whitespace() || "<>\"\u{fffd}".contains(c)
+    };
+    text.find(is_end).unwrap_or(text.len())
+}
