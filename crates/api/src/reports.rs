@@ -1,11 +1,15 @@
 //! Reports for a month or a range of dates, and the text of their figures, which all formats share.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Time;
+
+const MONTHS: &str =
+    "January February March April May June July August September October November December";
 
 /// Unlike in other responses, the times have the offset of the report's time zone.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -106,6 +110,76 @@ impl Report {
         name.cloned().unwrap_or_else(unnamed)
     }
 
+    /// The year and the month, if the range is exactly one calendar month.
+    #[must_use]
+    pub fn month(&self) -> Option<(u16, u8)> {
+        let text = self.from.strip_suffix("-01")?;
+        let (year, month) = text.split_once('-')?;
+        let (year, month): (u16, u8) = (year.parse().ok()?, month.parse().ok()?);
+        let is_leap = year.is_multiple_of(if year.is_multiple_of(100) { 400 } else { 4 });
+        let days = match month {
+            2 => 28 + u8::from(is_leap),
+            4 | 6 | 9 | 11 => 30,
+            _ => 31,
+        };
+        (self.to == format!("{text}-{days}")).then_some((year, month))
+    }
+
+    /// "November 2026", or the dates of another range.
+    #[must_use]
+    pub fn period(&self) -> String {
+        let named = self.month().and_then(|(year, month)| {
+            let name = MONTHS.split(' ').nth(month.checked_sub(1)?.into())?;
+            Some(format!("{name} {year}"))
+        });
+        named.unwrap_or_else(|| format!("{} to {}", self.from, self.to))
+    }
+
+    /// The rows that missed the objective, worst first. Without an objective, those that had downtime.
+    #[must_use]
+    pub fn worst(&self) -> Vec<&ReportRow> {
+        let mut rows = Vec::from_iter(self.rows.iter().filter(|row| {
+            let figures = &row.without_maintenance;
+            !figures.objective_met.unwrap_or(figures.down_ms == 0)
+        }));
+        rows.sort_by(|a, b| a.by_uptime(b));
+        rows
+    }
+
+    /// "2 of 8 targets missed the objective of 99.9 %", for the rows of [`Self::worst`].
+    #[must_use]
+    pub fn conclusion(&self) -> String {
+        let has_data = |row: &&ReportRow| row.without_maintenance.observed_ms > 0;
+        let (count, all) = (self.worst().len(), self.rows.iter().filter(has_data).count());
+        let noun = if self.by.starts_with("label:") { "row" } else { self.subject() };
+        let of = format!("of {all} {noun}{}", if all == 1 { "" } else { "s" });
+        match (self.objective_percent, count) {
+            _ if all == 0 => "No uptime was recorded".to_owned(),
+            (Some(it), 0) => format!("{all} {of} met the objective of {it} %"),
+            (Some(it), _) => format!("{count} {of} missed the objective of {it} %"),
+            (None, _) => format!("{count} {of} had downtime"),
+        }
+    }
+
+    /// The sentence that introduces the reasons, if there are any.
+    #[must_use]
+    pub fn warning(&self) -> Option<&'static str> {
+        (!self.reasons.is_empty()).then_some(match self.total.incomplete {
+            true => "This report is incomplete.",
+            false => "Some rows are incomplete.",
+        })
+    }
+
+    /// The codes of the reasons that apply to every row, so that no row needs a mark for them.
+    #[must_use]
+    pub fn shared_reasons(&self) -> Vec<&String> {
+        let is_shared = |code: &&String| {
+            let mut rows = self.rows.iter();
+            rows.all(|row| row.incomplete_reasons.contains(code))
+        };
+        self.reasons.keys().filter(is_shared).collect()
+    }
+
     /// "2026-11-01 to 2026-11-30 (Europe/Berlin), objective 99.9 %".
     #[must_use]
     pub fn heading(&self) -> String {
@@ -157,20 +231,28 @@ impl ReportIncident {
 }
 
 impl ReportRow {
-    /// "complete", or the reasons why the row is not. A gap is described by the share that was observed.
+    /// Orders by the uptime without maintenance, lowest first. Rows without data come last.
     #[must_use]
-    pub fn completeness(&self) -> String {
-        if !self.incomplete {
-            return "complete".to_owned();
-        }
-        let reasons = self
-            .incomplete_reasons
-            .iter()
-            .map(|code| match self.observed_percent {
-                Some(share) if code == "unchecked" => format!("{code} ({share} % observed)"),
-                _ => code.clone(),
-            });
-        format!("incomplete: {}", Vec::from_iter(reasons).join(", "))
+    pub fn by_uptime(&self, other: &Self) -> Ordering {
+        let uptime = |row: &Self| row.without_maintenance.uptime_percent.unwrap_or(f64::MAX);
+        uptime(self).total_cmp(&uptime(other))
+    }
+
+    /// "99.9312 % with maintenance", if that tells more than the figures without it.
+    #[must_use]
+    pub fn maintenance(&self) -> Option<String> {
+        let (with, without) = (&self.with_maintenance, &self.without_maintenance);
+        let is_all = without.observed_ms == 0 && with.observed_ms > 0;
+        (is_all || with.down_ms > without.down_ms)
+            .then(|| format!("{} with maintenance", with.uptime()))
+    }
+
+    /// "97.5 % observed", if some time was not checked.
+    #[must_use]
+    pub fn observed(&self) -> Option<String> {
+        let has_gap = self.incomplete_reasons.iter().any(|it| it == "unchecked");
+        let share = self.observed_percent.filter(|_| has_gap)?;
+        Some(format!("{share} % observed"))
     }
 
     /// Whether these figures of the row meet the objective. The text includes the row's mark.
@@ -187,6 +269,16 @@ impl ReportRow {
 }
 
 impl ReportFigures {
+    /// "met" or "missed". Empty without an objective or data.
+    #[must_use]
+    pub const fn verdict(&self) -> &'static str {
+        match self.objective_met {
+            None => "",
+            Some(true) => "met",
+            Some(false) => "missed",
+        }
+    }
+
     /// "99.9312 %". Fewer decimals could put it on the wrong side of the objective.
     #[must_use]
     pub fn uptime(&self) -> String {

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use api::{ReportFigures, ReportIncident, ReportRow};
+use api::{ReportIncident, ReportRow};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
@@ -11,6 +11,9 @@ use crate::client::{Client, RequestError, query};
 use crate::failure::Failure;
 use crate::out;
 use crate::table::{plain, rows};
+
+/// The number of rows that the summary names.
+const NAMED_MAX: usize = 10;
 
 /// Arguments of `report`.
 #[derive(Debug, Args)]
@@ -105,13 +108,11 @@ fn path(arguments: &Report) -> String {
 }
 
 fn print(report: &api::Report) {
-    out::print_line(plain(&format!("Uptime from {}", report.heading())));
-    out::print_line("\nWithout maintenance");
-    print_figures(report, |row| &row.without_maintenance);
-    out::print_line("\nWith maintenance");
-    print_figures(report, |row| &row.with_maintenance);
-    if !report.reasons.is_empty() {
-        out::print_line("");
+    print_summary(report);
+    out::print_line("");
+    print_figures(report);
+    if let Some(warning) = report.warning() {
+        out::print_line(format!("\n{warning}"));
     }
     for (code, text) in &report.reasons {
         out::print_line(plain(&format!("{code}: {text}")));
@@ -125,18 +126,38 @@ fn print(report: &api::Report) {
     }
 }
 
-fn print_figures(report: &api::Report, of: fn(&ReportRow) -> &ReportFigures) {
+/// The manual's recipe takes the subject of its mail from the first line.
+fn print_summary(report: &api::Report) {
+    let total = report.total.without_maintenance.uptime();
+    out::print_line(plain(&format!("Uptime report, {}", report.period())));
+    out::print_line(plain(&report.heading()));
+    out::print_line(format!("\nTotal uptime: {total}\n{}.", report.conclusion()));
+    let worst = report.worst();
+    for row in worst.iter().take(NAMED_MAX) {
+        let (name, uptime) = (report.name_of(row), row.without_maintenance.uptime());
+        out::print_line(format!("  {}: {uptime}", plain(&name)));
+    }
+    if worst.len() > NAMED_MAX {
+        out::print_line(format!("  and {} more", worst.len() - NAMED_MAX));
+    }
+}
+
+fn print_figures(report: &api::Report) {
+    let shared = report.shared_reasons();
     let line = |name: &str, row: &ReportRow| {
-        let figures = of(row);
+        let figures = &row.without_maintenance;
         let allowed = figures.allowed_down_ms.map(api::Report::allowance);
+        let own = row.incomplete_reasons.iter();
+        let own = own.filter(|code| !shared.contains(code)).cloned();
+        let notes = Vec::from_iter(own.chain(row.observed()).chain(row.maintenance()));
         [
             plain(name),
             figures.uptime(),
             api::Report::duration(figures.down_ms),
             figures.incidents.to_string(),
             allowed.unwrap_or_default(),
-            row.verdict(figures).to_owned(),
-            plain(&row.completeness()),
+            figures.verdict().to_owned(),
+            plain(&notes.join(", ")),
         ]
     };
     let mut cells = Vec::from_iter(report.rows.iter().map(|it| line(&report.name_of(it), it)));
@@ -150,9 +171,9 @@ fn print_figures(report: &api::Report, of: fn(&ReportRow) -> &ReportFigures) {
         "INCIDENTS",
         objective("ALLOWED"),
         objective("OBJECTIVE"),
-        "DATA",
+        "NOTES",
     ];
-    // A narrow terminal must not cut off the mark in the last column.
+    // A narrow terminal must not cut off the notes in the last column.
     let lines = rows(headings, &cells, usize::MAX);
     lines.into_iter().for_each(out::print_line);
 }

@@ -26,23 +26,24 @@ fn a_report_is_chosen_downloaded_and_printed_behind_nginx() {
     site.node.wait_state("shop", "up");
     is_up.store(false, Relaxed);
     site.node.wait_state("shop", "down");
+    browser.call("Emulation.setTimezoneOverride", json!({ "timezoneId": "UTC" }));
     browser.set_screen(1280, 900, "light");
     browser.open(&format!("{}/", site.url));
     browser.follow("header nav a[href$='/reports']");
-    browser.until_text("#figures tfoot", "no data");
+    browser.until_text("#summary", "Total uptime");
 
     browser.click("form.report summary");
-    browser.eval("from.value = '2020-01-01'; by.value = 'label:team'");
+    browser.eval("month.value = ''; from.value = '2020-01-01'; by.value = 'label:team'");
     browser.fill("#time_zone", "Europe/Berlin");
     browser.fill("#objective", "high");
     browser.follow("#show");
     browser.until_text("[role=alert]", "such as 99.9");
     browser.fill("#objective", "99.9");
     browser.follow("#show");
-    browser.until_text("#figures h2", "(Europe/Berlin), objective 99.9 %");
-    browser.until_text("#figures tbody tr", "met (incomplete)");
+    browser.until_text("#range", "(Europe/Berlin), objective 99.9 %");
+    browser.until_text("#figures tbody tr", "met");
     browser.until_text("#figures tbody tr + tr", "<b>läden");
-    browser.until_text("#figures tbody tr + tr", "missed (incomplete)");
+    browser.until_text("#figures tbody tr + tr", "missed");
     browser.until_text("#incidents tbody", "ongoing");
     browser.screenshot(&artifacts().join("report.png"));
     let csv =
@@ -61,7 +62,7 @@ fn assert_printable(browser: &mut Browser) {
     browser.call("Emulation.setEmulatedMedia", media);
     browser.screenshot(&artifacts().join("report-printed.png"));
     let seen = browser.eval(
-        "[['header.bar', 'form.report', '#downloads', 'h1', '#figures dl', '#incidents']
+        "[['header.bar', 'form.report', '#downloads', 'h1', '#caveats', '#incidents']
             .map(it => document.querySelector(it).checkVisibility()),
           document.documentElement.scrollWidth <= innerWidth, getComputedStyle(document.body).color]",
     );

@@ -49,6 +49,7 @@ mod sections;
 mod settings;
 mod signals;
 mod sinks;
+mod status_load;
 mod status_pages;
 mod steps;
 mod supervised;

@@ -1,5 +1,6 @@
 //! Reports from real history and incidents, through the command line.
 
+mod mail;
 mod older;
 
 use std::ffi::OsStr;
@@ -153,11 +154,11 @@ fn assert_formats_agree(node: &Node) {
     let down = figures["down_ms"].as_f64().expect("a number") / 1_000.0;
     for (objective, verdict) in [(uptime, "met"), (uptime + 0.000_1, "missed")] {
         let arguments = format!("{range} --objective {objective:.4}");
-        let verdict = format!("{verdict} (incomplete)");
+        let marked = format!("{verdict} (incomplete)");
         let csv = print(node, &format!("{arguments} --format csv"));
         assert!(csv.starts_with("\u{feff}by,name,"), "{csv}");
         let cells = Vec::from_iter(csv.lines().nth(1).expect("a row").split(','));
-        let expected = ["'=läden", &uptime.to_string(), &down.to_string(), &verdict];
+        let expected = ["'=läden", &uptime.to_string(), &down.to_string(), &marked];
         assert_eq!([1, 7, 9, 12].map(|at| cells[at]), expected, "{csv}");
         let table = print(node, &arguments);
         let line = table.lines().find(|line| line.starts_with("=läden"));
@@ -165,9 +166,10 @@ fn assert_formats_agree(node: &Node) {
         let texts = [
             format!("{uptime:.4} %"),
             format!("{}s", down.ceil() % 60.0),
-            verdict,
+            verdict.to_owned(),
         ];
         assert!(texts.iter().all(|text| line.contains(text)), "{table}");
+        assert_eq!(table.matches("incomplete").count(), 1, "{table}");
     }
     let incidents = print(node, &format!("{range} --format incidents-csv"));
     assert!(incidents.contains("t0,2025-10-31 18:4"), "{incidents}");

@@ -29,9 +29,11 @@ use super::{App, AppState, Problem, Query};
 use draft::Draft;
 use older::Conversion;
 
-pub(crate) use request::Request;
+pub(crate) use request::{DefaultMonth, Request};
 
 const ROWS_MAX: usize = 10_000;
+/// How many months are searched for the latest one with data.
+const MONTHS_BACK: usize = 25;
 /// How long a report waits for the ones before it.
 const WAIT: Duration = Duration::from_secs(30);
 
@@ -51,7 +53,7 @@ pub(super) async fn get(State(app): App, query: Query) -> Result<Response, Probl
             )));
         }
     };
-    generate(&app, &query, render).await
+    generate(&app, &query, DefaultMonth::Previous, render).await
 }
 
 /// Computes and renders a report.
@@ -61,10 +63,12 @@ pub(super) async fn get(State(app): App, query: Query) -> Result<Response, Probl
 pub(crate) async fn generate<T: Send + 'static>(
     app: &AppState,
     query: &Query,
-    render: fn(&Report) -> T,
+    default: DefaultMonth,
+    render: impl FnOnce(&Report) -> T + Send + 'static,
 ) -> Result<T, Problem> {
     let handle = Arc::clone(&app.handle);
-    let request = Request::read(query, &handle.view.load(), handle.clock.wall())?;
+    let request = Request::read(query, default, &handle.view.load(), handle.clock.wall())?;
+    let is_latest = default == DefaultMonth::Latest && !Request::has_period(query);
     let turn = tokio::time::timeout(WAIT, Arc::clone(&app.reports).acquire_owned()).await;
     let busy = "the node is busy with other reports; try again later";
     let turn = turn.map_err(|_| unavailable(busy.to_owned()))?;
@@ -72,11 +76,37 @@ pub(crate) async fn generate<T: Send + 'static>(
     let done = tokio::task::spawn_blocking(move || {
         // Held here, because a computation continues after its client has disconnected.
         let _permits = (turn, search);
-        compute(&handle, &request).map(|report| render(&report))
+        let mut report = compute(&handle, &request)?;
+        if is_latest && !has_data(&report) {
+            report = latest_before(&handle, request).unwrap_or(report);
+        }
+        Ok::<_, Problem>(render(&report))
     });
     let failed =
         |why: &dyn Display| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, why.to_string());
     done.await.map_err(|why| failed(&why))?
+}
+
+const fn has_data(report: &Report) -> bool {
+    report.total.with_maintenance.observed_ms > 0
+}
+
+/// The report of the latest month with data before that of `request`.
+fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
+    let status = handle.history.with_ledger(|it| it.status()).ok()?;
+    let months = status.months.iter().map(|it| it.start().0);
+    let first = months.chain(status.older.iter().map(|it| it.0.from)).min()?;
+    for _ in 0..MONTHS_BACK {
+        if request.range.from <= first {
+            break;
+        }
+        request = request.month_before()?;
+        let report = compute(handle, &request).ok()?;
+        if has_data(&report) {
+            return Some(report);
+        }
+    }
+    None
 }
 
 fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Problem> {

@@ -1,66 +1,145 @@
 //! `/reports`: the form for a report, and the report itself, which can be printed or downloaded.
 
+mod document;
+
 use std::collections::BTreeSet;
 
-use api::{Report, ReportFigures, ReportRow};
+use api::Report;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use base::Duration;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use maud::{Markup, html};
 use url::form_urlencoded::Serializer;
 
 use super::common::format;
 use super::common::layout::Frame;
 use super::{Viewer, respond};
-use crate::api::Query;
-use crate::api::report::{Request, generate};
+use crate::api::report::{DefaultMonth, Request, generate};
+use crate::api::{Problem, Query};
 
+/// The objective of the report that the page opens on.
+const OBJECTIVE: &str = "99.9";
 /// The number of targets whose groups and labels the form suggests.
 const SAMPLE: usize = 1_000;
-const FOLDED: [&str; 8] = [
-    "from",
-    "to",
-    "time_zone",
-    "objective",
-    "by",
-    "target",
-    "group",
-    "label",
-];
+/// The folded fields that the report's heading does not show.
+const FOLDED: [&str; 6] = ["from", "to", "by", "target", "group", "label"];
 const DOWNLOADS: [(&str, &str); 3] = [
     ("csv", "Download CSV"),
     ("incidents-csv", "Download incidents as CSV"),
     ("json", "Download JSON"),
 ];
 
+/// A report, and the query that names its period.
+struct Shown {
+    query: Query,
+    title: String,
+    markup: Markup,
+}
+
 /// `GET /reports`.
 pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
-    let result = match query.allow(&Request::ONCE, &Request::REPEATED) {
-        Ok(()) => generate(&viewer.app, &query, sections).await,
-        Err(problem) => Err(problem),
+    let result = load(&viewer, &query).await;
+    let is_opening = !Request::has_period(&query) && query.get("time_zone").is_none();
+    let (query, title) = match &result {
+        Ok(shown) => (&shown.query, shown.title.as_str()),
+        Err(_) => (&query, "Uptime report"),
     };
     let content = html! {
-        header.page.report {
-            h1 { "Uptime report" }
-            p.quiet { "Without a month or dates, it covers the previous month. Use your browser to print it or save it as a PDF." }
-        }
-        (form(&viewer, &query))
-        @match &result {
-            Ok(sections) => { (selection(&query)) (sections) (downloads(&query)) }
-            Err(problem) => { p.invalid role="alert" { (format::sentence(problem.detail())) } }
+        div #report data-opening[is_opening] {
+            (form(&viewer, query, result.is_err()))
+            @match &result {
+                Ok(shown) => { (shown.markup) (downloads(query)) }
+                Err(problem) => {
+                    h1.unseen { (title) }
+                    p.invalid role="alert" { (format::sentence(problem.detail())) }
+                }
+            }
         }
     };
     let frame = Frame {
         viewer: &viewer,
-        title: "Uptime report",
+        title,
         is_live: false,
     };
-    let status = result.map_or_else(|problem| problem.status(), |_| StatusCode::OK);
+    let status = result.as_ref().map_or_else(Problem::status, |_| StatusCode::OK);
     let page = respond(&viewer.app.handle, frame.render(&content, false));
     (status, page).into_response()
 }
 
-fn form(viewer: &Viewer, query: &Query) -> Markup {
+async fn load(viewer: &Viewer, query: &Query) -> Result<Shown, Problem> {
+    query.allow(&[&Request::ONCE[..], &["all"]].concat(), &Request::REPEATED)?;
+    let (shows_all, has_period) = (query.flag("all", false)?, Request::has_period(query));
+    let query = match has_period || query.get("objective").is_some() {
+        true => query.clone(),
+        false => changed(query, "objective", OBJECTIVE),
+    };
+    let (mut named, logo) = (query.clone(), viewer.app.handle.status_page.load().logo.clone());
+    let render = move |report: &Report| {
+        if !has_period {
+            named = changed(&named, "month", report.from.get(..7).unwrap_or_default());
+        }
+        // The logo's own address may need the status page's password.
+        let logo = logo.map(|it| {
+            let text = BASE64_STANDARD.encode(&*it.bytes);
+            format!("data:{};base64,{text}", it.media_type)
+        });
+        let more = (!shows_all).then(|| format!("/reports?{}", with(&named, "all", "1")));
+        let markup = html! {
+            header {
+                div {
+                    h1 { small { "Uptime report" } " " (report.period()) }
+                    p.quiet #range { (report.heading()) }
+                    (selection(&named))
+                }
+                @if let Some(logo) = logo { img src=(logo) alt=""; }
+            }
+            (neighbours(report, &named))
+            (document::sections(report, more.as_deref()))
+        };
+        Shown {
+            query: named,
+            title: format!("Uptime report, {}", report.period()),
+            markup,
+        }
+    };
+    generate(&viewer.app, &query, DefaultMonth::Latest, render).await
+}
+
+/// The parameters that select a report, with `key` set to `value`.
+fn with(query: &Query, key: &str, value: &str) -> String {
+    let mut text = Serializer::new(String::new());
+    let names = Request::ONCE.into_iter().chain(Request::REPEATED);
+    for name in names.filter(|name| *name != key) {
+        text.extend_pairs(query.all(name).map(|value| (name, value)));
+    }
+    text.append_pair(key, value).finish()
+}
+
+fn changed(query: &Query, key: &str, value: &str) -> Query {
+    Query::read(&with(query, key, value)).by(query.audience())
+}
+
+/// Links to the months before and after that of the report.
+fn neighbours(report: &Report, query: &Query) -> Markup {
+    let Some((year, month)) = report.month().filter(|_| query.get("month").is_some()) else {
+        return html! {};
+    };
+    let link = |step: i32| {
+        let index = i32::from(year) * 12 + i32::from(month) - 1 + step;
+        let month = format!("{}-{:02}", index / 12, index % 12 + 1);
+        format!("/reports?{}", with(query, "month", &month))
+    };
+    let today = report.generated_at.get(..10).unwrap_or_default();
+    html! {
+        nav.buttons aria-label="Months" {
+            a.button #previous href=(link(-1)) { "Previous month" }
+            @if report.to.as_str() < today { a.button #next href=(link(1)) { "Next month" } }
+        }
+    }
+}
+
+fn form(viewer: &Viewer, query: &Query, has_error: bool) -> Markup {
     let view = viewer.app.handle.view.load();
     let sample = Vec::from_iter(view.rows(None).take(SAMPLE));
     let groups = BTreeSet::from_iter(sample.iter().filter_map(|row| row.group()));
@@ -69,7 +148,7 @@ fn form(viewer: &Viewer, query: &Query) -> Markup {
     let labels = BTreeSet::from_iter(labels.chain(by.strip_prefix("label:")));
     let zones = jiff::tz::db().available().map(|name| name.to_string());
     let zones = zones.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase));
-    let is_open = FOLDED.iter().any(|name| query.get(name).is_some());
+    let is_open = has_error || FOLDED.iter().any(|name| query.get(name).is_some());
     html! {
         form.report method="get" action="/reports" aria-label="Choose a report" {
             div.main {
@@ -134,134 +213,15 @@ fn selection(query: &Query) -> Markup {
             .get("q")
             .map(|text| format!("targets that match “{text}”")),
     );
-    html! { @if !filters.is_empty() { p.report { "Only " (filters.join(", ")) "." } } }
+    html! { @if !filters.is_empty() { p #selection { "Only " (filters.join(", ")) "." } } }
 }
 
 fn downloads(query: &Query) -> Markup {
-    let link = |format: &str| {
-        let mut text = Serializer::new(String::new());
-        for key in Request::ONCE.into_iter().chain(Request::REPEATED) {
-            text.extend_pairs(query.all(key).map(|value| (key, value)));
-        }
-        format!("/v1/report?{}", text.append_pair("format", format).finish())
-    };
     html! {
         p.buttons #downloads {
-            @for (format, label) in DOWNLOADS { a.button href=(link(format)) download { (label) } }
-        }
-    }
-}
-
-fn sections(report: &Report) -> Markup {
-    html! {
-        section.card.report #figures {
-            h2 { (report.heading()) }
-            div.scroll role="region" aria-label="Figures" tabindex="0" { (table(report)) }
-            @if !report.reasons.is_empty() {
-                dl { @for (code, text) in &report.reasons { div { dt { (words(code)) ":" } " " dd { (text) } } } }
-            }
-            p.quiet {
-                "As of " (Report::local(&report.generated_at)) ". Pauses count as neither up nor down. "
-                "Targets count with the group and labels that they had at the time."
-            }
-        }
-        section.card.report #incidents {
-            h2 { "Incidents" }
-            @if report.incidents.is_empty() {
-                p.quiet { "No incidents are stored for this range." }
-            } @else {
-                div.scroll role="region" aria-label="Incidents" tabindex="0" { (incidents(report)) }
-            }
-            @if let Some(text) = report.omission() { p.quiet { (text) } }
-        }
-    }
-}
-
-/// Rounds up to seconds, so that downtime never shows as none.
-fn duration(millis: u64) -> String {
-    format::exact(Duration::from_secs(millis.div_ceil(1_000)))
-}
-
-fn words(code: &str) -> String {
-    code.replace('_', " ")
-}
-
-fn table(report: &Report) -> Markup {
-    let has_objective = report.objective_percent.is_some();
-    let line = |name: &str, row: &ReportRow| {
-        html! {
-            tr {
-                th scope="row" { (name) }
-                (cells(row, &row.without_maintenance, has_objective))
-                (cells(row, &row.with_maintenance, has_objective))
-                td.first .warning[row.incomplete] {
-                    (words(&row.completeness()))
-                }
-            }
-        }
-    };
-    let mut rows = Vec::from_iter(&report.rows);
-    rows.sort_by_cached_key(|row| report.name_of(row).to_lowercase());
-    let width = 3 + usize::from(has_objective);
-    html! {
-        table {
-            thead {
-                tr {
-                    th.subject scope="col" rowspan="2" { (report.subject()) }
-                    th.first scope="colgroup" colspan=(width) { "Without maintenance" }
-                    th.first scope="colgroup" colspan=(width) { "With maintenance" }
-                    th.first scope="col" rowspan="2" { "Data" }
-                }
-                tr {
-                    @for _ in 0..2 {
-                        th.first.number scope="col" { "Uptime" }
-                        th.number scope="col" { "Downtime" }
-                        th.number scope="col" { "Incidents" }
-                        @if has_objective { th scope="col" { "Objective" } }
-                    }
-                }
-            }
-            tbody { @for row in rows { (line(&report.name_of(row), row)) } }
-            tfoot { (line(&format!("Total of {}", format::count(report.total.targets as usize, "target")), &report.total)) }
-        }
-    }
-}
-
-fn cells(row: &ReportRow, figures: &ReportFigures, has_objective: bool) -> Markup {
-    let is_met = figures.objective_met == Some(true) && !row.incomplete;
-    let is_missed = figures.objective_met == Some(false);
-    html! {
-        td.first.number { (figures.uptime()) }
-        td.number { (duration(figures.down_ms)) }
-        td.number { (figures.incidents) }
-        @if has_objective {
-            td {
-                span .up[is_met] .down[is_missed] { (row.verdict(figures)) }
-                @if let Some(allowed) = figures.allowed_down_ms { " " small.quiet { (duration(allowed - allowed % 1_000)) " allowed" } }
-            }
-        }
-    }
-}
-
-fn incidents(report: &Report) -> Markup {
-    html! {
-        table {
-            thead {
-                tr {
-                    th scope="col" { "Target" } th scope="col" { "Began" } th scope="col" { "Ended" }
-                    th.number scope="col" { "Duration in range" } th scope="col" { "Cause" }
-                }
-            }
-            tbody {
-                @for it in &report.incidents {
-                    tr {
-                        th scope="row" { (it.target()) }
-                        td.when { (Report::local(&it.began_at)) }
-                        td.when { @if let Some(at) = &it.ended_at { (Report::local(at)) } @else { "ongoing" } }
-                        td.number { (duration(it.duration_ms)) }
-                        td.cause { @if it.in_maintenance { span.badge { "in maintenance" } " " } (it.error) }
-                    }
-                }
+            button #print type="button" hidden { "Print or save as PDF" }
+            @for (format, label) in DOWNLOADS {
+                a.button href={ "/v1/report?" (with(query, "format", format)) } download { (label) }
             }
         }
     }

@@ -16,6 +16,14 @@ use crate::api::Filter;
 /// 100 % in the unit of objectives and uptimes, which therefore have four decimals.
 pub(super) const MILLION: u32 = 1_000_000;
 
+/// The month of a report whose query names no period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DefaultMonth {
+    Previous,
+    /// The latest with data, or else the present one.
+    Latest,
+}
+
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The first and the last date.
@@ -47,19 +55,22 @@ impl Request {
     ];
     pub(crate) const REPEATED: [&'static str; 2] = ["target", "label"];
 
-    pub(super) fn read(query: &Query, view: &Arc<View>, now: Wall) -> Result<Self, Problem> {
+    pub(crate) fn has_period(query: &Query) -> bool {
+        let keys = ["month", "from", "to"];
+        keys.into_iter().any(|key| query.get(key).is_some())
+    }
+
+    pub(super) fn read(
+        query: &Query,
+        default: DefaultMonth,
+        view: &Arc<View>,
+        now: Wall,
+    ) -> Result<Self, Problem> {
         let expected = "a time zone such as Europe/Berlin";
         let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
         let zone = zone.unwrap_or(TimeZone::UTC);
-        let (first, last) = dates(query, zone.to_datetime(timestamp(now)).date())?;
-        let midnight = |date: Date| match date.to_zoned(zone.clone()) {
-            Ok(at) => Ok(at.timestamp().as_millisecond()),
-            Err(why) => Err(Problem::bad_request(why.to_string())),
-        };
-        let range = Span {
-            from: midnight(first)?,
-            until: midnight(last.tomorrow().unwrap_or(last))?,
-        };
+        let (first, last) = dates(query, default, zone.to_datetime(timestamp(now)).date())?;
+        let range = range_of((first, last), &zone)?;
         let by = query.parse("by", "target, group or label:NAME", |text| {
             let is_label = text.strip_prefix("label:").is_some_and(|it| !it.is_empty());
             (is_label || matches!(text, "target" | "group")).then(|| text.to_owned())
@@ -83,6 +94,14 @@ impl Request {
             view: Arc::clone(view),
             audience: query.audience(),
         })
+    }
+
+    /// The same request for the month that ends before this one's first date.
+    pub(super) fn month_before(mut self) -> Option<Self> {
+        let last = self.dates.0.yesterday().ok()?;
+        self.dates = (last.first_of_month(), last);
+        self.range = range_of(self.dates, &self.zone).ok()?;
+        Some(self)
     }
 
     pub(super) fn is_filtered(&self) -> bool {
@@ -141,8 +160,19 @@ fn timestamp(at: Wall) -> Timestamp {
     Timestamp::from_millisecond(at.0).unwrap_or_default()
 }
 
+fn range_of((first, last): (Date, Date), zone: &TimeZone) -> Result<Span, Problem> {
+    let midnight = |date: Date| match date.to_zoned(zone.clone()) {
+        Ok(at) => Ok(at.timestamp().as_millisecond()),
+        Err(why) => Err(Problem::bad_request(why.to_string())),
+    };
+    Ok(Span {
+        from: midnight(first)?,
+        until: midnight(last.tomorrow().unwrap_or(last))?,
+    })
+}
+
 /// The first and the last date.
-fn dates(query: &Query, today: Date) -> Result<(Date, Date), Problem> {
+fn dates(query: &Query, default: DefaultMonth, today: Date) -> Result<(Date, Date), Problem> {
     let month = query.parse("month", "a month such as 2026-11", |text| {
         date(&format!("{text}-01"))
     })?;
@@ -152,8 +182,10 @@ fn dates(query: &Query, today: Date) -> Result<(Date, Date), Problem> {
         (None, Some(from), to) => (from, to.unwrap_or(today)),
         (None, None, Some(_)) => return refuse("'to' requires 'from'; add the first date"),
         (month, None, None) => {
-            let previous = today.first_of_month().yesterday().unwrap_or(today);
-            let month = month.unwrap_or(previous);
+            let month = month.unwrap_or_else(|| match default {
+                DefaultMonth::Previous => today.first_of_month().yesterday().unwrap_or(today),
+                DefaultMonth::Latest => today,
+            });
             (month.first_of_month(), month.last_of_month())
         }
         (Some(_), ..) => return refuse("'month' conflicts with 'from' and 'to'; remove one"),

@@ -1,0 +1,170 @@
+//! The body of a report: its summary, its figures and its incidents.
+
+use std::cmp::Reverse;
+
+use api::{Report, ReportIncident, ReportRow};
+use base::Duration;
+use config_reader::text::thousands;
+use maud::{Markup, html};
+
+use crate::ui::common::format;
+
+/// The number of rows that the summary names.
+const NAMED_MAX: usize = 10;
+/// The length of a table, unless the reader has asked for everything.
+const SHOWN_MAX: usize = 200;
+
+/// `more` is the address of the page with whole tables, or `None` if this is that page.
+pub(super) fn sections(report: &Report, more: Option<&str>) -> Markup {
+    let limit = more.map_or(usize::MAX, |_| SHOWN_MAX);
+    let mut rows = Vec::from_iter(&report.rows);
+    rows.sort_by_cached_key(|row| report.name_of(row).to_lowercase());
+    if rows.len() > SHOWN_MAX {
+        rows.sort_by(|a, b| a.by_uptime(b));
+    }
+    rows.truncate(limit);
+    let mut listed = Vec::from_iter(report.incidents.iter().enumerate());
+    listed.sort_by_key(|(_, it)| Reverse(it.duration_ms));
+    listed.truncate(limit);
+    listed.sort_by_key(|(position, _)| *position);
+    let cut = |all: usize, which: &str| {
+        html! {
+            @if let Some(more) = more.filter(|_| all > limit) {
+                p.cut { "The " (limit) " " (which) ", of " (thousands(all)) ". " a href=(more) { "Show all" } }
+            }
+        }
+    };
+    html! {
+        (summary(report))
+        section.card.report #figures {
+            h2 { "Uptime by " (report.subject()) }
+            (cut(report.rows.len(), "rows with the lowest uptime"))
+            div.scroll role="region" aria-label="Figures" tabindex="0" { (table(report, &rows)) }
+            p.quiet {
+                "As of " (Report::local(&report.generated_at)) ". Pauses and maintenance count as neither up nor down. "
+                "Targets count with the group and labels that they had at the time."
+            }
+        }
+        section.card.report #incidents {
+            h2 { "Incidents" }
+            (cut(report.incidents.len(), "longest incidents"))
+            @if listed.is_empty() {
+                p.quiet { "No incidents are stored for this range." }
+            } @else {
+                div.scroll role="region" aria-label="Incidents" tabindex="0" { (incidents(&listed)) }
+            }
+            @if let Some(text) = report.omission() { p.quiet { (text) } }
+        }
+    }
+}
+
+fn summary(report: &Report) -> Markup {
+    let (total, worst) = (&report.total.without_maintenance, report.worst());
+    let is_missed = total.objective_met == Some(false);
+    html! {
+        section.card.report #summary {
+            dl {
+                div { dt { "Total uptime" } dd .down[is_missed] { (total.uptime()) } }
+                div { dt { "Total downtime" } dd { (duration(total.down_ms)) } }
+                div { dt { "Incidents" } dd { (thousands(total.incidents)) } }
+            }
+            h2 { (report.conclusion()) }
+            @if !worst.is_empty() {
+                ul {
+                    @for row in worst.iter().take(NAMED_MAX) {
+                        li {
+                            span { (report.name_of(row)) } " "
+                            b .down[report.objective_percent.is_some()] { (row.without_maintenance.uptime()) }
+                        }
+                    }
+                    @if worst.len() > NAMED_MAX { li.quiet { "and " (thousands(worst.len() - NAMED_MAX)) " more" } }
+                }
+            }
+            @if let Some(warning) = report.warning() {
+                div #caveats {
+                    b { (warning) }
+                    ol { @for text in report.reasons.values() { li { (text) } } }
+                }
+            }
+        }
+    }
+}
+
+/// Rounds up to seconds, so that downtime never shows as none.
+fn duration(millis: u64) -> String {
+    format::exact(Duration::from_secs(millis.div_ceil(1_000)))
+}
+
+fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
+    let (has_objective, shared) = (report.objective_percent.is_some(), report.shared_reasons());
+    let line = |name: &str, row: &ReportRow| {
+        let figures = &row.without_maintenance;
+        let is_missed = figures.objective_met == Some(false);
+        html! {
+            tr {
+                th scope="row" {
+                    (name)
+                    @for (index, (code, text)) in report.reasons.iter().enumerate() {
+                        @if row.incomplete_reasons.contains(code) && !shared.contains(&code) {
+                            sup { a href="#caveats" title=(text) { (index + 1) } }
+                        }
+                    }
+                }
+                td.number {
+                    (figures.uptime())
+                    @for note in row.observed().into_iter().chain(row.maintenance()) { " " small.quiet { (note) } }
+                }
+                td.number { (duration(figures.down_ms)) }
+                td.number { (thousands(figures.incidents)) }
+                @if has_objective {
+                    td.number {
+                        span .down[is_missed] { (figures.verdict()) }
+                        @if let Some(allowed) = figures.allowed_down_ms.filter(|_| is_missed) {
+                            " " small.quiet { (duration(allowed - allowed % 1_000)) " allowed" }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    let total = format!("Total of {}", format::count(report.total.targets as usize, "target"));
+    html! {
+        table {
+            thead {
+                tr {
+                    th.subject scope="col" { (report.subject()) }
+                    th.number scope="col" { "Uptime" }
+                    th.number scope="col" { "Downtime" }
+                    th.number scope="col" { "Incidents" }
+                    @if has_objective { th.number scope="col" { "Objective" } }
+                }
+            }
+            tbody { @for row in rows { (line(&report.name_of(row), row)) } }
+            tfoot { (line(&total, &report.total)) }
+        }
+    }
+}
+
+fn incidents(listed: &[(usize, &ReportIncident)]) -> Markup {
+    html! {
+        table {
+            thead {
+                tr {
+                    th scope="col" { "Target" } th scope="col" { "Began" } th scope="col" { "Ended" }
+                    th.number scope="col" { "Duration in range" } th scope="col" { "Cause" }
+                }
+            }
+            tbody {
+                @for (_, it) in listed {
+                    tr {
+                        th scope="row" { (it.target()) }
+                        td.when { (Report::local(&it.began_at)) }
+                        td.when { @if let Some(at) = &it.ended_at { (Report::local(at)) } @else { "ongoing" } }
+                        td.number { (duration(it.duration_ms)) }
+                        td.cause { @if it.in_maintenance { span.badge { "in maintenance" } " " } (it.error) }
+                    }
+                }
+            }
+        }
+    }
+}
