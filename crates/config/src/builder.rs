@@ -163,12 +163,13 @@ impl<'a> Builder<'a> {
     }
 
     fn check_page_addresses(&mut self) {
-        let place = self.seen.iter().find(|it| it.0 == shared::STATUS_PAGES);
-        let Some(&(_, file, at)) = place else {
-            return;
-        };
         let default = self.config.status_page.clone().unwrap_or_default();
-        for page in &self.config.status_pages {
+        let named = self.config.status_pages.iter();
+        let named = named.map(|page| (shared::STATUS_PAGES, page));
+        for (section, page) in named.chain([(shared::STATUS_PAGE, &default)]) {
+            let Some(&(_, file, at)) = self.seen.iter().find(|it| it.0 == section) else {
+                continue;
+            };
             let error = page.displacement(self.config.api.url.as_deref(), &default);
             let error = error.map(|it| ConfigError::new(self.files[file].0, at, it));
             self.errors.extend(error);
@@ -330,12 +331,8 @@ impl<'a> Builder<'a> {
                 .alerting
                 .windows
                 .extend(notify::config::windows(decoder, node)),
-            shared::STATUS_PAGE => {
-                config.status_page = status_page::read(decoder, node, true).map(Arc::new);
-                let items = config.status_page.iter().map(|page| page.item());
-                config.shared.sections.insert(name.into(), items.collect());
-            }
-            shared::STATUS_PAGES => status_page::named::read_section(decoder, node, config),
+            shared::STATUS_PAGE => status_page::read_default(decoder, node, config),
+            shared::STATUS_PAGES => status_page::read_named(decoder, node, config),
             "probe_modules" => {
                 let path = decoder.expanded(name, &node).filter(|path| {
                     let written = decoder.written(name, &node).unwrap_or_default();

@@ -12,8 +12,9 @@ use model::section::Item;
 use probes::target::target_to_json;
 use serde_json::{Value, json};
 
+use crate::items::{node_of, settings_of};
 use crate::shared::{STATUS_PAGE, Tree};
-use crate::status_page::{StatusPage, named};
+use crate::status_page::{StatusPage, replication};
 use crate::{Config, Outline};
 
 /// Values by the paths of their keys.
@@ -107,13 +108,13 @@ pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {
     trees(&tree(old), &tree(new), &is_visible)
 }
 
-/// An item without the content of its `logo_file`, which a comparison does not read.
+/// An item without the content of its files, such as `logo_file`, which a comparison does not read.
 #[must_use]
 pub fn without_image(item: &Item) -> Item {
     let mut fields: BTreeMap<String, Tree> =
         serde_json::from_slice(&item.content).unwrap_or_default();
-    let content = fields.remove(named::IMAGE);
-    let content = content.and_then(|_| serde_json::to_vec(&fields).ok());
+    let content = replication::remove_contents(&mut fields).then(|| serde_json::to_vec(&fields).ok());
+    let content = content.flatten();
     Item {
         name: Arc::clone(&item.name),
         content: content.map_or_else(|| Arc::clone(&item.content), Arc::from),
@@ -130,6 +131,11 @@ const PROBE_KEYS: &str = "port scheme path method status latency cert_valid_for 
 /// that is compared with the node's `own` file.
 #[must_use]
 pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<KeyChange> {
+    let items = [current, new.shared.items(STATUS_PAGE).first()];
+    if (items.iter().flatten()).any(|it| !replication::is_binary(STATUS_PAGE, it)) {
+        let [old, new] = items.map(page_tree);
+        return trees(&old, &new, &|_: &[&str]| true);
+    }
     let old = current.and_then(|item| StatusPage::decode(&item.content).ok());
     let old = old.unwrap_or_default();
     let page = new.status_page.as_deref().cloned().unwrap_or_default();
@@ -162,6 +168,22 @@ pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<K
         .flat_map(|it| it.1)
         .filter(|it| it.key == "logo_file");
     changes.chain(logo).collect()
+}
+
+/// The keys of the default page in either of its replicated forms, without the logo.
+fn page_tree(item: Option<&Item>) -> Tree {
+    let mut tree = match item {
+        Some(item) if !replication::is_binary(STATUS_PAGE, item) => {
+            Tree::Map(serde_json::from_slice(&item.content).unwrap_or_default())
+        }
+        Some(item) => Tree::of(&node_of(&settings_of(STATUS_PAGE, item))),
+        None => Tree::of(&node_of(&StatusPage::default().to_json())),
+    };
+    if let Tree::Map(fields) = &mut tree {
+        replication::remove_contents(fields);
+        fields.retain(|key, _| !matches!(&**key, "name" | "logo" | "logo_file"));
+    }
+    tree
 }
 
 impl Outline {
@@ -202,7 +224,8 @@ fn trees(old: &Tree, new: &Tree, is_visible: &dyn Fn(&[&str]) -> bool) -> Vec<Ke
         match () {
             () if key == "file" || key.ends_with("_file") => Value::from(&**text),
             () if !is_visible(path) => redact::hide(text).into(),
-            () if key == "logo" => "(an image)".into(),
+            () if key == "logo" || key == "icon" => "(an image)".into(),
+            () if key == "stylesheet" => "(CSS)".into(),
             () if key == "path" || text.contains("://") => redact::url(text).as_ref().into(),
             () => Value::from(&**text),
         }

@@ -7,8 +7,9 @@ use model::redact::HIDDEN;
 use model::section::Item;
 use serde_json::Value;
 
-use crate::shared::Tree;
-use crate::status_page::named::IMAGE;
+use crate::items::settings_of;
+use crate::shared::{STATUS_PAGE, Tree};
+use crate::status_page::replication;
 use crate::{Outline, SharedSections};
 
 /// The start of the name of each variable that stands for a secret.
@@ -46,11 +47,14 @@ impl SharedSections {
     /// The keys of a replicated item, except for its name. A literal secret is `***` unless it is `revealed`
     /// and this file has it. The result must not be displayed or logged.
     #[must_use]
-    pub fn written(&self, item: &Item, revealed: bool) -> Value {
+    pub fn written(&self, section: &str, item: &Item, revealed: bool) -> Value {
+        if replication::is_binary(section, item) {
+            return settings_of(STATUS_PAGE, item);
+        }
         let mut fields: BTreeMap<String, Tree> =
             serde_json::from_slice(&item.content).unwrap_or_default();
         fields.remove("name");
-        fields.remove(IMAGE);
+        replication::remove_contents(&mut fields);
         // A discovery source carries the `defaults` of its file.
         if let Some(Tree::Map(defaults)) = fields.remove("defaults") {
             for (key, value) in defaults {

@@ -12,14 +12,14 @@ use notify::config::Source;
 use serde_json::Value;
 
 use crate::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES, Tree};
-use crate::status_page::{self, StatusPage, named};
+use crate::status_page::{self, StatusPage, replication};
 
 /// Parses the settings of one item. `node` may repeat the item's name, but must not contradict it.
 pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, Vec<ConfigError>> {
     let mut decoder = Decoder::without_files(&|_| None);
     let at = node.at;
     let resolved = if section == STATUS_PAGE {
-        status_page::read(&mut decoder, node, false).map(|page| Resolved::Page(Arc::new(page)))
+        status_page::read(&mut decoder, section, node, false).map(|page| Resolved::Page(Arc::new(page)))
     } else {
         set_name(&mut decoder, &mut node, name);
         match section {
@@ -31,7 +31,7 @@ pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, 
                     .map(|window| Resolved::Window(Box::new(window)))
             }
             STATUS_PAGES => {
-                named::read(&mut decoder, node, false).map(|page| Resolved::Page(Arc::new(page)))
+                status_page::read(&mut decoder, section, node, false).map(|page| Resolved::Page(Arc::new(page)))
             }
             _ => decoder.fail(at, format!("this version has no section '{section}'")),
         }
@@ -88,7 +88,7 @@ pub fn node_of(value: &Value) -> Node<'static> {
 /// The settings of an item of a config file, without its name. Values that may be secrets are hidden.
 #[must_use]
 pub fn settings_of(section: &str, item: &Item) -> Value {
-    if section == STATUS_PAGE {
+    if replication::is_binary(section, item) {
         return StatusPage::decode(&item.content)
             .unwrap_or_default()
             .to_json();
@@ -96,7 +96,7 @@ pub fn settings_of(section: &str, item: &Item) -> Value {
     let mut fields: std::collections::BTreeMap<String, Tree> =
         serde_json::from_slice(&item.content).unwrap_or_default();
     fields.remove("name");
-    fields.remove(named::IMAGE);
+    replication::remove_contents(&mut fields);
     Tree::Map(fields).into_json()
 }
 
@@ -105,7 +105,7 @@ pub fn settings_of(section: &str, item: &Item) -> Value {
 pub fn without_secrets(section: &str, settings: &Value) -> Value {
     match section {
         ALERTS => sink::secrets::hidden(settings),
-        STATUS_PAGES if settings.get("password").is_some() => {
+        STATUS_PAGE | STATUS_PAGES if settings.get("password").is_some() => {
             let mut shown = settings.clone();
             shown["password"] = model::redact::HIDDEN.into();
             shown

@@ -71,6 +71,7 @@ metrics:
   labels: some text | The target labels to add to roundsman_target_state
 
 status_page:
+  +: password
   title: text | The title of the public page
   url: text | The address at which visitors reach the public page. Defaults to that of the web UI.
   targets: list of status_page_entry | The targets to publish, besides those with the label 'status_page'
@@ -79,14 +80,26 @@ status_page:
   groups: list of status_page_group | The groups of services, in display order
   days: 30/90 | The days of uptime that each row shows. Defaults to 30.
   embed: text or list of text | The origins that may show the page in a frame, such as https://www.example.org
+  match: map of some text | The labels of the targets to publish, each with one or more values
+  host: text | A host name at which only this page is served
+  description: text | Markdown below the title
+  footer: text | Markdown at the end of the page
+  support_url: text | An http, https or mailto URL at which visitors get help
+  accent: text | The accent colour, as '#rrggbb'
+  icon: text | The image in the browser's tab, of up to 32 KiB, as a base64 data URL. Defaults to the logo.
+  icon_file: text | A file with the icon, of up to 256 KiB
+  stylesheet: text | CSS that applies after the page's own, of up to 64 KiB
+  stylesheet_file: text | A file with that CSS
+  language: text | The language of the page, as a BCP 47 tag. Defaults to en.
+  timezone: text | The IANA time zone of the page's days and dates. Defaults to UTC.
+  strings: map of text | Replacements for the page's fixed texts
+  notify: text or list of text | The sinks that receive the page's notices and announced maintenance
 named_status_page:
-  +: status_page password
+  +: status_page
   name!: text | A unique name of lower-case letters, digits, '-' and '_'
   targets: list of status_page_entry | The targets to publish, besides those that 'match' selects
   url: text | The full address at which visitors reach the page, for the links in its feed
-  match: map of some text | The labels of the targets to publish, each with one or more values
   path: text | The path of the page. Defaults to /status/NAME.
-  host: text | A host name at which only this page is served
 status_page_entry: text or status_page_target
 status_page_target:
   target!: text | The name of the target

@@ -21,7 +21,7 @@ use probes::target::defaults::{self, Defaults};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::status_page::{StatusPage, named};
+use crate::status_page::{StatusPage, replication};
 
 /// The name of the `alerts` section.
 pub const ALERTS: &str = "alerts";
@@ -113,7 +113,14 @@ fn references(item: &Item) -> BTreeSet<String> {
             // These select neither a receiver nor a list.
             _ if matches!(
                 &**key,
-                "defaults" | "logo_file" | "probe" | "probes" | "relabel_configs" | "tls"
+                "defaults"
+                    | "icon_file"
+                    | "logo_file"
+                    | "probe"
+                    | "probes"
+                    | "relabel_configs"
+                    | "stylesheet_file"
+                    | "tls"
             ) => {}
             Tree::Map(fields) => pending.extend(fields),
             Tree::List(items) => pending.extend(items.iter().map(|item| (key, item))),
@@ -257,7 +264,7 @@ impl SharedSections {
         env: Env<'_>,
     ) -> Result<Resolved, String> {
         const TOO_NEW: &str = "the item was written by a newer version; upgrade this node";
-        if section == STATUS_PAGE {
+        if replication::is_binary(section, item) {
             let page = StatusPage::decode(&item.content).map_err(|_| TOO_NEW)?;
             return Ok(Resolved::Page(Arc::new(page)));
         }
@@ -291,7 +298,7 @@ impl SharedSections {
                 .pop()
                 .map(Box::new)
                 .map(Resolved::List),
-            STATUS_PAGES => named::resolve(&mut decoder, list)
+            STATUS_PAGE | STATUS_PAGES => replication::resolve(&mut decoder, section, list)
                 .map(Arc::new)
                 .map(Resolved::Page),
             _ => None,

@@ -1,30 +1,38 @@
-//! The settings of a status page. `status_page` is the default page, and `named.rs` reads the others.
-//!
-//! The default page is public, so it is replicated with its variables expanded and its logo read. Other
-//! nodes need neither.
+//! The settings of a status page. `status_page` is the default page, and `status_pages` lists the named ones.
 
 mod address;
+mod branding;
 mod labels;
 mod logo;
-pub(crate) mod named;
+pub(crate) mod replication;
 mod selection;
+mod sinks;
+pub mod strings;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::wire::{DecodeError, Reader, Writer};
+use config_reader::stand_in::PREFIX;
+use config_reader::values::secret;
 use config_reader::{Decoder, Fields, Kind, Node, Secret, quote};
-use model::section::Item;
+use jiff::tz::TimeZone;
 use serde_json::{Value, json};
+
+use crate::Config;
+use crate::shared::{STATUS_PAGE, STATUS_PAGES};
 
 pub use address::check_name;
 pub use labels::{GROUP_LABEL, LABEL, labelled_name, public_group};
 pub use logo::Logo;
-pub use named::PAGES_MAX;
 pub use selection::Selection;
+pub use sinks::check_sink;
 
 /// What notices call the page without a name.
 pub const DEFAULT: &str = "default";
+/// The most named pages in a config file, and the most from the API.
+pub const PAGES_MAX: usize = 100;
 
 const NAME_MAX: usize = 200;
 const GROUPS_MAX: usize = 200;
@@ -71,6 +79,26 @@ pub struct StatusPage {
     pub days: u16,
     /// The origins that may show the page in a frame. They are safe to put in a header.
     pub embed: Vec<Arc<str>>,
+    /// The Markdown below the title.
+    pub description: Option<Arc<str>>,
+    /// The Markdown at the end of the page.
+    pub footer: Option<Arc<str>>,
+    /// An `http`, `https` or `mailto` URL at which visitors get help.
+    pub support_url: Option<Arc<str>>,
+    /// The red, green and blue of the accent colour.
+    pub accent: Option<[u8; 3]>,
+    /// The image in the browser's tab, if that is not the logo.
+    pub icon: Option<Logo>,
+    /// The CSS that applies after the page's own.
+    pub stylesheet: Option<Arc<str>>,
+    /// A BCP 47 tag, of ASCII letters, digits and `-`. Default "en".
+    pub language: Arc<str>,
+    /// The time zone of the days, and of dates without JavaScript. Default UTC.
+    pub timezone: TimeZone,
+    /// The page's fixed texts.
+    pub strings: strings::Strings,
+    /// The names of the sinks that receive the page's notices and announced maintenance.
+    pub notify: Vec<Arc<str>>,
 }
 
 impl Default for StatusPage {
@@ -88,6 +116,16 @@ impl Default for StatusPage {
             groups: Vec::new(),
             days: 30,
             embed: Vec::new(),
+            description: None,
+            footer: None,
+            support_url: None,
+            accent: None,
+            icon: None,
+            stylesheet: None,
+            language: branding::LANGUAGE.into(),
+            timezone: TimeZone::UTC,
+            strings: strings::Strings::default(),
+            notify: Vec::new(),
         }
     }
 }
@@ -119,38 +157,33 @@ impl StatusPage {
         entry.map(Option::as_deref)
     }
 
-    /// The only item of the replicated section. An older release skips the tags that it does not know.
-    pub(crate) fn item(&self) -> Item {
-        let mut w = Writer::new();
-        w.field_bytes(1, self.title.as_bytes());
-        if let Some(logo) = &self.logo {
-            w.field_bytes(2, &logo.bytes);
-        }
-        for (name, services) in &self.groups {
-            let texts = [name].into_iter().chain(services);
-            w.field(3, |w| texts.for_each(|text| w.bytes(text.as_bytes())));
-        }
-        if let Some(url) = &self.url {
-            w.field_bytes(4, url.as_bytes());
-        }
-        for (target, name) in &self.targets {
-            let texts = [target].into_iter().chain(name);
-            w.field(5, |w| texts.for_each(|text| w.bytes(text.as_bytes())));
-        }
-        if self.days != Self::default().days {
-            w.field_number(6, self.days.into());
-        }
-        for origin in &self.embed {
-            w.field_bytes(7, origin.as_bytes());
-        }
-        Item {
-            name: "page".into(),
-            content: w.finish().into(),
-        }
+    /// Whether the page has a setting that release 0.2.0 does not know for a page of its kind.
+    #[must_use]
+    pub fn has_newer_settings(&self) -> bool {
+        let is_restricted =
+            self.selection.is_some() || self.host.is_some() || self.access != Access::Open;
+        self.is_branded() || !self.notify.is_empty() || self.name.is_none() && is_restricted
     }
 
-    /// The settings as a config file would state them, without the name and the password. A logo that
-    /// only `logo_file` can hold is left out.
+    /// Stands in for the page with this [`Self::id`] if this node cannot use it. It keeps the page's
+    /// addresses, so that its host does not lead to the web UI.
+    #[must_use]
+    pub fn unavailable(id: &str, settings: &Value) -> Self {
+        let text = |key: &str| settings[key].as_str().unwrap_or_default();
+        let mut page = Self {
+            host: address::host(text("host")).ok(),
+            access: Access::Unavailable,
+            ..Self::default()
+        };
+        if id != DEFAULT {
+            page.name = Some(id.into());
+            page.path = address::path(text("path")).unwrap_or_else(|_| address::default_path(id));
+        }
+        page
+    }
+
+    /// The settings as a config file would state them, without the name and the password. An image that
+    /// only a file can hold is left out.
     #[must_use]
     pub fn to_json(&self) -> Value {
         let text = |text: &Arc<str>| Value::from(config_reader::escape(text));
@@ -176,6 +209,7 @@ impl StatusPage {
             json["groups"] = groups.collect();
         }
         self.add_options(&mut json);
+        self.add_branding(&mut json);
         json
     }
 
@@ -195,64 +229,116 @@ impl StatusPage {
         if let Some(host) = &self.host {
             json["host"] = (**host).into();
         }
-    }
-
-    pub(crate) fn decode(content: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut page) = (Reader::new(content), Self::default());
-        while !r.is_empty() {
-            let (tag, bytes) = (r.number()?, r.bytes()?);
-            let mut field = Reader::new(bytes);
-            match tag {
-                1 => page.title = field.rest_text()?.into(),
-                2 => page.logo = Logo::new(bytes),
-                3 => {
-                    let (name, mut services) = (field.text()?.into(), Vec::new());
-                    while !field.is_empty() {
-                        services.push(field.text()?.into());
-                    }
-                    page.groups.push((name, services));
-                }
-                4 => page.url = Some(field.rest_text()?.into()),
-                5 => {
-                    let target = field.text()?.into();
-                    let name = (!field.is_empty()).then(|| field.text()).transpose()?;
-                    page.targets.insert(target, name.map(Arc::from));
-                }
-                6 => page.days = field.small("days")?,
-                7 => page.embed.extend(address::origin(field.rest_text()?)),
-                _ => {}
-            }
+        if !self.notify.is_empty() {
+            let names = self.notify.iter().map(|it| config_reader::escape(it));
+            json["notify"] = names.collect();
         }
-        Ok(page)
     }
 }
 
-/// Reads the default page. Only one that `is_in_file` may refer to this node's files.
+/// Reads the page of `status_page`, or one of `status_pages`. Only one that `is_in_file` may refer to this
+/// node's files.
 pub(crate) fn read(
     decoder: &mut Decoder<'_>,
+    section: &str,
     node: Node<'_>,
     is_in_file: bool,
 ) -> Option<StatusPage> {
-    let mut fields = decoder.fields("'status_page'", node)?;
-    for key in named::OWN_KEYS {
-        if fields.has(key)
-            && let Some(node) = fields.take(key)
-        {
-            let message = format!(
-                "the default page cannot have '{key}'; use a named page, as in \
-                 `status_pages: [{{ name: customers, {key}: … }}]`"
-            );
-            decoder.error(node.at, message);
-        }
+    let is_named = section == STATUS_PAGES;
+    let place = match is_named {
+        true => "an entry of 'status_pages'",
+        false => "'status_page'",
+    };
+    let (mut fields, mut page) = (decoder.fields(place, node)?, StatusPage::default());
+    if is_named {
+        name_and_path(decoder, &mut fields, &mut page);
+    } else if fields.has("path")
+        && let Some(node) = fields.take("path")
+    {
+        let message = "the default page is at /status; for another 'path', use a named page, as in \
+             `status_pages: [{ name: customers, path: … }]`";
+        decoder.error(node.at, message.to_owned());
     }
-    let page = appearance(decoder, &mut fields, is_in_file);
+    content(decoder, &mut fields, &mut page);
+    branding::read(decoder, &mut fields, &mut page, is_in_file);
+    page.host = fields.read(decoder, "host", |r, k, n| r.parsed(k, n, address::host));
+    let access = access(decoder, &mut fields, is_in_file);
     fields.finish(decoder, &[]);
-    Some(page)
+    page.access = access?;
+    (page.name.is_some() == is_named).then_some(page)
 }
 
-/// Reads the keys that all pages have.
-fn appearance(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bool) -> StatusPage {
-    let mut page = StatusPage::default();
+/// Adds the `status_page` of a file to `config`.
+pub(crate) fn read_default(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
+    let (at, written) = (node.at, replication::written(&node));
+    config.status_page = read(decoder, STATUS_PAGE, node, true).map(Arc::new);
+    if let Some(page) = &config.status_page {
+        replication::add_default(decoder, &mut config.shared, at, page, written);
+    }
+}
+
+/// Adds the `status_pages` of one file to `config`.
+pub(crate) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
+    let (at, mut items) = (node.at, Vec::new());
+    let nodes = decoder.list(STATUS_PAGES, node).unwrap_or_default();
+    let count = config.status_pages.len() + nodes.len();
+    decoder.at_most(at, STATUS_PAGES, count, "entries", PAGES_MAX);
+    for node in nodes.into_iter().take(PAGES_MAX) {
+        let (at, written) = (node.at, replication::written(&node));
+        let Some(page) = read(decoder, STATUS_PAGES, node, true) else {
+            continue;
+        };
+        let (name, mut known) = (page.id(), config.status_pages.iter());
+        let error = known.find_map(|other| match other.id() == name {
+            true => Some(format!("duplicate status page '{name}'; rename one")),
+            false => page.collision(other),
+        });
+        if let Some(error) = error {
+            decoder.error(at, error);
+        }
+        items.push(replication::settings(&page, written));
+        config.status_pages.push(Arc::new(page));
+    }
+    replication::add(decoder, &mut config.shared, STATUS_PAGES, at, items);
+}
+
+fn name_and_path(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, page: &mut StatusPage) {
+    fields.require(decoder, "name");
+    // The stand-in for an unknown variable is a word that may have capitals.
+    let is_partial = decoder.stand_ins().is_some();
+    let known = |start: &str, text: &str| match is_partial && text.contains(PREFIX) {
+        true => format!(
+            "{start}{}",
+            text.trim_start_matches('/').to_ascii_lowercase()
+        ),
+        false => text.to_owned(),
+    };
+    let name = |text: &str| check_name(&known("", text));
+    page.name = fields.read(decoder, "name", |r, k, n| r.parsed(k, n, name));
+    let path = |text: &str| address::path(&known("/", text));
+    let path = fields.read(decoder, "path", |r, k, n| r.parsed(k, n, path));
+    page.path = path.unwrap_or_else(|| address::default_path(page.id()));
+}
+
+fn access(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bool) -> Option<Access> {
+    if !is_in_file && let Some(node) = fields.take("password_file") {
+        let message =
+            "the API cannot read this node's files; use 'password' instead of 'password_file'";
+        return decoder.fail(node.at, message);
+    }
+    let is_protected = fields.has("password") || fields.has("password_file");
+    match secret(decoder, fields, ("password", "password_file")) {
+        Some(password) if password.expose().is_empty() => {
+            decoder.fail(fields.at, "'password' is empty; set one or remove the key")
+        }
+        Some(password) if password.expose() == crate::export::UNSET => Some(Access::Unavailable),
+        Some(password) => Some(Access::Password(password)),
+        None => (!is_protected).then_some(Access::Open),
+    }
+}
+
+/// Reads what a page shows, and where it sends that.
+fn content(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, page: &mut StatusPage) {
     if let Some(title) = fields.read(decoder, "title", name) {
         page.title = title;
     }
@@ -260,18 +346,8 @@ fn appearance(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bo
     if let Some(node) = fields.take("targets") {
         page.targets = targets(decoder, node);
     }
-    page.logo = fields.read(decoder, "logo", |r, k, n| r.parsed(k, n, logo::from_url));
-    if let Some(node) = fields.take("logo_file") {
-        page.logo = match (is_in_file, &page.logo) {
-            (true, None) => logo::from_file(decoder, "logo_file", &node),
-            (true, Some(_)) => {
-                decoder.fail(node.at, "'logo_file' conflicts with 'logo'; remove one")
-            }
-            (false, _) => decoder.fail(
-                node.at,
-                "the API cannot read this node's files; use 'logo' instead of 'logo_file'",
-            ),
-        };
+    if let Some(node) = fields.take("match") {
+        page.selection = Selection::read(decoder, node);
     }
     if let Some(node) = fields.take("groups") {
         page.groups = groups(decoder, node);
@@ -282,7 +358,9 @@ fn appearance(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bo
     if let Some(node) = fields.take("embed") {
         page.embed = origins(decoder, node);
     }
-    page
+    if let Some(node) = fields.take("notify") {
+        page.notify = sinks::read(decoder, node);
+    }
 }
 
 fn origins(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<Arc<str>> {
@@ -380,57 +458,4 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
     }
     decoder.at_most(at, "groups", listed.len(), "services", SERVICES_MAX);
     groups
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::SharedSections;
-    use crate::shared::{Resolved, STATUS_PAGE};
-
-    fn parse(section: &str, logo: &[u8]) -> Result<crate::Config, String> {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, logo).unwrap();
-        let env = |_: &str| file.path().to_str().map(str::to_owned);
-        let config = crate::parse("f", &format!("status_page: {section}"), &env);
-        config.map_err(|errors| errors[0].message.clone())
-    }
-
-    #[test]
-    fn another_node_needs_neither_the_logo_file_nor_the_variables() {
-        let section = "{ title: A, logo_file: '${LOGO}', groups: [{ name: B, services: [C, D] }], \
-            targets: [C, { target: d, name: D }], days: 90, embed: ['https://example.org'] }";
-        let config = parse(section, b"\x89PNG\r\n").unwrap();
-        let page = config.status_page.unwrap();
-        assert_eq!(page.logo.as_ref().unwrap().media_type, "image/png");
-        assert_eq!(page.groups, [("B".into(), vec!["C".into(), "D".into()])]);
-        let item = &config.shared.items(STATUS_PAGE)[0];
-        let resolved = SharedSections::default().resolve(STATUS_PAGE, item, false, &|_| None);
-        assert_eq!(resolved, Ok(Resolved::Page(page)));
-    }
-
-    #[test]
-    fn invalid_settings_are_errors() {
-        let logo = "{ logo_file: '${LOGO}' }";
-        let twice = "{ groups: [{ name: A, services: S }, { name: B, services: S }] }";
-        for (section, file, expected) in [
-            (logo, &b"<html></html>"[..], "must be a PNG"),
-            (logo, &b"<svg></svg>"[..], "xmlns"),
-            (logo, &vec![0; (256 << 10) + 1][..], "limit: 256 KiB"),
-            ("{ title: '' }", &[][..], "1 to 200"),
-            (twice, &[][..], "duplicate service"),
-            (
-                "{ targets: [a, { target: a }] }",
-                &[][..],
-                "duplicate target",
-            ),
-            (
-                "{ logo: 'data:;base64,R0lGODlh', logo_file: a }",
-                &[][..],
-                "remove one",
-            ),
-        ] {
-            let error = parse(section, file).unwrap_err();
-            assert!(error.contains(expected), "{error}");
-        }
-    }
 }

@@ -154,7 +154,7 @@ impl Keys {
         self.0.iter().any(|(name, _)| name == key)
     }
 
-    fn get(&self, key: &str) -> Option<&Node> {
+    pub(crate) fn get(&self, key: &str) -> Option<&Node> {
         let found = self.0.iter().find(|(name, _)| name == key);
         found.map(|(_, value)| value)
     }

@@ -13,6 +13,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Role;
+use config::status_page::Access;
 
 use super::api::access::tokens::Tokens;
 use super::api::access::{BEARER, Caller, bearer_token, is_cross_site, lacks_role, reads};
@@ -162,7 +163,8 @@ pub(super) fn is_public_file(handle: &NodeHandle, path: &str) -> bool {
         view.resolve(&name)
             .is_some_and(|row| public_name(&handle.status_page.load(), row).is_some())
     });
-    is_public_badge || ui::is_asset(path)
+    let is_open = || handle.status_page.load().access == Access::Open;
+    is_public_badge && is_open() || ui::is_asset(path)
 }
 
 fn badge_of(path: &str) -> Option<String> {

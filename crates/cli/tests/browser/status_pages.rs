@@ -28,7 +28,7 @@ fn publish(browser: &mut Browser, node: &Node, embed: &str) {
     sign_in(browser, node);
     browser.open(&node.url("/page"));
     browser.follow("#new-page");
-    browser.click("details.optional summary");
+    browser.click("details.optional:has(#embed) > summary");
     for (field, text) in [
         ("#name", "acme"),
         ("#title", "Acme status"),

@@ -9,7 +9,9 @@ use notify::config::listed_values;
 
 use super::covers;
 use crate::Config;
-use crate::status_page::{Access, GROUP_LABEL, LABEL, StatusPage, labelled_name};
+use crate::items::settings_of;
+use crate::shared::ALERTS;
+use crate::status_page::{Access, GROUP_LABEL, LABEL, StatusPage, check_sink, labelled_name};
 
 /// The alerts that are no warnings.
 const OUTAGES: [&str; 3] = ["TargetDown", "NodeDown", "ZoneUnreachable"];
@@ -62,6 +64,9 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
                 "'{name}' depends on '{parent}', which is not a target in this config"
             ));
         }
+    }
+    for page in config.status_page.iter().chain(&config.status_pages) {
+        known.any_page(page, warn);
     }
     known.status_page(warn);
     for page in &config.status_pages {
@@ -232,8 +237,23 @@ impl<'a> Known<'a> {
         }
     }
 
-    fn named_page(&self, page: &StatusPage, warn: &mut dyn FnMut(String)) {
+    /// Checks the keys that mean the same on every page.
+    fn any_page(&self, page: &StatusPage, warn: &mut dyn FnMut(String)) {
         let subject = format!("status page '{}'", page.id());
+        if let Some(selection) = &page.selection {
+            self.matchers(&selection.matchers, &subject, warn);
+        }
+        let sinks = self.config.shared.items(ALERTS);
+        for name in &page.notify {
+            let item = sinks.iter().find(|it| it.name == *name);
+            let settings = item.map(|it| settings_of(ALERTS, it));
+            // A file without the section leaves the sinks to the API or to other files.
+            if (settings.is_some() || self.config.shared.has(ALERTS))
+                && let Ok(Some(text)) | Err(text) = check_sink(name, settings.as_ref())
+            {
+                warn(format!("{subject}: {text}"));
+            }
+        }
         if page.access != Access::Open && self.config.api.readers.is_none() {
             warn(format!(
                 "{subject} has a password, but the web UI and the API show its targets and notices \
@@ -241,17 +261,19 @@ impl<'a> Known<'a> {
                 crate::CLOSE_READS
             ));
         }
+    }
+
+    fn named_page(&self, page: &StatusPage, warn: &mut dyn FnMut(String)) {
+        let subject = format!("status page '{}'", page.id());
         for target in page.targets.keys().filter(|it| !self.may_be_target(it)) {
             warn(format!(
                 "{subject} lists '{target}', which is not a target in this config"
             ));
         }
-        match &page.selection {
-            Some(selection) => self.matchers(&selection.matchers, &subject, warn),
-            None if page.targets.is_empty() => warn(format!(
+        if page.selection.is_none() && page.targets.is_empty() {
+            warn(format!(
                 "{subject} shows no target; add 'targets' or 'match'"
-            )),
-            None => {}
+            ));
         }
         let mut missing =
             BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
@@ -300,6 +322,8 @@ impl<'a> Known<'a> {
                 ));
             }
             let name = page.public_name((&target.name, target.title()), value);
+            let is_selected = || page.selection.as_ref().is_some_and(|it| it.selects(target));
+            let name = name.or_else(|| is_selected().then(|| target.title()));
             public.extend(name);
             public.extend((name == Some(target.title())).then_some(&*target.name));
             match (name, group) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use config_reader::expand::{Piece, Pieces};
 
-use super::{ALERTS, STATUS_PAGES, Tree};
+use super::{ALERTS, STATUS_PAGE, STATUS_PAGES, Tree};
 
 /// Keys whose values are never secret, besides those that end with `_file`.
 const PUBLIC_KEYS: &str = "name timeout states after remind match tls every method from to chat refresh username \
@@ -32,7 +32,7 @@ pub(crate) fn visit(
     for (key, value) in item {
         let may_be_secret = match section {
             ALERTS => true,
-            STATUS_PAGES => key == "password",
+            STATUS_PAGE | STATUS_PAGES => key == "password",
             // A source's probe is part of every discovered target, and is replicated with those.
             _ => discovery::may_contain_secrets(key),
         };

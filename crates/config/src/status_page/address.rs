@@ -1,4 +1,4 @@
-//! Where a named page is served, and which sites may embed a page.
+//! Where a page is served, and which sites may embed a page.
 
 use std::sync::Arc;
 
@@ -108,7 +108,7 @@ impl StatusPage {
         (self.host.as_ref()).is_some_and(|host| host.eq_ignore_ascii_case(name))
     }
 
-    /// The error if this named page and another one cannot both be served.
+    /// The error if this page and another one cannot both be served.
     #[must_use]
     pub fn collision(&self, other: &Self) -> Option<String> {
         let (own, name) = (self.id(), other.id());
@@ -117,7 +117,9 @@ impl StatusPage {
                 "the status pages '{own}' and '{name}' have the same host {host}; change one"
             ));
         }
-        overlap(&self.path, &other.path).then(|| {
+        // Named pages may lie below the default page, whose own paths are reserved.
+        let are_named = self.name.is_some() && other.name.is_some();
+        (are_named && overlap(&self.path, &other.path)).then(|| {
             format!(
                 "the path {} of the status page '{own}' collides with {} of '{name}'; change one",
                 self.path, other.path
@@ -125,14 +127,15 @@ impl StatusPage {
         })
     }
 
-    /// The error if this named page would hide the web UI or the default page.
+    /// The error if this page would hide the web UI or the default page.
     #[must_use]
     pub fn displacement(&self, api_url: Option<&str>, default: &Self) -> Option<String> {
+        let default = Some(default).filter(|_| self.name.is_some());
         let urls = [
             ("api.url", api_url),
-            ("status_page.url", default.url.as_deref()),
+            ("status_page.url", default.and_then(|it| it.url.as_deref())),
         ];
-        urls.into_iter().find_map(|(key, url)| {
+        let error = urls.into_iter().find_map(|(key, url)| {
             let (parsed, prefix) = (Url::parse(url?).ok()?, prefix(url?));
             let (part, value) = match parsed.host_str().filter(|it| self.has_host(it)) {
                 Some(host) => ("host", host),
@@ -143,6 +146,7 @@ impl StatusPage {
                 "the {part} {value} of the status page '{}' collides with {key}; change one",
                 self.id()
             ))
-        })
+        });
+        error.or_else(|| self.collision(default?))
     }
 }

@@ -1,13 +1,12 @@
-//! The logo of the public page, from a file or from a `data:` URL.
+//! The logo or icon of a page, from a file or from a `data:` URL.
 
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config_reader::secret::{SecretError, read_bounded};
-use config_reader::{Decoder, Node, quote};
+use config_reader::quote;
 
-const LOGO_MAX: u64 = 256 << 10;
+pub(super) const FILE_MAX: usize = 256 << 10;
 /// In base64, this leaves room for the other settings in one item of the store.
 const INLINE_MAX: usize = 32 << 10;
 const FORMATS: &str = "a PNG, JPEG, GIF or WebP image, or SVG with 'xmlns'";
@@ -50,7 +49,7 @@ impl Logo {
         })
     }
 
-    /// The value of the key `logo`, if the image is small enough for it.
+    /// The value of the key `logo` or `icon`, if the image is small enough for it.
     pub(super) fn to_url(&self) -> Option<String> {
         let url = || {
             format!(
@@ -63,41 +62,24 @@ impl Logo {
     }
 }
 
-pub(super) fn from_url(url: &str) -> Result<Logo, String> {
+pub(super) fn from_url(key: &str, url: &str) -> Result<Logo, String> {
     let parts = url
         .strip_prefix("data:")
         .and_then(|it| it.split_once(";base64,"));
     // YAML's folded style and the `base64` program both add whitespace.
     let encoded = parts.map(|(_, text)| text.split_whitespace().collect::<String>());
     let bytes = encoded.and_then(|text| STANDARD.decode(text).ok());
-    let bytes = bytes.ok_or("'logo' must be a URL that starts like data:image/png;base64,")?;
+    let bytes = bytes
+        .ok_or_else(|| format!("'{key}' must be a URL that starts like data:image/png;base64,"))?;
     if bytes.len() > INLINE_MAX {
         let limit = INLINE_MAX >> 10;
         return Err(format!(
-            "the logo is too large (limit: {limit} KiB); use a smaller image"
+            "the {key} is too large (limit: {limit} KiB); use a smaller image"
         ));
     }
-    Logo::new(&bytes).ok_or_else(|| format!("the logo must be {FORMATS}"))
+    Logo::new(&bytes).ok_or_else(|| format!("the {key} must be {FORMATS}"))
 }
 
-pub(super) fn from_file(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Logo> {
-    let written = decoder.written(key, node)?;
-    if decoder.skips_file(node.at, written) {
-        return None;
-    }
-    let path = decoder.expanded(key, node)?;
-    let bytes = read_bounded(&path, LOGO_MAX).map_err(|error| match error {
-        SecretError::TooLong(_) => format!(
-            "the logo {} is too large (limit: {} KiB); use a smaller image",
-            quote(&path),
-            LOGO_MAX >> 10
-        ),
-        other => other.to_string(),
-    });
-    let bytes = decoder.value(node.at, bytes)?;
-    let unknown = || {
-        let path = quote(&path);
-        format!("the logo {path} must be {FORMATS}")
-    };
-    decoder.value(node.at, Logo::new(&bytes).ok_or_else(unknown))
+pub(super) fn from_file(key: &str, path: &str, bytes: &[u8]) -> Result<Logo, String> {
+    Logo::new(bytes).ok_or_else(|| format!("the {key} {} must be {FORMATS}", quote(path)))
 }

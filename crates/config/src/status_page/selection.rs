@@ -1,4 +1,4 @@
-//! The key `match` of a named page.
+//! The key `match` of a page.
 
 use config_reader::{Decoder, Kind as Shape, Node, escape};
 use model::Definition;

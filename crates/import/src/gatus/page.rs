@@ -8,13 +8,12 @@ use crate::builder::{Builder, Entry, Node, Page, Service, check_section};
 use crate::input::Input;
 
 /// The keys of `ui` that have no equivalent on the status page.
-const APPEARANCE: [&str; 11] = [
+const APPEARANCE: [&str; 10] = [
     "description",
     "link",
     "favicon",
     "buttons",
     "dashboard-heading",
-    "dashboard-subheading",
     "login-subtitle",
     "custom-css",
     "dark-mode",
@@ -27,6 +26,7 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
     let ui = root.get("ui");
     ui.irrelevant(&APPEARANCE);
     let [header, title, logo] = ["header", "title", "logo"].map(|key| ui.get(key).text());
+    let description = ui.get("dashboard-subheading").text();
     if root.get("security").exists() {
         root.get("security").skip_all();
         builder.skip(
@@ -43,6 +43,11 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
     let mut titles = header.into_iter().chain(title);
     let title = titles.find(|it| is_valid("title", it));
     page.keys.put_text("title", title);
+    match description.filter(|it| !it.trim().is_empty()) {
+        Some(text) if is_valid("description", &text) => page.keys.put_text("description", Some(text)),
+        Some(_) => builder.skip("'ui.dashboard-subheading' (set the page's 'description' instead)"),
+        None => {}
+    }
     match logo {
         Some(logo) if logo.starts_with("data:") && is_valid("logo", &logo) => {
             page.keys.put("logo", Node::Text(logo));

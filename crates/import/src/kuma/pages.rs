@@ -8,9 +8,9 @@ use super::{Monitors, Names, ignore};
 use crate::builder::{Builder, Keys, Node, Page, Service, check_section};
 use crate::input::Input;
 
-/// A page's appearance.
-const IRRELEVANT: &str = "description theme search_engine_index show_tags created_date \
-    modified_date footer_text custom_css show_powered_by google_analytics_tag_id analytics_id \
+/// A page's appearance. Its CSS is for Kuma's markup.
+const IRRELEVANT: &str = "theme search_engine_index show_tags created_date \
+    modified_date custom_css show_powered_by google_analytics_tag_id analytics_id \
     analytics_script_url analytics_type show_certificate_expiry auto_refresh_interval \
     show_only_last_heartbeat rss_title";
 
@@ -21,7 +21,8 @@ const DEFAULT_SLUG: &str = "default";
 struct Public {
     id: Option<String>,
     slug: Option<String>,
-    title: Option<String>,
+    /// The title, description and footer.
+    keys: Keys,
     domains: Vec<String>,
     rows: Vec<Row>,
 }
@@ -48,7 +49,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
     add_rows(tables, monitors, &mut pages);
     pages.sort_by_key(|page| page.slug.as_deref() != Some(DEFAULT_SLUG));
     for page in pages {
-        // Only a named page can have a host name.
+        // A page with a domain keeps its path too.
         match builder.page.is_none() && page.domains.is_empty() {
             true => default_page(page, monitors, builder),
             false => named_page(page, monitors, builder),
@@ -70,6 +71,8 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
     let [id, slug, title, icon] = ["id", "slug", "title", "icon"].map(|key| row.get(key).text());
     let title = title.unwrap_or_default().replace(char::is_control, " ");
     let title: String = title.trim().chars().take(100).collect();
+    let texts = [("description", "description"), ("footer", "footer_text")];
+    let texts = texts.map(|(key, column)| (key, row.get(column).text()));
     let has_password = row.get("password").text().is_some();
     if row.get("published").flag() == Some(false) || has_password {
         builder.skip(format!("the private status page '{title}' is not imported"));
@@ -82,10 +85,24 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
             crate::LOGO_REMEDY
         ));
     }
+    let mut keys = Keys::default();
+    keys.put_text("title", Some(title.clone()).filter(|it| !it.is_empty()));
+    for (key, text) in texts {
+        let Some(text) = text.filter(|it| !it.trim().is_empty()) else {
+            continue;
+        };
+        let escaped = Node::text(text.replace('$', "$$"));
+        match check_section("status_page", &Node::single(key, escaped)) {
+            Ok(()) => keys.put(key, Node::Text(text)),
+            Err(reason) => builder.skip(format!(
+                "the {key} of the status page '{title}' is not imported: {reason}"
+            )),
+        }
+    }
     Some(Public {
         id,
         slug,
-        title: Some(title).filter(|it| !it.is_empty()),
+        keys,
         domains: Vec::new(),
         rows: Vec::new(),
     })
@@ -144,9 +161,10 @@ fn default_page(page: Public, monitors: &mut Monitors<'_>, builder: &mut Builder
             "the status page at /status/{slug} moves to /status; update your links"
         ));
     }
-    let mut default = Page::default();
-    default.keys.put_text("title", page.title);
-    builder.page = Some(default);
+    builder.page = Some(Page {
+        keys: page.keys,
+        services: Vec::new(),
+    });
 }
 
 fn named_page(mut page: Public, monitors: &Monitors<'_>, builder: &mut Builder) {
@@ -154,7 +172,11 @@ fn named_page(mut page: Public, monitors: &Monitors<'_>, builder: &mut Builder) 
         keys: address(&page, builder),
         services: Vec::new(),
     };
-    named.keys.put_text("title", page.title);
+    for key in ["title", "description", "footer"] {
+        if let Some(value) = page.keys.get(key) {
+            named.keys.put(key, value.clone());
+        }
+    }
     // A target has one row, and its own goes before that of its group.
     page.rows
         .sort_by_key(|row| monitors.all[row.monitor].is_group());

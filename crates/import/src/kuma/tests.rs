@@ -359,7 +359,7 @@ fn groups_pass_on_their_pause_notifications_and_status_page() {
         ],
         "tag": [{"id": 1, "name": "status_page"}],
         "monitor_tag": [{"monitor_id": 5, "tag_id": 1, "value": "x"}],
-        "status_page": [{"id": 1, "title": "Shop"}, {"id": 2, "title": "Staff", "published": 0}],
+        "status_page": [{"id": 1, "title": "Shop", "footer_text": "Acme Ltd"}, {"id": 2, "title": "Staff", "published": 0}],
         "group": [
             {"id": 1, "name": "Web", "public": 1, "status_page_id": 1},
             {"id": 2, "name": "Internal", "public": 1, "status_page_id": 2},
@@ -374,6 +374,7 @@ fn groups_pass_on_their_pause_notifications_and_status_page() {
     assert_eq!(named("a (Inner)")["labels"], labels);
     assert_eq!(named("b")["labels"], json!({"tag_status_page": "x"}));
     found.assert_contains("title: Shop");
+    found.assert_contains("footer: Acme Ltd");
     found.assert_contains("name: chat\n    slack: { url: http://s/ }\n    match: { target: a }\n");
     found.assert_contains("remind: 30m\n    match: { target: a (Inner) }\n");
     found.assert_reports("b: NO ALERT IS SENT to 'sms'");

@@ -132,7 +132,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         report.items(section, &running, config);
     }
     report.status_page(handle, &running, config);
-    report.replaced_logos(handle, config);
+    report.replaced_files(handle, config);
     report.targets(handle, &running, &view, &new);
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
@@ -262,20 +262,34 @@ impl Report {
         }
     }
 
-    /// Reports the named pages whose `logo_file` has the same path as before, but other content.
-    fn replaced_logos(&mut self, handle: &NodeHandle, config: &Config) {
-        let pages = handle.named_pages.load();
-        for item in config.shared.items(STATUS_PAGES) {
-            let replaced = change(STATUS_PAGES, Some(&item.name), "changed");
+    /// Reports the pages whose files have the same paths as before, but other content.
+    fn replaced_files(&mut self, handle: &NodeHandle, config: &Config) {
+        for page in handle.pages() {
+            let name = page.name.as_deref();
+            let section = name.map_or(STATUS_PAGE, |_| STATUS_PAGES);
+            let mut items = config.shared.items(section).iter();
+            let item = items.find(|it| name.is_none_or(|name| *it.name == *name));
+            let replaced = change(section, name, "changed");
             let mut known = self.0.changes.iter();
             let is_known =
                 known.any(|it| it.section == replaced.section && it.name == replaced.name);
-            let page = pages.iter().find(|it| it.id() == &*item.name);
-            let new = config::items::settings_of(STATUS_PAGES, item)[LOGO_FILE].clone();
-            let both = page.and_then(|it| it.logo.as_ref()).zip(new.as_str());
-            if !is_known && both.is_some_and(|(logo, path)| is_other_image(logo, path)) {
-                let (key, old) = (LOGO_FILE.to_owned(), "(the current image)".into());
-                let keys = vec![KeyChange { key, old, new }];
+            let Some(item) = item.filter(|_| !is_known) else {
+                continue;
+            };
+            let settings = config::items::settings_of(section, item);
+            let keys = page.files().into_iter().filter_map(|(key, content)| {
+                let old = match key {
+                    "stylesheet_file" => "(the current stylesheet)",
+                    _ => "(the current image)",
+                };
+                is_other_file(content?, settings[key].as_str()?).then(|| KeyChange {
+                    key: key.to_owned(),
+                    old: old.into(),
+                    new: settings[key].clone(),
+                })
+            });
+            let keys = Vec::from_iter(keys);
+            if !keys.is_empty() {
                 self.0.changes.push(Change { keys, ..replaced });
             }
         }
@@ -348,7 +362,7 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
         });
     }
     let differs = match (current, path.as_ref().and_then(Value::as_str)) {
-        (Some(logo), Some(path)) => is_other_image(logo, path),
+        (Some(logo), Some(path)) => is_other_file(&logo.bytes, path),
         (logo, path) => logo.is_some() != path.is_some(),
     };
     differs.then(|| KeyChange {
@@ -359,9 +373,9 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
 }
 
 /// A missing file or variable has its own error.
-fn is_other_image(logo: &Logo, path: &str) -> bool {
-    expand_env(path).is_ok_and(|path| match read_bounded(&path, logo.bytes.len() as u64) {
-        Ok(bytes) => *bytes != *logo.bytes,
+fn is_other_file(content: &[u8], path: &str) -> bool {
+    expand_env(path).is_ok_and(|path| match read_bounded(&path, content.len() as u64) {
+        Ok(bytes) => *bytes != *content,
         Err(error) => matches!(error, SecretError::TooLong(_)),
     })
 }

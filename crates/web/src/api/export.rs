@@ -11,7 +11,7 @@ use agent::handle::{NodeHandle, SELF_CHECK, found_by};
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use config::items::{settings_of, without_secrets};
+use config::items::without_secrets;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::escape;
 use health::redact::split_userinfo;
@@ -197,10 +197,8 @@ impl Export<'_> {
             .iter()
             .flat_map(|it| &it.items)
         {
-            let mut forms = match section {
-                STATUS_PAGE => [(); 2].map(|()| settings_of(section, item)),
-                _ => [false, true].map(|revealed| running.file.shared.written(item, revealed)),
-            };
+            let mut forms =
+                [false, true].map(|revealed| running.file.shared.written(section, item, revealed));
             if section == DISCOVER {
                 secrets::hide_in_probes(&mut forms[0]);
             }
@@ -209,7 +207,11 @@ impl Export<'_> {
             }
         }
         let export = |(name, (shown, real)): (Arc<str>, (Value, Value))| match section {
-            STATUS_PAGE => self.with_logo(real),
+            STATUS_PAGE => {
+                let mut page = self.secrets.item(section, &name, &shown, real);
+                page.as_object_mut().and_then(|it| it.remove("name"));
+                self.with_logo(page)
+            }
             _ => self.secrets.item(section, &name, &shown, real),
         };
         all.into_iter().map(export).collect()
@@ -222,7 +224,8 @@ impl Export<'_> {
 
     /// A logo from a file can be too large for the key `logo`.
     fn with_logo(&mut self, mut page: Value) -> Value {
-        if page["logo"].is_null() && self.handle.status_page.load().logo.is_some() {
+        let is_missing = page["logo"].is_null() && page["logo_file"].is_null();
+        if is_missing && self.handle.status_page.load().logo.is_some() {
             let outline = &self.handle.applied.running.load().file.outline;
             match outline.section(STATUS_PAGE).get("logo_file") {
                 Some(path) => page["logo_file"] = path.clone(),

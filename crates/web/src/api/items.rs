@@ -147,8 +147,8 @@ impl Section {
         self.reject_from_file(handle, name)?;
         reject_older_members(handle, self.noun)?;
         super::titles::resolve_settings(&handle.view.load(), self.key, &mut settings);
-        if self.key == STATUS_PAGES {
-            pages::restore_password(handle, name, &mut settings);
+        if [STATUS_PAGE, STATUS_PAGES].contains(&self.key) {
+            pages::restore_password(handle, (self.key, name), &mut settings);
         }
         if self.key == ALERTS {
             (_, settings) = super::sinks::validate(handle, name, &settings).await?;
@@ -234,7 +234,7 @@ pub(crate) async fn store(
     item: Option<(&Value, &str)>,
 ) -> Result<Answer, Problem> {
     let item = item.map(|(settings, by)| ApiItem {
-        content: settings.to_string().into_bytes().into(),
+        content: agent::handle::items::StoredItem::encode(section, settings).into(),
         by: by.into(),
         at: handle.clock.wall(),
     });

@@ -1,4 +1,4 @@
-//! Publishes the named status pages, and fails closed while their versions differ.
+//! Publishes the status pages, and fails closed while their versions differ.
 //!
 //! After a restart, an edited file takes effect only once the last node has it. A password or a host in
 //! any version of a page therefore counts at once, and until no version has it.
@@ -8,12 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use config::items::settings_of;
-use config::shared::{Resolved, STATUS_PAGES};
+use config::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
 use health::section::{Item, Section};
+use serde_json::Value;
 
 use super::{Driver, Sections, items};
 use crate::handle::{NodeHandle, NodeRequest, deleted_pages};
+
+const SECTIONS: [&str; 2] = [STATUS_PAGE, STATUS_PAGES];
 
 /// One definition of a page.
 struct Version {
@@ -26,11 +29,11 @@ struct Version {
 impl Sections {
     /// The pages in other nodes' files that are not in effect.
     pub(super) fn pending_pages(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
-        let section = self.current.get_key_value(STATUS_PAGES).into_iter();
-        section.flat_map(|(name, it)| it.pending.iter().map(move |item| (name, &**it, item)))
+        let sections = (SECTIONS.into_iter()).filter_map(|it| self.current.get_key_value(it));
+        sections.flat_map(|(name, it)| it.pending.iter().map(move |item| (name, &**it, item)))
     }
 
-    fn version(&self, item: &Item) -> Version {
+    fn version(&self, section: &str, item: &Item) -> Version {
         let id = item.id();
         let result = self
             .local
@@ -40,13 +43,10 @@ impl Sections {
         let (page, has_password) = match result {
             Some(Ok(Resolved::Page(page))) => (Arc::clone(page), page.access != Access::Open),
             _ => {
-                let settings = settings_of(STATUS_PAGES, item);
+                let settings = settings_of(section, item);
                 let keys = ["password", "password_file"];
                 let has_password = keys.into_iter().any(|key| settings.get(key).is_some());
-                (
-                    StatusPage::unavailable(&item.name, &settings).into(),
-                    has_password,
-                )
+                (unavailable(section, &item.name, &settings), has_password)
             }
         };
         Version {
@@ -58,30 +58,31 @@ impl Sections {
 
     /// The versions that are not in effect. This node's own come first, so that it uses its own password.
     fn other_versions(&self) -> Vec<Version> {
-        let is_replaced = self
-            .current
-            .get(STATUS_PAGES)
-            .is_some_and(|it| it.is_file_replaced);
-        let own = self
-            .local
-            .file
-            .shared
-            .items(STATUS_PAGES)
-            .iter()
-            .filter(|_| !is_replaced);
-        let mut all = Vec::from_iter(own.chain(self.pending_pages().map(|(.., item)| item)));
-        all.sort_by_cached_key(|item| !self.local.resolved.contains_key(&item.id()));
-        all.into_iter().map(|item| self.version(item)).collect()
+        let is_replaced = |it: &str| self.current.get(it).is_some_and(|it| it.is_file_replaced);
+        let mut all: Vec<(&str, &Item)> = Vec::new();
+        for section in SECTIONS.into_iter().filter(|it| !is_replaced(it)) {
+            for item in self.local.file.shared.items(section) {
+                all.push((section, item));
+            }
+        }
+        all.extend(self.pending_pages().map(|(name, _, item)| (&**name, item)));
+        all.sort_by_cached_key(|(_, item)| !self.local.resolved.contains_key(&item.id()));
+        let version = |(section, item)| self.version(section, item);
+        all.into_iter().map(version).collect()
     }
 
     /// Does not wait for the resolver, because a new password or host must apply at once.
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
-        let (before, from_api) = (handle.named_pages.load_full(), api_pages(handle));
-        let in_effect = items(self.current.get(STATUS_PAGES)).iter();
-        let in_effect = Vec::from_iter(in_effect.map(|item| self.version(item)));
+        let (before, from_api) = (handle.pages(), api_pages(handle));
+        let mut in_effect = Vec::new();
+        for section in SECTIONS {
+            let items = items(self.current.get(section)).iter();
+            in_effect.extend(items.map(|item| self.version(section, item)));
+        }
         let others = self.other_versions();
         let versions = || in_effect.iter().chain(&others);
         let all = versions().map(|it| &it.page).chain(&from_api);
+        let all = all.filter(|it| it.name.is_some() || it.host.is_some());
         handle
             .reserved_pages
             .store(Arc::new(all.map(|it| stand_in(it)).collect()));
@@ -96,8 +97,12 @@ impl Sections {
         let is_overridden =
             |page: &StatusPage| in_effect.iter().any(|it| it.page.name == page.name);
         let pages = from_files.chain(from_api.iter().filter(|it| !is_overridden(it)));
-        let pages = pages.map(|page| protect(Arc::clone(page), versions()));
-        handle.named_pages.store(Arc::new(pages.collect()));
+        let (named, mut default): (Vec<_>, Vec<_>) =
+            pages.cloned().partition(|it| it.name.is_some());
+        let default = default.pop().unwrap_or_default();
+        handle.status_page.store(protect(default, versions()));
+        let named = named.into_iter().map(|page| protect(page, versions()));
+        handle.named_pages.store(Arc::new(named.collect()));
         let names = handle.reserved_pages.load();
         self.seen_pages
             .extend(names.iter().filter_map(|it| it.name.clone()));
@@ -138,14 +143,21 @@ impl Driver {
 }
 
 fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
-    let stored = handle.items.load();
-    let pages = stored
-        .section(STATUS_PAGES)
-        .map(|(name, item)| match &item.resolved {
-            Some(Ok(Resolved::Page(page))) => Arc::clone(page),
-            _ => StatusPage::unavailable(name, &item.settings).into(),
-        });
-    pages.collect()
+    let (stored, mut pages) = (handle.items.load(), Vec::new());
+    for section in SECTIONS {
+        for (name, item) in stored.section(section) {
+            pages.push(match &item.resolved {
+                Some(Ok(Resolved::Page(page))) => Arc::clone(page),
+                _ => unavailable(section, name, &item.settings),
+            });
+        }
+    }
+    pages
+}
+
+fn unavailable(section: &str, name: &str, settings: &Value) -> Arc<StatusPage> {
+    let id = if section == STATUS_PAGE { DEFAULT } else { name };
+    Arc::new(StatusPage::unavailable(id, settings))
 }
 
 fn stand_in(page: &StatusPage) -> Arc<StatusPage> {

@@ -24,7 +24,7 @@ fn public(config: &Config) -> Vec<String> {
 
 fn dashboard() -> Value {
     json!({
-        "ui": { "header": "Shop", "logo": "data:image/gif;base64,R0lGODlh" },
+        "ui": { "header": "Shop", "dashboard-subheading": "All of it", "logo": "data:image/gif;base64,R0lGODlh" },
         "endpoints": [
             endpoint("a", json!({ "group": "Web" })),
             endpoint("a", json!({ "group": "Pay" })),
@@ -43,6 +43,7 @@ fn a_public_dashboard_becomes_the_status_page() {
     assert_eq!(public(&config), ["a", "a (Pay)", "maybe", "job"]);
     let page = config.status_page.as_ref().unwrap();
     assert_eq!((&*page.title, page.logo.is_some()), ("Shop", true));
+    assert_eq!(page.description.as_deref(), Some("All of it"));
     let groups =
         json!([{ "name": "Web", "services": ["a"] }, { "name": "Pay", "services": ["a (Pay)"] }]);
     assert_eq!(page.to_json()["groups"], groups);

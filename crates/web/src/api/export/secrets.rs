@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use config::export::{UNSET, VARIABLE_PREFIX};
-use config::shared::ALERTS;
+use config::shared::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
 use config_reader::secret::is_public_header;
 use health::redact::{self, HIDDEN};
@@ -110,7 +110,8 @@ impl Secrets {
             for secret in &secrets {
                 *at(&mut real, &secret.path) = secret.reference().into();
             }
-            if !drop_refused(section, &real, &mut secrets) {
+            // The default page is no list, and its only secret accepts the first default.
+            if section == STATUS_PAGE || !drop_refused(section, &real, &mut secrets) {
                 break;
             }
         }
@@ -202,7 +203,8 @@ fn hide_in_probe(parent: &str, key: &str, value: &mut Value) {
 /// Whether `***` can be a user's own text at this place.
 fn is_free_text(path: &[String]) -> bool {
     let keys =
-        "title name group labels text message match targets groups depends_on relabel_configs";
+        "title name group labels text message match targets groups depends_on relabel_configs \
+         description footer strings stylesheet";
     path.first()
         .is_some_and(|first| keys.split(' ').any(|it| it == first))
         || path.iter().any(|it| it == "expect")

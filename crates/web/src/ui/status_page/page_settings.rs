@@ -1,7 +1,9 @@
 //! `/page`: the list of status pages, and the address and settings of one of them.
 
+mod branding;
 mod fields;
 mod groups;
+mod sinks;
 
 use std::sync::Arc;
 
@@ -218,6 +220,7 @@ fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form:
             @if let Some(error) = item.as_ref().and_then(|it| it.error.as_ref()) {
                 p.why.down { "This node cannot serve the page as it is configured: " (error) }
             }
+            @if let Some(page) = page { (sinks::warnings(handle, page)) }
             @if may_edit {
                 (viewer.form(PATH, &fields::show(handle, subject, form)))
             } @else {
@@ -294,12 +297,19 @@ fn summary(handle: &NodeHandle, page: &StatusPage) -> Markup {
 
 fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Markup {
     let named = NAMED_PAGES.list(&viewer.app.handle);
+    let access = viewer.app.handle.status_page.load().access.clone();
     let state = |name: &str| current.filter(|it| it.id() == name).map(|_| "true");
     html! {
         section.card #pages {
             h2 { "All pages" }
             ul.rows {
-                li { div.title { a href=(PATH) aria-current=[state(DEFAULT)] { "Default page" } } }
+                li {
+                    div.title {
+                        a href=(PATH) aria-current=[state(DEFAULT)] { "Default page" }
+                        @if matches!(access, Access::Password(_)) { span.badge { "password" } }
+                        @if access == Access::Unavailable { span.badge.failing { "unavailable" } }
+                    }
+                }
                 @for item in &named {
                     @let has = |key: &str| item.settings.contains_key(key);
                     li {

@@ -8,10 +8,11 @@ use axum::http::{HeaderMap, header};
 use config::items::without_secrets;
 use config::shared::Resolved;
 use config::status_page::StatusPage;
+use config_reader::expand::expand;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::Subject;
+use super::{Subject, branding, sinks};
 use super::groups::{self, Groups};
 use crate::api::pages::restore_password;
 use crate::api::published::{former_name, public_name};
@@ -34,11 +35,6 @@ const URL: Setting = Setting {
         "Only if a proxy publishes the page at another address than this web UI.",
     ),
     keys: &["url"],
-    control: Control::Text,
-};
-const LOGO: Setting = Setting {
-    field: Field::new("logo", "Logo", "data:image/png;base64,…", ""),
-    keys: &["logo"],
     control: Control::Text,
 };
 const DAYS: Setting = Setting {
@@ -127,19 +123,18 @@ const YAML: Field = Field::new(
     "The keys that the fields above cannot hold, in YAML.",
 );
 
-fn settings(subject: &Subject) -> &'static [Setting] {
-    match subject {
-        Subject::Default => &[TITLE, URL, LOGO, DAYS, EMBED],
-        _ => &[TITLE, URL, LOGO, DAYS, EMBED, MATCH, PASSWORD, HOST, PATH],
-    }
+fn settings(subject: &Subject) -> Vec<Setting> {
+    let path = (!matches!(subject, Subject::Default)).then_some(PATH);
+    let all = [TITLE, URL, DAYS, EMBED, MATCH, PASSWORD, HOST].into_iter();
+    all.chain(path).chain(branding::SETTINGS).collect()
 }
 
 /// The fields that a list of changes names. The rows of the picker go by their prefixes.
 pub(super) fn all(subject: &Subject) -> Vec<Field> {
     let rows = [("target", "Show"), ("name", "Public name")];
     let rows = rows.map(|(prefix, label)| Field::new(prefix, label, "", ""));
-    let fields = settings(subject).iter().map(|it| it.field);
-    fields.chain(rows).chain([YAML]).collect()
+    let fields = settings(subject).into_iter().map(|it| it.field);
+    fields.chain(rows).chain([sinks::FIELD, YAML]).collect()
 }
 
 /// The settings that were saved through the API, and their meaning.
@@ -165,8 +160,15 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
     });
     for setting in settings(subject) {
         setting.fill(&mut form, &mut rest);
+        if matches!(setting.control, Control::Template)
+            && let Ok(text) = expand(form.raw(setting.field.name), &|_| None)
+        {
+            form.set(setting.field.name, text);
+        }
     }
     if let Some(page) = page {
+        document::take(&mut rest, &[sinks::FIELD.name], |_| Some(String::new()));
+        sinks::fill(&mut form, &page);
         document::take(&mut rest, &["targets"], |_| Some(String::new()));
         for (target, name) in &page.targets {
             TARGETS.tick(&mut form, target);
@@ -237,7 +239,6 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
 
 pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
     let is_named = !matches!(subject, Subject::Default);
-    let logo = Some(form.get(LOGO.field.name)).filter(|url| url.starts_with("data:image/"));
     let has_more = [URL.field, EMBED.field, HOST.field, PATH.field, YAML]
         .iter()
         .any(|it| !form.get(it.name).is_empty());
@@ -251,21 +252,15 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
         }
         (TITLE.show(form))
         (targets_field(handle, subject, form))
-        @if is_named { (MATCH.show(form)) (form.masked(PASSWORD.field)) }
+        (MATCH.show(form))
+        (form.masked(PASSWORD.field))
         (DAYS.show(form))
-        div.logo {
-            (LOGO.show(form))
-            div.buttons {
-                img #logo-preview src=[logo] alt="The current logo" hidden[logo.is_none()];
-                input #logo-file type="file" accept="image/*" hidden;
-                button #logo-choose type="button" { "Choose image" }
-                button #logo-remove type="button" hidden[form.get(LOGO.field.name).is_empty()] { "Remove" }
-                span #logo-error .invalid role="status" {}
-            }
-        }
+        (sinks::show(handle, form))
+        (branding::show(form))
         details.optional open[has_more] {
             summary { "Address, embedding and other settings" }
-            @if is_named { (HOST.show(form)) (PATH.show(form)) }
+            (HOST.show(form))
+            @if is_named { (PATH.show(form)) }
             (URL.show(form))
             (EMBED.show(form))
             (form.textarea(YAML, 3))
@@ -293,10 +288,15 @@ pub(super) fn read(
             // Spaces may be part of a password.
             text if setting.keys == PASSWORD.keys && !text.is_empty() => {
                 let mut given = json!({ "password": picker::value(text) });
-                restore_password(handle, name, &mut given);
+                restore_password(handle, (section.key, name), &mut given);
                 document.set(form, setting.field, setting.keys, &given["password"]);
             }
-            _ => document.add(form, setting),
+            // Unlike a sink's template, these texts would have their variables expanded.
+            text if matches!(setting.control, Control::Template) && !text.trim().is_empty() => {
+                let value = document::text(text);
+                document.set(form, setting.field, setting.keys, &value);
+            }
+            _ => document.add(form, &setting),
         }
     }
     let targets = targets(handle, form);
@@ -305,7 +305,7 @@ pub(super) fn read(
         .lines()
         .filter(|it| !it.trim().is_empty());
     let groups = Vec::from_iter(lines.map(group));
-    for (field, values) in [(TARGETS.field, targets), (GROUPS, groups)] {
+    for (field, values) in [(TARGETS.field, targets), (GROUPS, groups), (sinks::FIELD, sinks::read(form))] {
         if !values.is_empty() {
             document.set(form, field, &[field.name], &values.into());
         }

@@ -1,0 +1,54 @@
+//! The checkboxes for the sinks that a status page notifies.
+
+use std::collections::BTreeSet;
+
+use agent::handle::NodeHandle;
+use config::items::sink::kind_of;
+use config::status_page::StatusPage;
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::api::items::SINKS;
+use crate::api::pages::check_sinks;
+use crate::ui::Form;
+use crate::ui::common::form::Field;
+use crate::ui::common::picker;
+
+pub(super) const FIELD: Field = Field::new(
+    "notify",
+    "Send notices and announced maintenance to",
+    "",
+    "A mailing list or a chat channel for customers. Add it under Notifications first.",
+);
+const PREFIX: &str = "notify:";
+
+pub(super) fn fill(form: &mut Form, page: &StatusPage) {
+    for name in &page.notify {
+        form.set(&format!("{PREFIX}{name}"), "on");
+    }
+}
+
+pub(super) fn read(form: &Form) -> Vec<Value> {
+    form.checked(PREFIX).map(picker::value).collect()
+}
+
+/// A ticked sink that has been deleted stays in the list, so that it can be unticked.
+pub(super) fn show(handle: &NodeHandle, form: &Form) -> Markup {
+    let mut sinks = SINKS.list(handle);
+    sinks.retain(|it| notify::carries_bulletins(kind_of(&it.settings.clone().into())));
+    let mut names = BTreeSet::from_iter(sinks.iter().map(|it| it.name.as_str()));
+    names.extend(form.checked(PREFIX));
+    form.checkboxes(FIELD, PREFIX, &Vec::from_iter(names))
+}
+
+pub(super) fn warnings(handle: &NodeHandle, page: &StatusPage) -> Markup {
+    html! {
+        @for result in check_sinks(handle, page) {
+            @match result {
+                Ok(None) => {},
+                Ok(Some(warning)) => p.why.unknown { "Warning: " (warning) "." },
+                Err(error) => p.why.down { "Customers are not notified: " (error) "." },
+            }
+        }
+    }
+}
