@@ -38,6 +38,7 @@ pub(crate) use common::form::Form;
 pub(crate) use common::viewer::Viewer;
 pub(crate) use import::upload::unpack;
 pub(crate) use sign_in::{kept, refused};
+pub use status_page::public::notify_subscribers;
 pub(crate) use status_page::public::{FEED, File, LOGO, PublicPages, Visit};
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
@@ -130,10 +131,10 @@ pub(super) fn routes() -> Vec<Route> {
         GET    "/access/revoke"                ADMIN   access::confirm,
         POST   "/access/revoke"                ADMIN   access::revoke,
         POST   "/sign-out"                     READ    sign_in::sign_out,
-        // server/pages.rs resolves the named pages, and the badges of services.
+        // server/pages.rs resolves the pages and their other files.
         GET    "/status"                       OPEN    public::show,
-        GET    FEED                            OPEN    public::atom,
-        GET    LOGO                            OPEN    public::logo,
+        GET    FEED                            OPEN    public::show,
+        GET    LOGO                            OPEN    public::show,
         // The files that exist are open.
         GET    "/static/{file}"                READ    assets::serve,
     }

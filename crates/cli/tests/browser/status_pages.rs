@@ -90,14 +90,11 @@ fn a_visitor_enters_the_password_and_only_listed_sites_embed_the_page() {
     browser.fill("#password", "open sesame");
     browser.follow("button");
     browser.open(&url);
-    browser.until_text(".why", "One service is degraded");
-    browser.until_text("main", "last 90 days");
+    browser.until_text(".why", "Degraded performance");
+    browser.until_text("main", "90 days ago");
     browser.screenshot(&artifacts().join("status-pages-page.png"));
-    // Each of the 90 days, and today, is four units wide.
-    assert_eq!(
-        browser.eval("document.querySelector('.beat').viewBox.baseVal.width"),
-        4 * 91
-    );
+    let days = browser.eval("document.querySelector('.days').children.length");
+    assert_eq!(days, 90);
     browser.until("getComputedStyle(document.querySelector('.services li')).display === 'grid'");
     browser.until("refresh().then(() => document.querySelector('.state.warning'))");
     let cookies = browser.call("Network.getCookies", json!({}));

@@ -47,7 +47,7 @@ fn a_one_time_window_outlives_its_node_and_the_outage_is_notified_when_it_ends()
     });
     first.kill();
     for node in [&second, &third] {
-        node.wait_shows("/status", "in maintenance");
+        node.wait_shows("/status", "state maintenance");
         assert!(node.shows("/status", "New disks"));
         assert_eq!(node.get("/v1/alerts")["windows"][0]["by"], "admin");
     }
@@ -67,14 +67,14 @@ fn a_one_time_window_outlives_its_node_and_the_outage_is_notified_when_it_ends()
         put(second, "/v1/maintenance/disks", &window) == 200
     });
     third.wait("t0 is notified", || webhook.outages("t0").0 > 0);
-    third.wait_shows("/status", "One service is down");
+    third.wait_shows("/status", "state down");
     third.wait_shows("/maintenance", ">ended<");
 
     let always = json!({ "cron": "* * * * *", "for": "1h", "text": "Always" });
     assert_eq!(put(second, "/v1/maintenance/always", &always), 201);
     third.wait_shows("/status", "Always");
     assert_eq!(send(second, "DELETE", "/v1/maintenance/always", ""), 204);
-    third.wait_shows("/status", "One service is down");
+    third.wait_shows("/status", "state down");
 }
 
 #[test]

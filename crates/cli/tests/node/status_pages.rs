@@ -114,7 +114,6 @@ fn assert_isolated(address: SocketAddr, (host, base): (&str, &str), word: &str) 
         &affected,
         "shared-notice",
         "for-everyone",
-        "2 incidents",
     ];
     for (file, expected) in [
         (if base.is_empty() { "/?a" } else { "" }, &page[..]),

@@ -12,7 +12,7 @@ use config::status_page::StatusPage;
 use super::prefix::shortened;
 use crate::ui::{File, Visit};
 
-/// `None` leaves the request to the router, which also serves the default page, its feed and its logo.
+/// `None` leaves the request to the router.
 pub(super) fn resolve<B>(
     handle: &NodeHandle,
     request: &Request<B>,
@@ -21,7 +21,7 @@ pub(super) fn resolve<B>(
     let (named, default) = (handle.named_pages.load(), handle.status_page.load());
     let uri = request.uri();
     let reserved = handle.reserved_pages.load();
-    let mut known = named.iter().chain(reserved.iter());
+    let mut known = named.iter().chain([&*default]).chain(reserved.iter());
     if let Some(page) = known.find(|page| is_for_host(page, request)) {
         let file = below(&page.path, uri.path()).unwrap_or_else(|| File::of(uri.path()));
         return Some(visit(page, file));
@@ -36,9 +36,10 @@ pub(super) fn resolve<B>(
         let mut pages = named.iter();
         let found = pages.find_map(|page| Some(visit(page, below(&page.path, path)?)));
         found.or_else(|| {
-            let at_root = || is_public_listener.then(|| File::of(path));
-            let file = below(&default.path, path).or_else(at_root)?;
-            matches!(file, File::Badge(_)).then(|| visit(&default, file))
+            // Without the slash, the page's relative links would lead out of a prefix.
+            let has_root = is_public_listener && (path != "/" || uri.path().ends_with('/'));
+            let file = below(&default.path, path).or_else(|| has_root.then(|| File::of(path)))?;
+            (file != File::Unknown).then(|| visit(&default, file))
         })
     })
 }

@@ -3,6 +3,7 @@
 
 mod access;
 mod account;
+mod announcements;
 mod browser;
 mod bulk_change;
 mod changes;
@@ -29,6 +30,7 @@ mod page_settings;
 mod pickers;
 mod probe;
 mod public;
+mod public_days;
 mod random;
 mod report_page;
 mod reports;

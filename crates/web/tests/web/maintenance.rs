@@ -92,7 +92,7 @@ fn windows(handle: &NodeHandle) -> Vec<MaintenanceWindow> {
 }
 
 /// Does what the driver does after a write.
-fn apply(handle: &NodeHandle) {
+pub(crate) fn apply(handle: &NodeHandle) {
     let alerting = Alerting {
         windows: windows(handle),
         ..Alerting::default()
@@ -221,7 +221,7 @@ async fn the_form_writes_schedules_and_selectors_and_points_out_mistakes() {
     assert_eq!(submit(&otto, "/maintenance/new", &fields).await.status, 303);
     let expected = json!({
         "cron": "30 4 * * mon,sun", "for": "1h", "zone": "Asia/Tokyo", "text": "$${x} <b>",
-        "match": { "team": ["infra", "pay"], "zone": "eu-1" },
+        "match": { "team": ["infra", "pay"], "zone": "eu-1" }, "announce": false,
     });
     assert_eq!(
         get(&router, "/v1/maintenance/w").await.json()["settings"],
@@ -363,7 +363,7 @@ async fn the_public_page_shows_the_text_of_a_window_until_it_is_ended() {
     }
     apply(&handle);
     let page = get(&router, "/status").await.text;
-    assert_text(&page, &["New &lt;disks&gt;", "in maintenance"], &["secret"]);
+    assert_text(&page, &["New &lt;disks&gt;", "state maintenance"], &["secret"]);
     admin.assert_sees("/maintenance", "End now").await;
     let fields = [("name", "secret-a")];
     let end = || admin.post("/maintenance/end", &fields);

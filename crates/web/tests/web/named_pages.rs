@@ -110,12 +110,13 @@ async fn a_service_is_degraded_by_what_visitors_notice_and_not_by_an_expiry() {
         [Warning::Expiry(health::Expiry::certificate(Wall(0)), 1)].into(),
     );
     let (page, router) = (public::text(&handle).await, web::router(handle));
-    assert_text(&page, &["3 services are degraded."], &["No known outages"]);
+    assert_text(&page, &["Degraded performance Affects Flapping, Slow, Zonal"], &["All systems operational"]);
     for (n, state) in ["degraded", "degraded", "degraded", "up"]
         .into_iter()
         .enumerate()
     {
-        assert!(page.contains(&format!("{} {state}", names[n])), "{page}");
+        let word = if n < 3 { "Degraded" } else { "Operational" };
+        assert!(page.contains(&format!("{} {word}", names[n])), "{page}");
         let badge = get(&router, &format!("/v1/targets/t{n}/badge.svg")).await;
         assert!(badge.text.contains(&format!("t{n}: {state}")), "{n}");
     }

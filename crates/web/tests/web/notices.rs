@@ -69,7 +69,7 @@ async fn every_change_to_a_notice_is_public_at_once() {
     let router = web::router(node(&["Shop"]));
     let page = async || visit(&router, "/status").await.text;
     let feed = async || visit(&router, "/status/feed.atom").await.text;
-    assert!(page().await.contains("No known outages") && !feed().await.contains("<entry>"));
+    assert!(page().await.contains("All systems operational") && !feed().await.contains("<entry>"));
 
     let id = open(
         &router,
@@ -78,9 +78,9 @@ async fn every_change_to_a_notice_is_public_at_once() {
     .await;
     assert_in_order(
         &page().await,
-        &["One incident is open", "Slow", "Affects Shop", "one"],
+        &["We are working on an incident", "Slow", "Affects Shop", "one"],
     );
-    assert!(!page().await.contains("No known outages"));
+    assert!(!page().await.contains("All systems operational"));
     let updated = |feed: &str| {
         feed.rsplit("<updated>")
             .next()
@@ -96,9 +96,9 @@ async fn every_change_to_a_notice_is_public_at_once() {
     );
     assert_in_order(
         &page().await,
-        &["No known outages", "Past incidents", "two", "one"],
+        &["All systems operational", "Past incidents", "two", "one"],
     );
-    let link = format!("http://127.0.0.1:7717/status#notice-{id}");
+    let link = format!("http://127.0.0.1:7717/status?incident={id}#notice-{id}");
     assert_in_order(
         &feed().await,
         &[&format!("urn:uuid:{id}"), &link, "two", "one"],
@@ -242,7 +242,7 @@ async fn the_feed_and_the_logo_need_no_credentials() {
 }
 
 #[tokio::test]
-async fn groups_come_from_the_config_and_from_labels_with_outages_first() {
+async fn groups_come_from_the_config_and_from_labels_and_keep_their_order_in_outages() {
     let handle = node(&["Api", "Blog", "Cart", "Docs", "Edge", "false"]);
     configure(&handle, &[("Zulu", &["Cart", "Api"]), ("Empty", &["Gone"])]);
     for (target, group) in [("t0", "Ignored"), ("t3", "Help"), ("t5", "Private")] {
@@ -263,7 +263,7 @@ async fn groups_come_from_the_config_and_from_labels_with_outages_first() {
     assert_text(&page, &[], &["Ignored", "Empty", "Gone", "Private", "web"]);
     fake::change(&handle, "t4", State::Down, Reason::Refused);
     let page = crate::public::text(&handle).await;
-    assert_in_order(&page, &["Other services Edge down", "Blog", "Zulu"]);
+    assert_in_order(&page, &["Zulu", "Other services Blog", "Edge Outage"]);
 }
 
 /// Each window has a target, and a start and an end in hours from the current hour.
@@ -341,14 +341,14 @@ fn on_a_phone_outages_are_visible_at_once_and_notices_and_logos_run_no_scripts()
     browser.set_screen(390, 660, "light");
     browser.open(&format!("http://{address}/status"));
     browser.until("document.querySelector('header img').naturalWidth > 0");
-    assert_eq!(browser.eval(&is_visible(".state.down")), true);
+    assert_eq!(browser.eval(&is_visible(".why.partial .names")), true);
 
     let text = "<b>x</b> &amp; ]]>\r\n\u{0}\u{1b}\u{ffff}<script>window.hasRun = true</script>";
     let body = json!({ "title": "W".repeat(199) + "\u{8}", "text": text });
     runtime().block_on(open(&router, body));
     browser.open(&format!("http://{address}/status?again"));
     assert_eq!(browser.eval(&is_visible(".incident h3")), true);
-    assert_eq!(browser.eval(&is_visible(".why.down .names")), true);
+    assert_eq!(browser.eval(&is_visible(".why.partial .names")), true);
     assert_eq!(
         browser.eval("document.documentElement.scrollWidth <= 390"),
         true

@@ -127,7 +127,10 @@ async fn the_api_gives_the_share_and_pages_mention_it_only_if_it_is_low() {
     for (gap_ms, day, longer) in [(45_000, 99, 99), (DAY, 8, 66)] {
         let directory = tempfile::tempdir().unwrap();
         let router = node_with_a_gap(directory.path(), gap_ms);
-        let mut pages = vec![("/".to_owned(), day), ("/status".to_owned(), longer)];
+        let public = get(&router, "/status").await.text;
+        assert!(public.contains("100 % uptime"), "{public}");
+        assert_eq!(public.contains("(incomplete data)"), longer < 99, "{public}");
+        let mut pages = vec![("/".to_owned(), day)];
         for (over, share) in [("24h", day), ("30d", longer), ("365d", longer)] {
             let path = format!("/v1/targets/shop/uptime?over={over}&periods=true");
             let one = read(&router, &path).await;

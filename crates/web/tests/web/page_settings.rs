@@ -209,7 +209,5 @@ async fn the_public_page_has_one_headline() {
     .await;
     let page = get(&router, "/status").await.text;
     assert_eq!(page.matches("class=\"why").count(), 1);
-    assert!(page.contains(
-        "One service is down. One incident is open. There is no recent result for one service."
-    ));
+    assert!(page.contains("class=\"why partial\"><p>Partial outage"));
 }

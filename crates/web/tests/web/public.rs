@@ -57,7 +57,7 @@ async fn no_spelling_of_false_is_published() {
     .await;
     assert!(page.contains("No services are listed"), "{page}");
     let page = text(&handle([("True", State::Up), ("Office", State::Up)])).await;
-    assert_text(&page, &["t0 up", "Office up"], &[]);
+    assert_text(&page, &["t0 Operational", "Office Operational"], &[]);
 }
 
 #[tokio::test]
@@ -66,7 +66,7 @@ async fn a_stale_target_is_not_shown_or_counted_as_up_anywhere() {
     // The status is from before a restart, and there has been no check since.
     handle.statistics.clear(Slot(1));
     let page = text(&handle).await;
-    assert_text(&page, &["Shop no recent result"], &["No known outages"]);
+    assert_text(&page, &["Shop No data"], &["All systems operational"]);
     let router = web::router(handle);
     for (path, part) in [
         ("/v1/targets/t1/badge.svg", "t1: unknown"),
@@ -101,8 +101,8 @@ async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_h
     let handle = handle([State::Down, State::Down, State::Up].map(|state| ("Shop", state)));
     crate::uptime::record_history(&handle, 50);
     let page = text(&handle).await;
-    assert_eq!(page.matches("Shop").count(), 1, "{page}");
-    assert_text(&page, &["One service is down", "Shop down in part"], &[]);
+    assert_eq!(page.matches("days ago").count(), 1, "{page}");
+    assert_text(&page, &["Partial outage Affects Shop", "Shop Partial outage"], &[]);
     assert!(!page.contains("100 %"), "{page}");
 }
 
@@ -110,8 +110,8 @@ async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_h
 async fn every_public_target_is_listed_and_missing_history_is_marked() {
     let states = (0..2_500).map(|n| if n == 999 { State::Down } else { State::Up });
     let page = text(&handle(states.map(|state| ("true", state)))).await;
-    assert!(page.contains("One service is down") && page.contains("t999 down"));
-    assert!(page.matches("partial").count() >= 2_500);
+    assert!(page.contains("Affects t999 ") && page.contains("t999 Outage"));
+    assert!(page.matches("incomplete data").count() >= 2_500);
 }
 
 #[tokio::test]

@@ -186,7 +186,7 @@ async fn anonymous_clients_see_only_public_targets() {
     let (status, page) = browse(&router, "/status").await;
     assert_eq!(status, StatusCode::OK);
     assert!(
-        page.contains("Web &lt;shop&gt;") && page.contains("No known outages"),
+        page.contains("Web &lt;shop&gt;") && page.contains("All systems operational"),
         "{page}"
     );
     // The other target is down: neither its name nor a count of it may show.
@@ -221,7 +221,7 @@ async fn anonymous_clients_see_only_public_targets() {
         // The sign-in form returns to the requested path.
         assert!(!text.replace(path, "").contains("eu-0"), "{text}");
     }
-    let links = page.split("=\"./static/").skip(1);
+    let links = page.split("=\"./status/static/").skip(1);
     for link in links.map(|rest| &rest[..rest.find('"').unwrap()]) {
         assert_eq!(
             browse(&router, &format!("/static/{link}")).await.0,
@@ -236,5 +236,5 @@ async fn a_paused_target_is_not_shown_as_up() {
     let handle = half_public();
     fake::change(&handle, "shop-eu-0000", State::Paused, health::Reason::None);
     let (_, page) = browse(&web::router(handle), "/status").await;
-    assert!(page.contains("not checked"), "{page}");
+    assert!(page.contains("Not monitored"), "{page}");
 }

@@ -174,7 +174,7 @@ async fn a_target_without_a_live_node_is_unknown_and_unowned() {
     let badge = get(&router, "/v1/targets/printer/badge.svg").await.text;
     assert!(badge.contains("printer: unknown"), "{badge}");
     let page = get(&router, "/status").await.text;
-    assert!(page.contains("no recent result for one service") && !page.contains("is down"));
+    assert!(page.contains("some systems is unknown") && !page.contains("utage"));
     assert!(!page.contains("office") && !page.contains("eu-1"), "{page}");
 }
 

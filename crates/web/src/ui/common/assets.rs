@@ -53,6 +53,10 @@ pub(crate) static CLOCK: LazyLock<Asset> = LazyLock::new(|| {
 });
 pub(crate) static PUBLIC: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/public.js")));
+pub(crate) static PUBLIC_STYLE: LazyLock<Asset> = LazyLock::new(|| {
+    let text = include_str!("../static/public.css");
+    Asset::new("css", "text/css; charset=utf-8", text)
+});
 pub(crate) static EDITOR: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/editor.js")));
 /// The script of the forms for maintenance windows, sinks and the status page.
@@ -85,6 +89,7 @@ static ALL: &[&LazyLock<Asset>] = &[
     &IDIOMORPH,
     &CLOCK,
     &PUBLIC,
+    &PUBLIC_STYLE,
     &ICON,
     &EDITOR,
     &MAINTENANCE,

@@ -4,56 +4,59 @@
 //! These routes need no token, so all visitors of a page share one cached rendering.
 
 mod badge;
+mod bars;
 mod cache;
+mod calendar;
+mod dates;
+mod document;
 mod feed;
-mod links;
+mod frame;
+mod incidents;
 mod maintenance;
 mod month;
-pub(super) mod notice;
+mod news;
+mod notice;
 mod page;
 mod password;
+mod query;
 mod service;
+mod subscribers;
+mod theme;
 mod visit;
+mod words;
 
 use axum::Extension;
-use axum::extract::RawQuery;
+use axum::extract::Request;
 use axum::response::Response;
 use config::status_page::StatusPage;
 
 pub(crate) use cache::PublicPages;
+pub use subscribers::notify_subscribers;
 pub(crate) use visit::{File, Visit};
 
 pub(crate) const FEED: &str = "/status/feed.atom";
 pub(crate) const LOGO: &str = "/status/logo";
 
-/// `GET /status`.
-pub(in crate::ui) async fn show(Extension(pages): Extension<PublicPages>) -> Response {
-    of_default_page(&pages, File::Page { has_slash: false }, None).await
-}
-
-/// `GET /status/feed.atom`.
-pub(in crate::ui) async fn atom(Extension(pages): Extension<PublicPages>) -> Response {
-    of_default_page(&pages, File::Feed, None).await
-}
-
-/// `GET /status/logo`.
-pub(in crate::ui) async fn logo(
+/// `GET /status`, its feed and its logo, for the spellings of their paths that only the router knows.
+pub(in crate::ui) async fn show(
     Extension(pages): Extension<PublicPages>,
-    RawQuery(query): RawQuery,
+    request: Request,
 ) -> Response {
-    of_default_page(&pages, File::Logo, query.as_deref()).await
-}
-
-async fn of_default_page(pages: &PublicPages, file: File, query: Option<&str>) -> Response {
     let page = pages.app.handle.status_page.load_full();
-    Visit { page, file }.content(pages, query).await
+    let file = File::of(request.uri().path().trim_start_matches("/status"));
+    Visit { page, file }.respond(&pages, request).await
 }
 
 /// What the links of a page start with. Relative links work on every host and below every path at which
-/// a proxy publishes the page. A named page links only to files below itself.
+/// a proxy publishes the page. A page links only to files below itself.
 fn link_base(page: &StatusPage, has_slash: bool) -> String {
     match page.path.rsplit_once('/') {
-        Some((_, last)) if page.name.is_some() && !has_slash => format!("./{last}"),
+        Some((_, last)) if !has_slash => format!("./{last}"),
         _ => ".".to_owned(),
     }
+}
+
+/// The relative link to the overview.
+fn page_link(page: &StatusPage, has_slash: bool) -> String {
+    link_base(page, has_slash) + if has_slash { "/" } else { "" }
 }

@@ -1,24 +1,32 @@
-//! The badge of a service, which shows the same state and uptime as its row.
+//! The badges of a page and of its services, which show the same as its headline and its rows.
 
 use axum::response::Response;
+use config::status_page::StatusPage;
+use config::status_page::strings::Text;
 
-use super::cache::Summary;
-use super::month::Figure;
-use super::service::Condition;
-use crate::api::badge::{AMBER, GREEN, GREY, RED, marked, picture, uptime};
+use super::service::{Sign, Summary};
+use super::words;
+use crate::api::badge::{AMBER, GREEN, GREY, RED, picture, uptime};
 use crate::api::{Problem, Query};
 
-pub(super) fn respond(name: &str, service: &Summary, query: &Query) -> Result<Response, Problem> {
+pub(super) fn of_page(page: &StatusPage, sign: Sign, query: &Query) -> Result<Response, Problem> {
+    query.allow(&["label"], &[])?;
+    let label = query.get("label").unwrap_or(&page.title);
+    Ok(picture(label, page.strings.get(sign.word), colour(sign)))
+}
+
+pub(super) fn of_service(
+    page: &StatusPage,
+    (name, service): (&str, &Summary),
+    query: &Query,
+) -> Result<Response, Problem> {
     query.allow(&["show", "label"], &[])?;
     let (text, colour) = match query.get("show").unwrap_or("state") {
         "state" => (
-            service.condition.word().to_owned(),
-            colour(service.condition),
+            page.strings.get(service.sign.word).to_owned(),
+            colour(service.sign),
         ),
-        "uptime" => {
-            let Figure { percent, coverage } = service.uptime;
-            marked(uptime(percent), coverage)
-        }
+        "uptime" => figure(page, service),
         other => {
             let detail = format!("'show' must be state or uptime, not '{other}'");
             return Err(Problem::bad_request(detail));
@@ -27,11 +35,28 @@ pub(super) fn respond(name: &str, service: &Summary, query: &Query) -> Result<Re
     Ok(picture(query.get("label").unwrap_or(name), &text, colour))
 }
 
-const fn colour(condition: Condition) -> &'static str {
-    match condition {
-        Condition::Up => GREEN,
-        Condition::Down => RED,
-        Condition::Paused | Condition::Maintenance => GREY,
-        Condition::Degraded | Condition::Waiting | Condition::Unknown | Condition::Stale => AMBER,
+fn figure(page: &StatusPage, service: &Summary) -> (String, &'static str) {
+    let Some(percent) = service.month.percent(usize::MAX) else {
+        return (page.strings.get(Text::NoData).to_owned(), GREY);
+    };
+    let (text, colour) = (words::percent(page, percent), uptime(Some(percent)).1);
+    match service.month.coverage.matters() {
+        // Incomplete data can show an outage, but not that there was none.
+        true => (
+            page.strings.fill(Text::Incomplete, &[("uptime", &text)]),
+            if colour == GREEN { GREY } else { colour },
+        ),
+        false => (text, colour),
+    }
+}
+
+fn colour(sign: Sign) -> &'static str {
+    match sign.word {
+        Text::Operational => GREEN,
+        Text::Outage => RED,
+        Text::PartialOutage => "#c2500a",
+        Text::Degraded | Text::Incident => AMBER,
+        Text::Maintenance => "#1f6fc5",
+        _ => GREY,
     }
 }

@@ -1,26 +1,36 @@
 //! The rendering of each page, which all its visitors share. The feed and the badges are derived from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError};
 
 use agent::handle::items::ApiItems;
 use agent::handle::{NodeHandle, Settings};
 use axum::body::Bytes;
-use base::{Duration, Time};
+use base::{Duration, Time, Wall, hash64};
 use config::status_page::StatusPage;
+use config::status_page::strings::Text;
 use health::alerting::Quiet;
 use health::notice::Notice;
+use maud::{Markup, html};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-use super::month::{Figure, Months};
-use super::page::Page;
+use super::bars::Bars;
+use super::calendar::Calendar;
+use super::document::Document;
+use super::frame::Frame;
+use super::month::Months;
+use super::news::{self, Announcement};
+use super::notice::{self, Shown};
+use super::page::{Headline, Page};
 use super::password::Attempts;
-use super::service::{self, Condition};
-use super::{feed, link_base, maintenance, notice};
+use super::query::Topic;
+use super::service::{self, Sign, Summary};
+use super::{feed, incidents, maintenance, theme};
 use crate::api::AppState;
 use crate::ui::common::format;
-use crate::ui::with_base;
 
+/// How many documents are kept beside the overview.
+const DOCUMENTS_MAX: usize = 32;
 /// How long a rendering is reused, per target on the node.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_micros(100);
 const MAX_AGE_LIMITS: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
@@ -114,29 +124,93 @@ impl Sources {
     }
 }
 
-/// What the badge of a service shows.
-#[derive(Debug)]
-pub(super) struct Summary {
-    pub(super) condition: Condition,
-    pub(super) uptime: Figure,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Cache {
-    /// The page for a URL without and with a final slash.
-    html: [Bytes; 2],
+    /// The content of the overview.
+    overview: Markup,
+    /// Its sections of open and past incidents, whose Markdown is parsed only after a change.
+    incidents: [Markup; 2],
+    /// The documents that were requested, by topic and whether the URL has a final slash.
+    documents: HashMap<(Topic, bool), Arc<Document>>,
     feed: Option<Bytes>,
+    /// The maintenance in the feed.
+    announcements: Vec<Announcement>,
+    /// The page's own stylesheet, with its hash.
+    pub(super) style: (Bytes, u64),
+    /// The state of the whole page.
+    pub(super) sign: Sign,
     services: BTreeMap<String, Summary>,
     /// See [`service::renamed`].
     renamed: BTreeMap<String, String>,
+    rendered: Wall,
     expires: Time,
     sources: Sources,
     months: Months,
 }
 
 impl Cache {
-    pub(super) fn html(&self, has_slash: bool) -> Bytes {
-        self.html[usize::from(has_slash)].clone()
+    /// `None` if the page has no such notice, service or part of its history.
+    pub(super) fn document(&mut self, topic: Topic, has_slash: bool) -> Option<Arc<Document>> {
+        let key = (topic, has_slash);
+        if let Some(document) = self.documents.get(&key) {
+            return Some(Arc::clone(document));
+        }
+        let document = Arc::new(Document::new(self.markup(&self.frame(&key.0, has_slash))?));
+        if self.documents.len() > DOCUMENTS_MAX {
+            self.documents.retain(|key, _| key.0 == Topic::Overview);
+        }
+        self.documents.insert(key, Arc::clone(&document));
+        Some(document)
+    }
+
+    /// The same for every unknown topic, so that a visitor cannot tell what other pages have.
+    pub(super) fn not_found(&self, has_slash: bool) -> Bytes {
+        let text = self.sources.page.strings.get(Text::NotFound);
+        let topic = Topic::History(1);
+        let markup = self.frame(&topic, has_slash).around(None, &html! { p { (text) } });
+        markup.into_string().into()
+    }
+
+    fn frame<'a>(&'a self, topic: &'a Topic, has_slash: bool) -> Frame<'a> {
+        Frame {
+            page: &self.sources.page,
+            topic,
+            has_slash,
+            style: self.style.1,
+            now: self.rendered,
+        }
+    }
+
+    fn markup(&self, frame: &Frame<'_>) -> Option<Markup> {
+        let page = frame.page;
+        Some(match frame.topic {
+            Topic::Overview => frame.around(None, &self.overview),
+            Topic::Incident(id) => {
+                let all = self.notices();
+                let shown = all.iter().find(|it| *it.notice.id == **id)?;
+                let title = notice::printable(shown.notice.title());
+                frame.around(Some(&title), &incidents::report(page, shown))
+            }
+            Topic::History(number) => {
+                let content = incidents::history(page, &self.notices(), *number)?;
+                frame.around(Some(page.strings.get(Text::History)), &content)
+            }
+            Topic::Service(name) => {
+                let (name, service) = self.service(name)?;
+                let bars = Bars::new(page, &self.months.calendar, &self.notices(), self.rendered);
+                let content = html! {
+                    ul.services { (bars.row(name, service)) }
+                    (bars.list(name, service))
+                };
+                frame.around(Some(name), &content)
+            }
+        })
+    }
+
+    fn notices(&self) -> Vec<Shown<'_>> {
+        let place = (&*self.sources.page, &*self.sources.items);
+        let is_service = |name: &str| self.services.contains_key(name);
+        notice::of_page(&self.sources.notices, place, &self.renamed, is_service)
     }
 
     /// The service that has or had this name, with its current name.
@@ -156,7 +230,7 @@ impl Cache {
             let notices = notice::published(notices, (page, items), &self.renamed, |it| {
                 self.services.contains_key(it)
             });
-            Bytes::from(feed::render(handle, page, &notices).into_string())
+            Bytes::from(feed::render(handle, page, &notices, &self.announcements).into_string())
         };
         self.feed.get_or_insert_with(render).clone()
     }
@@ -165,42 +239,50 @@ impl Cache {
         let (view, now) = (handle.view.load_full(), handle.clock.wall());
         let (sources, began) = (Sources::of(handle, page), handle.clock.now());
         let services = service::services(handle, &view, page, now);
-        (self
-            .months
-            .refresh(handle, &view, &services, (page.days, now)))
-        .await;
+        let days = (Calendar::of(page, now), now);
+        self.months.refresh(handle, &view, &services, days).await;
         let renamed = service::renamed(&services).into_iter();
-        self.renamed = renamed
+        let renamed: BTreeMap<String, String> = renamed
             .map(|(name, title)| (name.into(), title.into()))
             .collect();
-        let markup = Page {
+        let (place, is_service) = ((&**page, &*sources.items), |it: &str| services.contains_key(it));
+        let names = self.services.keys().map(String::as_str);
+        let is_same = self.renamed == renamed && names.eq(services.keys().copied());
+        if !is_same || !self.sources.is(&sources) {
+            let recent = notice::published(&sources.notices, place, &renamed, is_service);
+            let style = theme::stylesheet(page);
+            let hash = hash64(style.as_bytes());
+            self.incidents = incidents::sections(page, &recent);
+            (self.feed, self.style) = (None, (style.into(), hash));
+        }
+        let announcements = news::announcements(handle, page, (&*sources.quiet, &services), now);
+        if announcements != self.announcements {
+            (self.feed, self.announcements) = (None, announcements);
+        }
+        let summaries = services.iter().map(|(name, service)| {
+            let summary = Summary {
+                sign: service.sign(),
+                down_since: service.down_since,
+                month: self.months.of(service),
+            };
+            ((*name).to_owned(), summary)
+        });
+        self.services = summaries.collect();
+        let notices = notice::of_page(&sources.notices, place, &renamed, is_service);
+        let headline = Headline::of(&services, notices.iter().any(|it| it.notice.is_open()));
+        self.overview = Page {
             config: page,
-            notices: &notice::published(
-                &sources.notices,
-                (page, &sources.items),
-                &self.renamed,
-                |it| services.contains_key(it),
-            ),
+            headline: &headline,
+            incidents: &self.incidents,
             services: &services,
+            summaries: &self.services,
             periods: &maintenance::periods(&sources.quiet, &services, now),
-            months: &self.months,
+            bars: &Bars::new(page, &self.months.calendar, &notices, now),
             now,
         }
         .render();
-        let linked =
-            |has_slash| Bytes::from(with_base(&link_base(page, has_slash), markup.clone()));
-        let html = linked(true);
-        let without_slash = page.name.as_ref().map(|_| linked(false));
-        self.html = [without_slash.unwrap_or_else(|| html.clone()), html];
-        let names = self.services.keys().map(String::as_str);
-        if !self.sources.is(&sources) || !names.eq(services.keys().copied()) {
-            self.feed = None;
-        }
-        let summaries = services.iter().map(|(name, service)| {
-            let (condition, uptime) = (service.condition, self.months.figure(service));
-            ((*name).to_owned(), Summary { condition, uptime })
-        });
-        self.services = summaries.collect();
+        self.documents.clear();
+        (self.sign, self.renamed, self.rendered) = (headline.sign, renamed, now);
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
         self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
         // A maintenance window starts and ends on time.

@@ -1,16 +1,16 @@
 //! The last 30 or 90 days of each public service, read from history in batches and cached.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use agent::storage::history::{Coverage, Uptime, slice};
+use agent::storage::history::Coverage;
 use base::{Duration, Time, Wall, hash64};
-use health::history::{Slice, TargetHistory};
+use health::journal::{IncidentKind, Selection};
 use health::{Row, View};
-use maud::{Markup, html};
 
+use super::calendar::{Calendar, Day};
 use super::service::{Condition, Service, Services};
-use crate::ui::common::timeline;
 
 /// Targets per history query.
 const BATCH: usize = 500;
@@ -18,20 +18,36 @@ const BATCH: usize = 500;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The cache lifetime per public target, which limits visitors to 200 history reads a second.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_millis(5);
+/// How long a search of the journal is reused. Recent days have hours, and hardly depend on it.
+const OUTAGES_MAX_AGE: Duration = Duration::from_mins(1);
+
+/// The starts and ends of outages, by target.
+type Outages = HashMap<Arc<str>, Vec<(Wall, Wall)>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Months {
-    /// How far the page looks back.
-    span: Duration,
-    /// Rendered uptime with the time when it was read, by [`fingerprint`].
-    rows: HashMap<u64, (Time, Markup, Figure)>,
+    pub(super) calendar: Calendar,
+    /// Each history with the time when it was read, by [`fingerprint`].
+    rows: HashMap<u64, (Time, Month)>,
+    outages: Outages,
+    outages_expire: Time,
 }
 
-/// The uptime of a service, for its badge.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Figure {
-    pub(super) percent: Option<f64>,
+/// The history of a service.
+#[derive(Clone, Debug)]
+pub(super) struct Month {
+    /// One for each day of the calendar, or none if history has not been read yet.
+    pub(super) days: Arc<[Day]>,
     pub(super) coverage: Coverage,
+}
+
+impl Month {
+    /// The uptime of the last `count` days. It is truncated, so that it is 100 only without downtime.
+    pub(super) fn percent(&self, count: usize) -> Option<f64> {
+        let days = self.days.iter().rev().take(count);
+        let (up, down) = days.fold((0_u64, 0_u64), |sum, it| (sum.0 + it.up_ms, sum.1 + it.down_ms));
+        Some((up * 1_000_000).checked_div(up + down)? as f64 / 10_000.0)
+    }
 }
 
 /// Changes with a service's targets and their transitions, so that the cache hides no outage.
@@ -48,20 +64,24 @@ impl Months {
     pub(super) async fn refresh(
         &mut self,
         handle: &NodeHandle,
-        view: &View,
+        view: &Arc<View>,
         services: &Services<'_>,
-        (days, wall): (u16, Wall),
+        (calendar, wall): (Calendar, Wall),
     ) {
-        let (now, span) = (
-            handle.clock.now(),
-            Duration::from_hours(24) * u32::from(days),
-        );
-        if std::mem::replace(&mut self.span, span) != span {
-            self.rows.clear();
+        if self.calendar != calendar {
+            *self = Self {
+                calendar,
+                ..Self::default()
+            };
         }
+        if !self.calendar.is_utc() && self.outages_expire <= handle.clock.now() {
+            self.outages = outages(handle, view, &self.calendar).await;
+            self.outages_expire = handle.clock.now() + OUTAGES_MAX_AGE;
+        }
+        let now = handle.clock.now();
         let targets: usize = services.values().map(|service| service.rows.len()).sum();
         let is_current =
-            |(at, ..): &(Time, _, _)| now.since(*at) < MAX_AGE_PER_TARGET * targets as u32;
+            |(at, _): &(Time, Month)| now.since(*at) < MAX_AGE_PER_TARGET * targets as u32;
         let (mut old, mut due) = (std::mem::take(&mut self.rows), Vec::new());
         for service in services.values() {
             let key = fingerprint(service);
@@ -71,78 +91,74 @@ impl Months {
             }
         }
         // A service can span several batches.
-        let (mut merged, mut count) = (TargetHistory::new(), 0);
-        let (window, mut coverage) = (slice(span, wall), Coverage::default());
+        let (mut merged, mut count) = (Vec::new(), 0);
+        let (slices, mut coverage) = (self.calendar.slices(wall), Coverage::default());
         for batch in due.chunks(BATCH) {
             if handle.clock.now().since(now) > TIMEOUT {
                 return;
             }
             let rows: Vec<&Row> = batch.iter().map(|(_, row)| *row).collect();
-            let history = handle.recall_uptime((view, &rows), vec![window]).await;
+            let history = handle.recall_uptime((&**view, &rows), slices.clone()).await;
             for ((service, row), periods) in batch.iter().zip(&history.histories) {
-                merge(&mut merged, periods, window);
+                let outages = self.outages.get(row.name()).map_or(&[][..], Vec::as_slice);
+                merge(&mut merged, &self.calendar.days(periods, outages, wall));
                 // The service's outages are those of all its targets, so the least observed one counts.
-                coverage = coverage.worse(Coverage::of(Some(row), periods, window, wall));
+                coverage = coverage.worse(Coverage::of(Some(row), periods, slices[0], wall));
                 count += 1;
                 if count == service.rows.len() {
                     // The start of an outage takes a moment to reach history.
                     let is_behind = service.condition == Condition::Down
-                        && merged.values().all(|cell| cell.down_ms == 0);
-                    if is_behind || merged.is_empty() && !history.silent.is_empty() {
+                        && merged.iter().all(|day| day.down_ms == 0);
+                    let is_empty = merged.iter().all(|day| *day == Day::default());
+                    if is_behind || is_empty && !history.silent.is_empty() {
                         coverage = Coverage::UNKNOWN;
                     }
-                    let (markup, figure) = render(&merged, coverage, (span, wall));
+                    let days = std::mem::take(&mut merged).into();
                     self.rows
-                        .insert(fingerprint(service), (now, markup, figure));
-                    (merged, count, coverage) = Default::default();
+                        .insert(fingerprint(service), (now, Month { days, coverage }));
+                    (count, coverage) = Default::default();
                 }
             }
         }
     }
 
-    /// The bar and the percentage of a service.
-    pub(super) fn show(&self, service: &Service<'_>, wall: Wall) -> Markup {
-        match self.rows.get(&fingerprint(service)) {
-            Some((_, markup, _)) => markup.clone(),
-            None => render(&TargetHistory::new(), Coverage::UNKNOWN, (self.span, wall)).0,
-        }
-    }
-
-    pub(super) fn figure(&self, service: &Service<'_>) -> Figure {
-        let unread = Figure {
-            percent: None,
+    pub(super) fn of(&self, service: &Service<'_>) -> Month {
+        let unread = || Month {
+            days: Arc::default(),
             coverage: Coverage::UNKNOWN,
         };
-        self.rows
-            .get(&fingerprint(service))
-            .map_or(unread, |it| it.2)
+        let cached = self.rows.get(&fingerprint(service));
+        cached.map_or_else(unread, |it| it.1.clone())
     }
 }
 
-/// Keeps the longest downtime of each period. History does not record whether outages overlapped.
-fn merge(merged: &mut TargetHistory, periods: &TargetHistory, (ring, first, last): Slice) {
-    for (period, cell) in periods.range((ring, first)..=(ring, last)) {
-        let worst = merged.entry(*period).or_default();
-        let seen = worst.seen_ms().max(cell.seen_ms()) as u32;
-        worst.down_ms = worst.down_ms.max(cell.down_ms);
-        worst.up_ms = seen.saturating_sub(worst.down_ms);
+/// Keeps the longest downtime of each day. History does not record whether outages overlapped.
+fn merge(merged: &mut Vec<Day>, days: &[Day]) {
+    merged.resize(days.len(), Day::default());
+    for (worst, day) in merged.iter_mut().zip(days) {
+        let seen = (worst.up_ms + worst.down_ms).max(day.up_ms + day.down_ms);
+        worst.down_ms = worst.down_ms.max(day.down_ms);
+        worst.up_ms = seen - worst.down_ms;
     }
 }
 
-fn render(
-    periods: &TargetHistory,
-    coverage: Coverage,
-    (span, wall): (Duration, Wall),
-) -> (Markup, Figure) {
-    let mut uptime = Uptime::of(periods, span, wall);
-    uptime.coverage = coverage;
-    let figure = Figure {
-        percent: uptime.percent(),
-        coverage,
+async fn outages(handle: &NodeHandle, view: &Arc<View>, calendar: &Calendar) -> Outages {
+    let (journal, view, now) = (handle.journal(), Arc::clone(view), handle.clock.wall());
+    let selection = Selection {
+        kind: Some(IncidentKind::Outage),
+        // The first UTC day begins up to a day before the calendar.
+        since: calendar.0.first().map(|it| Wall(it.1.0 - 86_400_000)),
+        limit: usize::MAX,
+        ..Selection::default()
     };
-    let markup = html! {
-        (timeline::bar(periods, &uptime))
-        span.quiet { (uptime.label()) }
-    };
-    (markup, figure)
+    let search = tokio::task::spawn_blocking(move || {
+        let mut outages = Outages::new();
+        let found = journal.incidents(&view, &selection).into_iter();
+        for it in found.filter(|it| it.zone.is_none()) {
+            let span = (it.began, it.ended.map_or(now, |(at, _)| at));
+            outages.entry(it.target).or_default().push(span);
+        }
+        outages
+    });
+    search.await.unwrap_or_default()
 }

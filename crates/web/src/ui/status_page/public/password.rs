@@ -13,19 +13,20 @@ use base::{Duration, Time};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use config::status_page::StatusPage;
+use config::status_page::strings::Text;
 use config_reader::Secret;
 use maud::html;
 use ring::hmac;
 use serde_json::json;
 
-use super::{link_base, page, visit};
+use super::query::Topic;
+use super::{frame, link_base, visit};
 use crate::api::access::tokens::fresh_secret;
 use crate::api::items::store;
 use crate::api::session::cookies;
 use crate::api::{AppState, Problem};
-use crate::ui::common::form::Field;
+use crate::ui::Form;
 use crate::ui::common::{assets, history};
-use crate::ui::{Form, with_base};
 
 /// The section of the items with the keys. Each is named after the node that made it, so that two nodes
 /// cannot overwrite each other's.
@@ -39,7 +40,6 @@ const SKEW_MS: i64 = 86_400_000;
 const ATTEMPTS_AT_ONCE: u32 = 20;
 const ATTEMPT_EVERY: Duration = Duration::from_secs(3);
 const RETRY_AFTER: &str = "3";
-const PASSWORD: Field = Field::new("password", "Password", "", "");
 
 /// The time at which all wrong passwords for a page are forgotten. Behind a proxy all visitors have one
 /// address, so they share the limit.
@@ -149,42 +149,47 @@ impl Lock<'_> {
         Some(([(header::WWW_AUTHENTICATE, challenge)], problem).into_response())
     }
 
-    pub(super) async fn submit(&self, request: Request) -> Response {
+    pub(super) async fn submit(&self, request: Request, topic: &Topic) -> Response {
         let (parts, body) = request.into_parts();
         let body = Form::read_body(body).await;
         let checked =
-            body.and_then(|it| self.check(Form::parse(&it).raw(PASSWORD.name).as_bytes()));
+            body.and_then(|it| self.check(Form::parse(&it).raw("password").as_bytes()));
         if let Err(problem) = checked {
-            return self.form(true, Some(&problem));
+            return self.form(true, topic, Some(&problem));
         }
         let key = self.signing_key().await;
         let cookie = [(header::SET_COOKIE, self.new_cookie(&key, &parts.headers))];
-        (cookie, Redirect::to("./")).into_response()
+        (cookie, Redirect::to(&format!("./{}", topic.link()))).into_response()
     }
 
     /// The document that asks for the password. Of the page, it shows only the title.
-    pub(super) fn form(&self, has_slash: bool, problem: Option<&Problem>) -> Response {
-        let mut form = Form::default();
-        form.focus(PASSWORD.name);
-        if let Some(problem) = problem {
-            form.fail(PASSWORD.name, problem.detail());
-        }
+    pub(super) fn form(&self, has_slash: bool, topic: &Topic, problem: Option<&Problem>) -> Response {
+        let (base, strings) = (link_base(self.page, has_slash), &self.page.strings);
+        let address = format!("{base}/{}", topic.link());
+        let error = problem.map(|it| match it.status() {
+            StatusCode::TOO_MANY_REQUESTS => strings.get(Text::TooManyAttempts),
+            _ => strings.get(Text::WrongPassword),
+        });
         let content = html! {
-            section.sheet.locked {
-                h1 { (self.page.title) }
-                form method="post" action="/" {
-                    (form.password(PASSWORD))
-                    p.buttons { button.primary { "Show status" } }
+            main {
+                form.locked method="post" action=(address) {
+                    h1 { (self.page.title) }
+                    label for="password" { (strings.get(Text::Password)) }
+                    input #password name="password" type="password" autocomplete="current-password"
+                        aria-describedby="password-notes" aria-invalid=[error.map(|_| "true")] autofocus;
+                    p #password-notes { (error.unwrap_or_default()) }
+                    button.primary { (strings.get(Text::ShowStatus)) }
                 }
+                @if problem.is_some() { (history::address(&address, StatusCode::UNAUTHORIZED)) }
             }
-            @if problem.is_some() { (history::address("/", StatusCode::UNAUTHORIZED)) }
         };
         let head = html! {
+            title { (self.page.title) }
             meta name="robots" content="noindex";
-            @if problem.is_some() { script defer src=(assets::CLOCK.path()) {} }
+            link rel="icon" href={ (base) (assets::ICON.path()) };
+            @if problem.is_some() { script defer src={ (base) (assets::CLOCK.path()) } {} }
         };
-        let document = page::document(self.page, &head, &content);
-        let body = with_base(&link_base(self.page, has_slash), document);
+        let body = frame::document(self.page, &base, &head, &content).into_string();
         // Status 401 requires a challenge, but with Basic the browser would show its own dialog.
         let challenge = ("www-authenticate", "Form");
         let headers = AppendHeaders([problem.and_then(Problem::header).unwrap_or(challenge)]);

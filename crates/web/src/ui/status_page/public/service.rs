@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use agent::handle::NodeHandle;
 use base::Wall;
 use config::status_page::StatusPage;
-use health::{Reason, Row, State, View};
+use config::status_page::strings::Text;
+use health::{Row, State, View};
 
+use super::month::Month;
 use crate::api::published::{is_degraded, public_group, public_name};
 
 /// The public state of a target. A service has the greatest of its targets.
@@ -17,25 +19,45 @@ pub(super) enum Condition {
     Up,
     Maintenance,
     Degraded,
-    Waiting,
     Unknown,
-    Stale,
     Down,
 }
 
-impl Condition {
-    pub(super) const fn word(self) -> &'static str {
-        match self {
-            Self::Paused => "not checked",
-            Self::Up => "up",
-            Self::Maintenance => "in maintenance",
-            Self::Degraded => "degraded",
-            Self::Waiting => health::FIRST_HEARTBEAT,
-            Self::Unknown => "unknown",
-            Self::Stale => "no recent result",
-            Self::Down => "down",
-        }
+/// A state as visitors see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Sign {
+    pub(super) word: Text,
+    /// The class in `public.css`.
+    pub(super) look: &'static str,
+}
+
+impl Sign {
+    pub(super) const OPERATIONAL: Self = Self::new(Text::Operational, "up");
+    pub(super) const DEGRADED: Self = Self::new(Text::Degraded, "warning");
+    pub(super) const INCIDENT: Self = Self::new(Text::Incident, "warning");
+    pub(super) const PARTIAL_OUTAGE: Self = Self::new(Text::PartialOutage, "partial");
+    pub(super) const OUTAGE: Self = Self::new(Text::Outage, "down");
+    pub(super) const MAINTENANCE: Self = Self::new(Text::Maintenance, "maintenance");
+    pub(super) const NOT_MONITORED: Self = Self::new(Text::NotMonitored, "paused");
+    pub(super) const NO_DATA: Self = Self::new(Text::NoData, "unknown");
+
+    const fn new(word: Text, look: &'static str) -> Self {
+        Self { word, look }
     }
+}
+
+impl Default for Sign {
+    fn default() -> Self {
+        Self::NO_DATA
+    }
+}
+
+/// What the row and the badge of a service show.
+#[derive(Debug)]
+pub(super) struct Summary {
+    pub(super) sign: Sign,
+    pub(super) down_since: Option<Wall>,
+    pub(super) month: Month,
 }
 
 /// The targets with one public name.
@@ -45,9 +67,23 @@ pub(super) struct Service<'a> {
     /// The group that the first of its targets with such a label specifies.
     group: Option<&'a str>,
     pub(super) condition: Condition,
-    pub(super) is_any_up: bool,
+    is_any_up: bool,
     /// The start of the oldest current outage.
     pub(super) down_since: Option<Wall>,
+}
+
+impl Service<'_> {
+    pub(super) const fn sign(&self) -> Sign {
+        match self.condition {
+            Condition::Paused => Sign::NOT_MONITORED,
+            Condition::Up => Sign::OPERATIONAL,
+            Condition::Maintenance => Sign::MAINTENANCE,
+            Condition::Degraded => Sign::DEGRADED,
+            Condition::Unknown => Sign::NO_DATA,
+            Condition::Down if self.is_any_up => Sign::PARTIAL_OUTAGE,
+            Condition::Down => Sign::OUTAGE,
+        }
+    }
 }
 
 pub(super) type Services<'a> = BTreeMap<&'a str, Service<'a>>;
@@ -67,12 +103,13 @@ pub(super) fn services<'a>(
         };
         let condition = match handle.state(row, now) {
             State::Paused => Condition::Paused,
+            // The state follows a moment later, and is unknown until then.
+            _ if row.is_paused() => Condition::Paused,
             _ if handle.is_maintained(row, wall) => Condition::Maintenance,
             _ if row.is_outage() => Condition::Down,
-            _ if row.awaits_first_heartbeat() => Condition::Waiting,
+            _ if row.awaits_first_heartbeat() => Condition::Unknown,
             State::Up if is_degraded(handle, row, wall) => Condition::Degraded,
             State::Up => Condition::Up,
-            _ if handle.status(row, now).reason == Reason::Unchecked => Condition::Stale,
             State::Unknown | State::Down => Condition::Unknown,
         };
         let service = services.entry(name).or_default();
@@ -103,7 +140,7 @@ pub(super) fn renamed<'a>(services: &Services<'a>) -> BTreeMap<&'a str, &'a str>
 /// A group's name, unless its services have no group, and its services with their names.
 pub(super) type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
 
-/// Sorts the services into groups. Outages come first; then the config's order applies, then names.
+/// Sorts the services into groups. The config's order applies, then names, whatever their states.
 pub(super) fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
     let (mut ranks, mut listed) = (BTreeMap::new(), BTreeMap::new());
     let renamed = renamed(services);
@@ -121,20 +158,14 @@ pub(super) fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) ->
     }
     let mut groups = Vec::from_iter(groups);
     for (_, members) in &mut groups {
-        members.sort_by_cached_key(|(name, service)| {
+        members.sort_by_cached_key(|(name, _)| {
             let rank = listed.get(name).map_or(usize::MAX, |(rank, _)| *rank);
-            (
-                service.condition != Condition::Down,
-                rank,
-                name.to_lowercase(),
-            )
+            (rank, name.to_lowercase())
         });
     }
-    groups.sort_by_cached_key(|(group, members)| {
+    groups.sort_by_cached_key(|(group, _)| {
         let rank = group.and_then(|group| ranks.get(group).copied());
-        let has_outage = members[0].1.condition == Condition::Down;
         (
-            !has_outage,
             group.is_none(),
             rank.unwrap_or(usize::MAX),
             group.map(str::to_lowercase),

@@ -5,13 +5,15 @@ use std::sync::Arc;
 use agent::telemetry::liveness::Liveness;
 use axum::body::Bytes;
 use axum::extract::Request;
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
-use config::status_page::{Access, StatusPage};
+use config::status_page::{Access, Logo, StatusPage};
 use percent_encoding::percent_decode_str;
 
-use super::PublicPages;
+use super::document::{Document, accepts_gzip};
 use super::password::Lock;
+use super::query::Topic;
+use super::{PublicPages, badge};
 use crate::api::{Problem, Query};
 use crate::loading;
 use crate::ui::common::assets;
@@ -35,6 +37,10 @@ pub(crate) enum File {
     },
     Feed,
     Logo,
+    Icon,
+    /// The page's own stylesheet.
+    Style,
+    PageBadge,
     /// The badge of the service with this public name.
     Badge(String),
     /// The stylesheet, script or icon with this path.
@@ -54,6 +60,10 @@ impl File {
             ("/", _) => Self::Page { has_slash: true },
             ("/feed.atom", _) => Self::Feed,
             ("/logo", _) => Self::Logo,
+            // These names have dots, which the path of a named page cannot have.
+            ("/favicon.ico", _) => Self::Icon,
+            ("/style.css", _) => Self::Style,
+            ("/badge.svg", _) => Self::PageBadge,
             _ if assets::is_asset(path) => Self::Asset(path.to_owned()),
             _ => Self::Unknown,
         }
@@ -65,10 +75,10 @@ impl Visit {
         let app = &*pages.app;
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let is_form = request.method() == Method::POST && matches!(self.file, File::Page { .. });
-        // A named page may have got a password, or lost targets, while this node was down.
-        let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..))
-            || self.page.name.is_some() && app.handle.is_catching_up();
+        // A page may have got a password, or lost targets, while this node was down.
+        let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..)) || app.handle.is_catching_up();
         let query = request.uri().query().map(str::to_owned);
+        let is_gzip = accepts_gzip(request.headers());
         let mut response = match (&self.file, &self.page.access) {
             (File::Asset(path), _) if is_read => {
                 return assets::response(path).unwrap_or_else(not_found);
@@ -78,7 +88,7 @@ impl Visit {
             _ if is_loading => loading::retry(),
             (_, Access::Unavailable) => unavailable(),
             (_, Access::Open) if is_form => not_found(),
-            (_, Access::Open) => self.content(pages, query.as_deref()).await,
+            (_, Access::Open) => self.content(pages, query.as_deref(), is_gzip).await,
             (_, Access::Password(password)) => {
                 let state = pages.of(&self.page);
                 let lock = Lock {
@@ -89,7 +99,7 @@ impl Visit {
                 };
                 match self.refusal(&lock, request).await {
                     Some(response) => response,
-                    None => self.content(pages, query.as_deref()).await,
+                    None => self.content(pages, query.as_deref(), is_gzip).await,
                 }
             }
         };
@@ -105,32 +115,52 @@ impl Visit {
     /// The response to a visitor who may not see the file yet.
     async fn refusal(&self, lock: &Lock<'_>, request: Request) -> Option<Response> {
         let (is_form, headers) = (request.method() == Method::POST, request.headers());
+        // A permanent link leads to its notice after the password.
+        let topic = Topic::of(request.uri().query());
         match self.file {
-            File::Page { has_slash: true } if is_form => Some(lock.submit(request).await),
+            File::Page { has_slash: true } if is_form => Some(lock.submit(request, &topic).await),
             // The URL of the form determines the path of the cookie.
             File::Page { .. } if is_form => {
-                let url = format!("{}/", super::link_base(&self.page, false));
+                let url = format!("{}/{}", super::link_base(&self.page, false), topic.link());
                 Some(Redirect::temporary(&url).into_response())
             }
             _ if lock.has_cookie(headers) => None,
-            File::Page { has_slash } => Some(lock.form(has_slash, None)),
-            File::Feed | File::Badge(_) => lock.check_basic(headers),
-            File::Logo | File::Asset(_) | File::Unknown => Some(not_found()),
+            File::Page { has_slash } => Some(lock.form(has_slash, &topic, None)),
+            File::Feed | File::PageBadge | File::Badge(_) => lock.check_basic(headers),
+            File::Logo | File::Icon | File::Style | File::Asset(_) | File::Unknown => {
+                Some(not_found())
+            }
         }
     }
 
     /// The file, for a visitor who may see the page.
-    pub(super) async fn content(&self, pages: &PublicPages, query: Option<&str>) -> Response {
+    async fn content(&self, pages: &PublicPages, query: Option<&str>, is_gzip: bool) -> Response {
+        let page = &*self.page;
         if self.file == File::Logo {
-            return logo(&self.page, query);
+            return image(page.logo.as_ref(), query);
         }
-        let (app, state) = (&*pages.app, pages.of(&self.page));
+        if self.file == File::Icon {
+            return image(page.icon.as_ref().or(page.logo.as_ref()), query);
+        }
+        let (app, state) = (&*pages.app, pages.of(page));
         let Some(mut cache) = state.current(&app.handle, &self.page).await else {
             return unavailable();
         };
+        let options = || Query::read(query.unwrap_or_default());
         match &self.file {
-            // The query string is ignored, because links from other sites add their own.
-            File::Page { has_slash } => html(&self.page, cache.html(*has_slash)),
+            File::Page { has_slash } => {
+                let Some(document) = cache.document(Topic::of(query), *has_slash) else {
+                    let body = html(page, cache.not_found(*has_slash));
+                    return (StatusCode::NOT_FOUND, body).into_response();
+                };
+                drop(cache);
+                negotiated(page, &document, is_gzip).await
+            }
+            File::Style => {
+                let (text, hash) = cache.style.clone();
+                versioned(("text/css; charset=utf-8", text), hash, query)
+            }
+            File::PageBadge => badge::of_page(page, cache.sign, &options()).into_response(),
             File::Feed => {
                 let headers = [
                     (header::CONTENT_TYPE, "application/atom+xml; charset=utf-8"),
@@ -140,12 +170,11 @@ impl Visit {
             }
             File::Badge(name) => match cache.service(name) {
                 Some((name, service)) => {
-                    let query = Query::read(query.unwrap_or_default());
-                    super::badge::respond(name, service, &query).into_response()
+                    badge::of_service(page, (name.as_str(), service), &options()).into_response()
                 }
                 None => not_found(),
             },
-            File::Logo | File::Asset(_) | File::Unknown => not_found(),
+            File::Logo | File::Icon | File::Asset(_) | File::Unknown => not_found(),
         }
     }
 }
@@ -171,19 +200,36 @@ pub(super) fn html(page: &StatusPage, body: Bytes) -> Response {
     response
 }
 
-fn logo(page: &StatusPage, query: Option<&str>) -> Response {
-    let Some(logo) = page.logo.clone() else {
+async fn negotiated(page: &StatusPage, document: &Document, is_gzip: bool) -> Response {
+    let mut headers = HeaderMap::new();
+    headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
+    let mut body = document.plain.clone();
+    if is_gzip && let Some(compressed) = document.gzip().await {
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        body = compressed;
+    }
+    (headers, html(page, body)).into_response()
+}
+
+fn image(image: Option<&Logo>, query: Option<&str>) -> Response {
+    let Some(image) = image else {
         return Problem::not_found("the status page has no logo").into_response();
     };
-    // Behind a load balancer, the page may come from a node that already has another logo.
-    let caching = match query == Some(&*format!("v={}", logo.hash)) {
+    let bytes = Bytes::from_owner(Arc::clone(&image.bytes));
+    versioned((image.media_type, bytes), image.hash, query)
+}
+
+/// A file whose URL has its hash.
+fn versioned((kind, body): (&'static str, Bytes), hash: u64, query: Option<&str>) -> Response {
+    // Behind a load balancer, the page may come from a node that already has another version.
+    let caching = match query == Some(&*format!("v={hash}")) {
         true => "public, max-age=31536000, immutable",
         false => "no-store",
     };
     let headers = [
-        (header::CONTENT_TYPE, logo.media_type),
+        (header::CONTENT_TYPE, kind),
         (header::CONTENT_SECURITY_POLICY, SANDBOX),
         (header::CACHE_CONTROL, caching),
     ];
-    (headers, Bytes::from_owner(logo.bytes)).into_response()
+    (headers, body).into_response()
 }

@@ -1,0 +1,48 @@
+//! A rendered document, which is compressed at most once and sent without a copy.
+
+use std::io::Write as _;
+
+use axum::body::Bytes;
+use axum::http::{HeaderMap, header};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use maud::Markup;
+use tokio::sync::OnceCell;
+
+#[derive(Debug)]
+pub(super) struct Document {
+    pub(super) plain: Bytes,
+    gzip: OnceCell<Option<Bytes>>,
+}
+
+impl Document {
+    pub(super) fn new(markup: Markup) -> Self {
+        Self {
+            plain: markup.into_string().into(),
+            gzip: OnceCell::new(),
+        }
+    }
+
+    pub(super) async fn gzip(&self) -> Option<Bytes> {
+        let compress = || async {
+            let plain = self.plain.clone();
+            let work = tokio::task::spawn_blocking(move || {
+                let mut encoder = GzEncoder::new(Vec::new(), Compression::new(2));
+                encoder.write_all(&plain).ok()?;
+                encoder.finish().ok().map(Bytes::from)
+            });
+            work.await.ok().flatten()
+        };
+        self.gzip.get_or_init(compress).await.clone()
+    }
+}
+
+pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
+    let values = headers.get_all(header::ACCEPT_ENCODING).iter();
+    let mut codings = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
+    codings.any(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, "q=1"));
+        let weight = weight.trim().strip_prefix("q=").and_then(|it| it.parse::<f32>().ok());
+        name.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|it| it > 0.0)
+    })
+}

@@ -1,0 +1,36 @@
+//! Fills a page's strings with numbers, names and markup.
+
+use agent::storage::history::format_percent;
+use config::status_page::StatusPage;
+use config::status_page::strings::{Text, substitute};
+use maud::{Markup, PreEscaped, html};
+
+/// The string stays text, and only the values are markup.
+pub(super) fn with_markup(page: &StatusPage, text: Text, values: &[(&str, Markup)]) -> Markup {
+    let template = html! { (page.strings.get(text)) }.into_string();
+    let values = Vec::from_iter(values.iter().map(|(name, it)| (*name, it.0.as_str())));
+    PreEscaped(substitute(&template, &values))
+}
+
+pub(super) fn counted(page: &StatusPage, text: Text, count: impl ToString) -> String {
+    page.strings.fill(text, &[("count", &count.to_string())])
+}
+
+/// "Affects a, b and 3 more".
+pub(super) fn affects(page: &StatusPage, names: &[&str], limit: usize) -> String {
+    let (shown, more) = names.split_at(limit.min(names.len()));
+    let mut list = shown.join(page.strings.get(Text::ListSeparator));
+    if !more.is_empty() {
+        let count = more.len().to_string();
+        list = (page.strings).fill(Text::AndMore, &[("names", &*list), ("count", &*count)]);
+    }
+    page.strings.fill(Text::Affects, &[("services", &list)])
+}
+
+/// "99.95 %".
+pub(super) fn percent(page: &StatusPage, percent: f64) -> String {
+    let separator = page.strings.get(Text::DecimalSeparator);
+    let english = format_percent(percent);
+    let number = english.trim_end_matches(" %").replace('.', separator);
+    page.strings.fill(Text::Percent, &[("number", &number)])
+}
