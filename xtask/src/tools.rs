@@ -19,7 +19,7 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 19] = [
+pub(crate) const TOOLS: [Tool; 20] = [
     Tool {
         name: "chromium",
         programs: &["chromium"],
@@ -49,6 +49,12 @@ pub(crate) const TOOLS: [Tool; 19] = [
         programs: &["nginx"],
         package: "nginx",
         variable: "ROUNDSMAN_TEST_NGINX",
+    },
+    Tool {
+        name: "aiosmtpd",
+        programs: &["aiosmtpd"],
+        package: "python3-aiosmtpd",
+        variable: "ROUNDSMAN_TEST_AIOSMTPD",
     },
     Tool {
         name: "curl",

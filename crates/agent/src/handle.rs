@@ -5,6 +5,7 @@
 
 pub mod access;
 pub(crate) mod applied;
+pub mod bulletins;
 pub mod changes;
 mod config_source;
 pub mod deleted_pages;
@@ -119,7 +120,7 @@ pub struct NodeHandle {
     pub status_page: ArcSwap<StatusPage>,
     /// The cluster's `status_pages`. Of two with the same address, the first is served.
     pub named_pages: ArcSwap<Vec<Arc<StatusPage>>>,
-    /// A stand-in for every known version of a named page, so that none of their hosts leads to the web UI.
+    /// A stand-in for every known version of a page with a name or a host, so that none of their hosts leads to the web UI.
     pub reserved_pages: ArcSwap<Vec<Arc<StatusPage>>>,
     /// The sinks, windows, tokens and other config items that were created through the API.
     pub items: ArcSwap<items::ApiItems>,
@@ -370,7 +371,7 @@ impl NodeHandle {
     pub fn url_of(&self, page: &StatusPage) -> String {
         match (&page.name, &page.url, &page.host) {
             (Some(_), Some(url), _) => url.to_string(),
-            (_, _, Some(host)) => format!("https://{host}"),
+            (_, None, Some(host)) => format!("https://{host}"),
             _ => format!("{}{}", self.public_page(), page.path),
         }
     }

@@ -249,6 +249,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     }
     let server = web::serve(listener, Arc::clone(&handle), connections);
     let server = tokio::spawn(server);
+    tokio::spawn(web::notify_subscribers(Arc::clone(&handle)));
     tokio::spawn(report::watch(Arc::clone(&handle)));
 
     let boot = Boot {
@@ -438,6 +439,9 @@ fn handle(
     let pages = config.status_pages.iter();
     let pages = pages.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
     handle.named_pages.store(Arc::new(pages.collect()));
+    let default = config.status_page.iter().filter(|it| it.host.is_some());
+    let default = default.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
+    handle.reserved_pages.store(Arc::new(default.collect()));
     handle.joining.store(Arc::new(Joining {
         is_alone: !config.cluster.join.is_empty(),
         failures: Vec::new(),

@@ -13,6 +13,7 @@
 
 mod able;
 mod batching;
+pub mod bulletins;
 mod delivery;
 mod dispatch;
 mod doubt;

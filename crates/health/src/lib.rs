@@ -38,7 +38,7 @@ pub use explain::{
 pub mod alerting {
     pub use model::alerting::*;
 
-    pub use crate::alerts::{AlertStatus, Failure, Standing};
+    pub use crate::alerts::{AlertStatus, Failure, Standing, bulletins};
 }
 pub use cluster::commits::{Answer, Batch, Request};
 pub use cluster::disk::{Key, Record, Write};

@@ -76,10 +76,15 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         && ["states", "unchecked", "match", "after", "remind"]
             .iter()
             .any(|key| fields.has(key));
+    let is_filtered = ["states", "unchecked", "match", "after", "remind", "message", "zone"]
+        .iter()
+        .any(|key| fields.has(key));
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
     let mut sink = filter(decoder, &mut fields, name.as_deref().unwrap_or("unnamed"));
     let route = net::http_client::route::route(decoder, &mut fields);
     let style = StyleKeys::take(&mut fields);
+    // An invalid 'states' selects nothing too.
+    let has_no_alerts = sink.subscriptions == NO_STATES && decoder.errors.count() == before;
     let mut given = KINDS.iter().filter(|kind| fields.has(kind.name));
     let (Some(kind), None) = (given.next(), given.next()) else {
         // A misspelled kind is reported as an unknown key, which gives a suggestion.
@@ -111,7 +116,11 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     crate::lint::message(&mut parser);
     let channel = (kind.parse)(&mut parser, settings);
     let wants = parser.sink.subscriptions;
-    if channel.as_ref().is_some_and(crate::Channel::keeps_open) && !wants.up {
+    if has_no_alerts && !crate::carries_bulletins(kind.name) {
+        parser.warn("only mail, chat and push services can serve a status page; remove 'alerts: false' from");
+    } else if has_no_alerts && is_filtered {
+        parser.warn("filters, timing, 'message' and 'zone' have no effect with 'alerts: false'; remove them from");
+    } else if channel.as_ref().is_some_and(crate::Channel::keeps_open) && !wants.up {
         parser.warn("incidents stay open without the recovery; add 'up' to 'states' of");
     }
     if is_switch_filtered {
@@ -151,6 +160,9 @@ pub fn filter(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, name: &str) ->
     sink.remind = fields.read(decoder, "remind", Decoder::duration);
     if let Some(node) = fields.take("match") {
         sink.of = matchers(decoder, node);
+    }
+    if fields.read(decoder, "alerts", Decoder::boolean) == Some(false) {
+        sink.subscriptions = NO_STATES;
     }
     sink
 }

@@ -78,6 +78,9 @@ pub(crate) struct Content<'m> {
 impl<'m> Content<'m> {
     /// The content of a delivery. If a template fails, this logs the error and uses the default.
     pub(crate) fn of(delivery: &Delivery<'m>, format: Format) -> Self {
+        if let Some(bulletin) = delivery.bulletin {
+            return bulletin.content(format);
+        }
         let (message, origin, style) = (delivery.message, delivery.origin, delivery.style);
         let (content, failure) = Self::or_default(message, origin, style, format);
         if let Some(failure) = failure {

@@ -13,7 +13,7 @@ use crate::config::Source;
 use crate::content::Format;
 use crate::endpoint::Endpoint;
 use crate::style::Style;
-use crate::{Channel, Origin};
+use crate::{Bulletin, Channel, Origin};
 
 pub(crate) const UNUSED_TLS: &str =
     "'tls' has no effect on an unencrypted connection; remove it from";
@@ -49,6 +49,8 @@ pub(crate) struct Delivery<'a> {
     pub(crate) origin: &'a Origin,
     pub(crate) client: &'a Arc<HttpClient>,
     pub(crate) style: &'a Style,
+    /// Replaces the content of `message`, which then has no items.
+    pub(crate) bulletin: Option<&'a Bulletin>,
 }
 
 /// The entry of `alerts` that is being read, with the shared settings, which a kind may adjust.
@@ -95,6 +97,7 @@ pub(crate) struct Entry {
     pub(crate) name: &'static str,
     pub(crate) timeout: Duration,
     pub(crate) format: Option<Format>,
+    pub(crate) keeps_open: bool,
     pub(crate) parse: fn(&mut Parser<'_, '_>, Node<'_>) -> Option<Channel>,
 }
 
@@ -114,6 +117,7 @@ macro_rules! sink_kinds {
             name: <$kind>::NAME,
             timeout: <$kind>::TIMEOUT,
             format: <$kind>::FORMAT,
+            keeps_open: <$kind>::KEEPS_OPEN,
             parse: |parser, node| {
                 let kind = AnyKind::$variant(<$kind>::parse(parser, node)?.into());
                 Some(Channel(kind, parser.style.clone()))
@@ -129,7 +133,7 @@ macro_rules! sink_kinds {
                 origin: &crate::Origin,
                 client: &std::sync::Arc<net::http_client::HttpClient>,
             ) -> model::alerting::Answer {
-                let delivery = crate::kind::Delivery { message, origin, client, style: &self.1 };
+                let delivery = crate::kind::Delivery { message, origin, client, style: &self.1, bulletin: None };
                 match self.send(delivery).await {
                     // The cause may be invalid markup in a template.
                     model::alerting::Answer::Rejected(why) if self.1.has_templates() => {
@@ -139,6 +143,31 @@ macro_rules! sink_kinds {
                     }
                     answer => answer,
                 }
+            }
+
+            /// Sends a bulletin to the recipients of `sink` that it has not `reached`. The caller enforces
+            /// the timeout.
+            pub async fn publish(
+                &self,
+                (sink, reached): (std::sync::Arc<str>, Vec<u64>),
+                bulletin: &crate::Bulletin,
+                origin: &crate::Origin,
+                client: &std::sync::Arc<net::http_client::HttpClient>,
+            ) -> model::alerting::Answer {
+                if !crate::carries_bulletins(self.kind()) {
+                    let why = format!("a sink of the kind '{}' cannot carry the messages of a status page", self.kind());
+                    return model::alerting::Answer::Rejected(why.into());
+                }
+                // As with a recovery, an address that does not exist is not tried again.
+                let act = model::alerting::Act::Ends;
+                let message = &model::alerting::Message { id: bulletin.id, sink, act, items: Vec::new(), reached };
+                let (style, bulletin) = (&self.1, Some(bulletin));
+                self.send(crate::kind::Delivery { message, origin, client, style, bulletin }).await
+            }
+
+            /// The key that selects the sink's kind.
+            pub const fn kind(&self) -> &'static str {
+                match self.0 { $(AnyKind::$variant(_) => <$kind>::NAME,)* }
             }
 
             async fn send(&self, delivery: crate::kind::Delivery<'_>) -> model::alerting::Answer {
@@ -166,7 +195,7 @@ macro_rules! sink_kinds {
         /// Shows only the kind, because the settings contain secrets.
         impl std::fmt::Debug for Channel {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str(match self.0 { $(AnyKind::$variant(_) => <$kind>::NAME,)* })
+                f.write_str(self.kind())
             }
         }
     };

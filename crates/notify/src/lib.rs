@@ -4,6 +4,7 @@
 //! reads the keys that all sinks share, and [`Channel::deliver`] sends one notification. The caller
 //! decides when to notify and when to retry.
 
+mod bulletin;
 pub mod config;
 mod content;
 mod endpoint;
@@ -28,6 +29,7 @@ mod wording;
 use base::{Duration, Wall};
 use model::alerting::{Plan, Sink};
 
+pub use bulletin::{Bulletin, carries_bulletins};
 pub use maintenance::MaintenanceWindow;
 pub use patterns::pattern_matches;
 pub use preview::{Preview, has_message, preview};

@@ -28,6 +28,8 @@ pub struct MaintenanceWindow {
     pub of: Box<[Matcher]>,
     /// The announcement on the public status page.
     pub text: Option<Arc<str>>,
+    /// Whether status pages announce the window.
+    pub is_announced: bool,
     /// Who defined the window.
     pub by: Arc<str>,
 }
@@ -59,6 +61,7 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
     let schedule = schedule(decoder, &mut fields, &zone);
     let of = fields.take("match").map(|node| matchers(decoder, node));
     let text = fields.read(decoder, "text", |r, k, n| r.parsed(k, n, public_text));
+    let announce = fields.read(decoder, "announce", Decoder::boolean);
     fields.finish(decoder, &[]);
     let (Some(name), Some((starts, duration))) = (name, schedule) else {
         if decoder.errors.count() == before {
@@ -79,6 +82,7 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
         zone,
         of: of.unwrap_or_default(),
         text,
+        is_announced: announce.unwrap_or(true),
         by: "the config".into(),
     })
 }
@@ -224,7 +228,10 @@ impl MaintenanceWindow {
             until: Wall(until.as_millisecond()),
             by: Arc::clone(&self.by),
             why: self.text.clone().unwrap_or_else(|| Self::NO_TEXT.into()),
-            kind: Quieting::Window(self.zone().into()),
+            kind: match self.is_announced {
+                true => Quieting::Window(self.zone().into()),
+                false => Quieting::UnannouncedWindow(self.zone().into()),
+            },
             updated: Wall(0),
         };
         spans.map(silence).collect()
@@ -250,6 +257,7 @@ mod tests {
             zone: TimeZone::UTC,
             of: Box::default(),
             text: None,
+            is_announced: true,
             by: "".into(),
         };
         let day = 86_400_000;

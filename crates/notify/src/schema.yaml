@@ -3,6 +3,7 @@ sink:
   +one: sinks
   +: route
   name!: text | Identifies the sink in metrics, logs and commands
+  alerts: boolean | Whether the sink receives alerts. Set it to false for the subscribers of a status page. Defaults to true.
   states: some down/unknown/up/warning | The kinds of notification to send. Defaults to all.
   unchecked: boolean | Whether the state down includes targets that cannot be checked. Defaults to true.
   match: map of some text | The labels of the targets to notify about, each with one or more values
@@ -82,6 +83,7 @@ window:
   zone: text | The time zone of 'cron', and of times without an offset. Defaults to UTC.
   match: map of some text | The labels of the targets that the window covers. Defaults to all targets.
   text: text | An announcement for the public status page
+  announce: boolean | Whether status pages, their feeds and their subscribers show the window. Defaults to true.
 window_starts:
   cron: text | When a recurring window starts, such as "0 3 * * sun"
   start: text | When a one-time window starts, such as 2030-01-31T22:00 or 2030-01-31T22:00:00Z

@@ -36,6 +36,7 @@ impl Driver {
                 .applied
                 .windows
                 .store(alerting.windows.clone().into());
+            (self.handle.applied.sinks).store(alerting.sinks.clone().into());
             self.dispatcher.configure(alerting);
             self.plan(true);
         }

@@ -230,15 +230,7 @@ impl Worker {
     fn record(&self, message: &Message, answer: &Answer) {
         let sink = &*message.sink;
         let count = message.items.len();
-        let (result, why) = match answer {
-            Answer::Delivered => ("heard", None),
-            Answer::Refused(why) => ("refused", Some(why)),
-            Answer::Rejected(why) => ("rejected", Some(why)),
-            Answer::Doubtful(reached, why) if reached.is_empty() => ("lost", Some(why)),
-            Answer::Partial(_, why) | Answer::Doubtful(_, why) => ("partial", Some(why)),
-            Answer::Lost(why) => ("lost", Some(why)),
-            Answer::Later(_, why) => ("postponed", Some(why)),
-        };
+        let (result, why) = crate::handle::deliveries::result_of(answer);
         self.handle.meters.alerted(sink, result);
         let deliveries = &self.handle.applied.deliveries;
         deliveries.record(&message.sink, self.handle.clock.wall(), why);

@@ -119,7 +119,8 @@ impl Driver {
             Output::ReadFile => self.reload(Cause::Wanted),
             Output::Section(name, section) => self.sections.set(name, section),
             Output::Item(id, item) => {
-                if !crate::handle::changes::is_log(&id.section) {
+                let is_record = *id.section == *crate::handle::bulletins::SECTION;
+                if !is_record && !crate::handle::changes::is_log(&id.section) {
                     self.sections.invalidate();
                 }
                 let items = self.handle.items.load().with(id, item.as_deref());

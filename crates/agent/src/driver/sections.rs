@@ -12,7 +12,6 @@ use std::thread::JoinHandle;
 use base::{Duration, Time};
 use config::Config;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
-use config::status_page::StatusPage;
 use config_reader::secret::SecretFiles;
 use health::Input;
 use health::section::{Changes, Item, MAINTENANCE, Section};
@@ -251,7 +250,8 @@ impl Sections {
             match result.as_ref().ok().or_else(fallback).cloned() {
                 Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
                 Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
-                Some(Resolved::Page(page)) => all.add_page(page),
+                // `pages.rs` publishes them.
+                Some(Resolved::Page(_)) => {}
                 Some(Resolved::List(ref list))
                     if let Some(zones) = list.zones().filter(|it| !it.contains(zone)) =>
                 {
@@ -296,22 +296,14 @@ struct Assignment {
     alerting: Alerting,
     elsewhere: Vec<Arc<str>>,
     lists: Lists,
-    page: Arc<StatusPage>,
     unusable: BTreeSet<u64>,
     items: BTreeMap<(Arc<str>, Arc<str>), Availability>,
 }
 
 impl Assignment {
-    /// `pages.rs` handles the named pages.
-    fn add_page(&mut self, page: Arc<StatusPage>) {
-        if page.name.is_none() {
-            self.page = page;
-        }
-    }
-
     /// Adds the items from the API whose names no file has.
     fn add(&mut self, from_api: &ApiItems) {
-        for section in [ALERTS, MAINTENANCE, STATUS_PAGE] {
+        for section in [ALERTS, MAINTENANCE] {
             for (name, item) in from_api.section(section) {
                 if self.items.contains_key(&(section.into(), Arc::clone(name))) {
                     continue;
@@ -322,9 +314,8 @@ impl Assignment {
                         window.by = Arc::clone(&item.by);
                         self.alerting.windows.push(*window);
                     }
-                    Some(Resolved::Page(page)) => self.add_page(page),
                     None if section == ALERTS => self.elsewhere.push(Arc::clone(name)),
-                    Some(Resolved::List(_)) | None => {}
+                    Some(Resolved::List(_) | Resolved::Page(_)) | None => {}
                 }
             }
         }
@@ -380,8 +371,8 @@ impl Driver {
         if **applied.lists.load() != assignment.lists {
             applied.lists.store(Arc::new(assignment.lists));
         }
-        self.handle.status_page.store(assignment.page);
         self.take_alerting(assignment.alerting, assignment.elsewhere);
+        self.handle.note_subscriptions();
         self.feed(Input::Unusable(assignment.unusable));
     }
 }

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use discovery::config::{Discovery, FOUND_BY};
 use health::{Definition, Private};
-use notify::MaintenanceWindow;
+use notify::{MaintenanceWindow, SinkConfig};
 
+use super::bulletins::Subscriptions;
 use super::deliveries::Deliveries;
 use super::running::Running;
 
@@ -22,6 +23,10 @@ pub struct Applied {
     pub items: ArcSwap<BTreeMap<ItemKey, Availability>>,
     pub(crate) lists: ArcSwap<Lists>,
     pub windows: ArcSwap<Vec<MaintenanceWindow>>,
+    /// The sinks that this node can use.
+    pub sinks: ArcSwap<Vec<SinkConfig>>,
+    /// `None` until the sections have been applied.
+    pub subscriptions: ArcSwapOption<Subscriptions>,
     pub running: ArcSwap<Running>,
     /// The warnings about the config file that was loaded last.
     pub config_warnings: ArcSwap<Vec<Private>>,

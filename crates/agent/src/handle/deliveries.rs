@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use base::Wall;
 use health::Private;
+use health::alerting::Answer;
 use net::{Guard, lock};
 use notify::Origin;
 
@@ -39,6 +40,19 @@ impl Deliveries {
 
     pub(crate) fn retain(&self, is_kept: impl Fn(&str) -> bool) {
         lock(&self.0).retain(|sink, _| is_kept(sink));
+    }
+}
+
+/// The value of the metric's label `result`, and the error.
+pub(crate) fn result_of(answer: &Answer) -> (&'static str, Option<&Arc<str>>) {
+    match answer {
+        Answer::Delivered => ("heard", None),
+        Answer::Refused(why) => ("refused", Some(why)),
+        Answer::Rejected(why) => ("rejected", Some(why)),
+        Answer::Doubtful(reached, why) if reached.is_empty() => ("lost", Some(why)),
+        Answer::Partial(_, why) | Answer::Doubtful(_, why) => ("partial", Some(why)),
+        Answer::Lost(why) => ("lost", Some(why)),
+        Answer::Later(_, why) => ("postponed", Some(why)),
     }
 }
 

@@ -91,6 +91,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
 
     browser.go_to("/maintenance");
     browser.follow("#new-window");
+    browser.click("[name='announce']");
     browser.fill("#text", "We are replacing a disk.");
     // The default of the next full hour could begin during this test.
     browser.eval("start.valueAsNumber += 7200000; start.dispatchEvent(new Event('change', { bubbles: true }))");

@@ -52,6 +52,7 @@ mod sinks;
 mod status_load;
 mod status_pages;
 mod steps;
+mod subscribers;
 mod supervised;
 #[path = "../support/mod.rs"]
 mod support;

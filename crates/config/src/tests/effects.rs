@@ -120,6 +120,8 @@ const RULES: &[(&str, &str)] = &[
     ("alertmanager remind", "alerts: [{ name: s, <slack~alertmanager>: 'http://a', remind: 1h }]"),
     ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),
     ("mail", "alerts: [{ name: s, mail: { server: a, from: a@a.example, to: a@a.example, tls: <tls~none> }, tls: { verify: false } }]"),
+    ("alerts", "alerts: [{ name: s, slack: 'http://a', alerts: false<~, after: 5m> }]"),
+    ("alerts", "alerts: [{ name: s, <slack~webhook>: 'http://a', alerts: false }]"),
     ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: 1h }]"),
     ("for cron", "maintenance: [{ name: w, cron: '0 0 * * *', for: <23h~24h> }]"),
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: [TargetDown, NodeDown], team: <a~b> } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
@@ -195,7 +197,7 @@ const RULES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const EXEMPT: &[(&str, &str)] = &[
     ("It selects or contains other keys.",
-     "alerts api authorization basic basic_auth bearer cluster discord discover dns_sd expect \
+     "announce api authorization basic basic_auth bearer cluster discord discover dns_sd expect \
       file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty pushover \
       selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",

@@ -83,6 +83,14 @@ pub struct Subscriptions {
     pub warning: bool,
 }
 
+impl Subscriptions {
+    /// Whether the sink receives any alerts. A recovery is sent only after its alert.
+    #[must_use]
+    pub const fn has_alerts(self) -> bool {
+        self.down || self.unknown || self.warning
+    }
+}
+
 impl Default for Subscriptions {
     fn default() -> Self {
         Self {

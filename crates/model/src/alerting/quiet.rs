@@ -45,6 +45,16 @@ pub enum Quieting {
     Acknowledgement(Wall),
     /// A maintenance window from the config, with its time zone.
     Window(Arc<str>),
+    /// The same, for a window that status pages do not announce.
+    UnannouncedWindow(Arc<str>),
+}
+
+impl Quieting {
+    /// Whether this is a maintenance window.
+    #[must_use]
+    pub const fn is_window(&self) -> bool {
+        matches!(self, Self::Window(_) | Self::UnannouncedWindow(_))
+    }
 }
 
 impl Silence {
@@ -54,8 +64,7 @@ impl Silence {
     /// Returns a window's name or a silence's comment. A silence without a comment returns its ID.
     #[must_use]
     pub fn title(&self) -> &Arc<str> {
-        let is_window = matches!(self.kind, Quieting::Window(_));
-        match is_window || self.why.is_empty() {
+        match self.kind.is_window() || self.why.is_empty() {
             true => &self.id,
             false => &self.why,
         }
@@ -78,7 +87,7 @@ impl Silence {
                 let is_named = self.of.iter().any(|m| *m.value == *subject.name);
                 is_named && incident.is_some_and(|incident| outage >= incident.floor)
             }
-            Quieting::Silence | Quieting::Window(_) => true,
+            Quieting::Silence | Quieting::Window(_) | Quieting::UnannouncedWindow(_) => true,
         };
         let mut of = self.of.iter();
         self.is_active(now) && is_its_outage && of.all(|m| m.holds(subject, kind, patterns))

@@ -143,7 +143,7 @@ impl SinkKind for Mail {
     /// Sends a message to the recipients that do not have it yet.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let (message, client) = (delivery.message, delivery.client);
-        let mail = match self.compose(message, &Content::of(&delivery, FORMAT)) {
+        let mail = match self.compose(&delivery, &Content::of(&delivery, FORMAT)) {
             Ok(mail) => mail.formatted(),
             Err(error) => return Answer::Rejected(error.to_string().into()),
         };
@@ -164,15 +164,24 @@ impl SinkKind for Mail {
 impl Mail {
     fn compose(
         &self,
-        message: &Message,
+        delivery: &Delivery<'_>,
         content: &Content<'_>,
     ) -> Result<lettre::Message, lettre::error::Error> {
         let (items, now) = (content.items, content.now);
         let domain = self.from.email.domain();
         let key = items.first().map_or(0, |item| item.group);
+        let id = match delivery.bulletin {
+            Some(bulletin) => format!("<{:x}.status@{domain}>", bulletin.id),
+            None => format!("<{key:x}.{}.{}@{domain}>", now.0, delivery.message.id),
+        };
+        // Subscribers must not learn of each other. A mailing list needs its own address in the header.
+        let shown = match delivery.bulletin.is_some() && self.to.len() > 1 {
+            true => std::slice::from_ref(&self.from),
+            false => &self.to[..],
+        };
         let mail = lettre::Message::builder()
             .from(self.from.clone())
-            .message_id(Some(format!("<{key:x}.{}.{}@{domain}>", now.0, message.id)))
+            .message_id(Some(id))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
             // Mail clients would decode `=?…?=` in a target's name (RFC 2047).
@@ -182,7 +191,7 @@ impl Mail {
                 HeaderName::new_from_ascii_str("Auto-Submitted"),
                 "auto-generated".to_owned(),
             ));
-        let mail = self.to.iter().fold(mail, |mail, to| mail.to(to.clone()));
+        let mail = shown.iter().fold(mail, |mail, to| mail.to(to.clone()));
         mail.body(format!("{}\n", content.body))
     }
 

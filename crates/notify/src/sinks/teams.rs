@@ -55,6 +55,8 @@ fn card(content: &Content<'_>) -> Value {
         let text = text.replace('\n', "\n\n");
         json!({ "type": "TextBlock", "text": text, "weight": weight, "wrap": true })
     };
+    let open = json!({ "type": "Action.OpenUrl", "title": "Open", "url": content.url });
+    let actions = Vec::from_iter((!content.url.is_empty()).then_some(open));
     json!({ "type": "message", "attachments": [{
         "contentType": "application/vnd.microsoft.card.adaptive",
         "content": {
@@ -63,7 +65,7 @@ fn card(content: &Content<'_>) -> Value {
             "version": "1.4",
             // A workflow may read the second block, so it exists even without text.
             "body": [block(&content.title, "Bolder"), block(&content.body, "Default")],
-            "actions": [{ "type": "Action.OpenUrl", "title": "Open", "url": content.url }],
+            "actions": actions,
         },
     }] })
 }

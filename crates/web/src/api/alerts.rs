@@ -70,7 +70,7 @@ fn suppression(silence: &Silence) -> Suppression {
     let (kind, zone) = match &silence.kind {
         Quieting::Silence => ("silence", None),
         Quieting::Acknowledgement(_) => ("acknowledgement", None),
-        Quieting::Window(zone) => ("window", Some(&**zone)),
+        Quieting::Window(zone) | Quieting::UnannouncedWindow(zone) => ("window", Some(&**zone)),
     };
     let until = moment(silence.until, zone);
     let what = match kind {

@@ -187,6 +187,13 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
         return html! { "Called regularly, unless another notification is failing" };
     }
     let (filter, wants) = (&sink.filter, sink.filter.subscriptions);
+    let pages = handle.pages();
+    let pages = pages.iter().filter(|it| it.notify.contains(&filter.name));
+    let pages = Vec::from_iter(pages.map(|it| it.id())).join(", ");
+    let of_pages = html! { @if !pages.is_empty() { " · notified by the status page " (pages) } };
+    if !wants.has_alerts() {
+        return html! { "No alerts" (of_pages) };
+    }
     let states = [
         ("down", wants.down),
         ("unknown", wants.unknown),
@@ -213,6 +220,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
         @if wants.down && !wants.unchecked { " · skips targets that cannot be checked" }
         @if !filter.after.is_zero() { " · after " (format::exact(filter.after)) }
         @if let Some(remind) = filter.remind { " · reminds every " (format::exact(remind)) }
+        (of_pages)
     }
 }
 
@@ -225,7 +233,14 @@ fn state(
 ) -> (Markup, Option<String>) {
     let (name, board) = (&sink.filter.name, handle.board.load());
     let own = handle.applied.deliveries.of(name);
-    let delivered = own.delivered.max(survey.notified.get(name).copied());
+    let records = handle.bulletin_records(name);
+    let published = records.iter().filter_map(|it| it.delivered).max();
+    let delivered = (own.delivered.max(published)).max(survey.notified.get(name).copied());
+    let unpublished = records.iter().find_map(|it| it.failure());
+    let unpublished = unpublished.map(|(since, why)| {
+        let why = why.show_error(audience);
+        (since, format!("a status page's last message failed: {why}"))
+    });
     let standing = board.sinks.iter().find(|it| it.name == *name);
     let pending = standing.and_then(|it| it.failure.as_ref().or(it.rejected.as_ref()));
     // The cluster forgets a failure once nothing is pending, although the sink may still be broken.
@@ -240,6 +255,7 @@ fn state(
             (since, format!("this node's last attempt failed: {why}"))
         }),
     };
+    let failing = failing.or(unpublished);
     let now = handle.clock.wall();
     let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };
     let sign = |look: &str, text: Markup| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };

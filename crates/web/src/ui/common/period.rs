@@ -2,7 +2,7 @@
 
 use base::Wall;
 use health::Definition;
-use health::alerting::{Kind, Patterns, Quiet, Silence};
+use health::alerting::{Kind, Patterns, Quiet, Quieting, Silence};
 use notify::MaintenanceWindow;
 
 /// The current or next period of a window. Occurrences that touch are one period.
@@ -39,6 +39,10 @@ impl<'a> Period<'a> {
         let patterns = Patterns(notify::pattern_matches);
         let mut matchers = self.window.of.iter();
         matchers.all(|it| it.selects(target, Kind::Outage, patterns))
+    }
+
+    pub(crate) fn is_announced(&self) -> bool {
+        matches!(self.window.kind, Quieting::Window(_))
     }
 
     /// The window's public text.

@@ -29,7 +29,13 @@ const TEXT: Field = Field::new(
     "text",
     "Public text",
     "Optional",
-    "The status page announces a window that covers a public target, with this text.",
+    "Part of the announcement, if you have ticked the box above.",
+);
+const ANNOUNCE: Field = Field::new(
+    "announce",
+    "Announce on status pages",
+    "",
+    "Pages that show a covered target list the window, and notify their subscribers.",
 );
 const YAML: Field = Field::new(
     "settings",
@@ -83,6 +89,10 @@ fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     coverage::fill(&mut form, &mut rest);
     if let Some(window) = window_of(&item) {
         schedule::fill(&mut form, &mut rest, window, handle.clock.wall());
+        rest.as_object_mut().and_then(|it| it.remove("announce"));
+        if window.is_announced {
+            form.set(ANNOUNCE.name, "on");
+        }
         let fits = |text: &&str| !text.contains(|c: char| c.is_control() && c != '\n');
         let text = |_: &Value| window.text.as_deref().filter(fits).map(str::to_owned);
         form.set(
@@ -101,7 +111,7 @@ fn is_unchanged(viewer: &Viewer, name: &str, form: &mut Form) -> Result<bool, Pr
         Ok(saved) if saved.revision() == form.revision() => return Ok(true),
         Ok(mut saved) => {
             schedule::keep_proposal(&mut saved, form);
-            let fields = [NAME, TEXT, YAML, coverage::SCOPE];
+            let fields = [NAME, ANNOUNCE, TEXT, YAML, coverage::SCOPE];
             form.merge(&saved, &[&fields[..], &schedule::FIELDS].concat());
         }
         Err(gone) if gone.status() == StatusCode::NOT_FOUND => {
@@ -137,6 +147,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
         (schedule::show(form))
         (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
         @if !form.get(UNMATCHED).is_empty() { (form.checkbox(ANYWAY)) }
+        (form.checkbox(ANNOUNCE))
         (form.textarea(TEXT, 2))
         @if !form.get(YAML.name).is_empty() { (form.textarea(YAML, 4)) }
         p.buttons { button.primary #save { "Save" } a.button href=(PATH) { "Cancel" } }
@@ -228,6 +239,9 @@ fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> 
     document.labels.name(TEXT, &["text"]);
     schedule::read(form, &mut document);
     coverage::read(form, &mut document);
+    if form.get(ANNOUNCE.name).is_empty() {
+        document.set(form, ANNOUNCE, &["announce"], &false.into());
+    }
     if !form.get(TEXT.name).is_empty() {
         let text = document::text(form.get(TEXT.name));
         document.set(form, TEXT, &["text"], &text);

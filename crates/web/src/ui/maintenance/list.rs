@@ -117,6 +117,7 @@ fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Markup {
                     @if let Some(window) = entry.window {
                         (schedule::describe(&item.settings, window)) " · "
                         (coverage::describe(&viewer.app.handle, &window.of)) " · "
+                        @if window.is_announced { "announced · " } @else { "not announced · " }
                     }
                     @match &item.updated_by {
                         None => "from the config file",

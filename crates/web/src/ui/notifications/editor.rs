@@ -46,6 +46,16 @@ const UNCHECKED: Setting = Setting {
     keys: &["unchecked"],
     control: Control::Flag(false),
 };
+const NO_ALERTS: Setting = Setting {
+    field: Field::new(
+        "no_alerts",
+        "Send no alerts",
+        "",
+        "For customers: it receives only the notices and maintenance of the status pages that notify it.",
+    ),
+    keys: &["alerts"],
+    control: Control::Flag(false),
+};
 const TIMING: [Setting; 2] = [
     Setting {
         field: Field::new(
@@ -130,7 +140,8 @@ fn revision(item: &api::Item) -> String {
 
 fn settings(service: &Service) -> impl Iterator<Item = &'static Setting> {
     let shared = TIMING.iter().chain(message::settings(service.kind));
-    service.settings().chain(shared)
+    let audience = notify::carries_bulletins(service.kind).then_some(&NO_ALERTS);
+    service.settings().chain(shared).chain(audience)
 }
 
 fn fill(form: &mut Form, service: &Service, mut rest: Value) {
@@ -385,6 +396,7 @@ fn page(
             @if setting.field.name == "password" { (form.masked(setting.field)) } @else { (setting.show(form)) }
         }
         @if edited.is_none() { (form.input(NAME)) }
+        @if notify::carries_bulletins(service.kind) { (NO_ALERTS.show(form)) }
         (message::fields(service.kind, form))
         details.filters open[is_open] {
             @if service.kind == SWITCH {

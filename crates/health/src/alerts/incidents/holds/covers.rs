@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
-use crate::alerts::{Alerts, Quiet, Quieting, Silence, after};
+use crate::alerts::{Alerts, Quiet, Silence, after};
 
 /// The end of a cover, or of a dependency's outage.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ pub(super) struct Covers {
 }
 
 pub(super) const fn is_window(cover: &Silence) -> bool {
-    matches!(cover.kind, Quieting::Window(_))
+    cover.kind.is_window()
 }
 
 impl Covers {

@@ -1,17 +1,28 @@
-//! The Atom feed (RFC 4287), with one entry per notice.
+//! The Atom feed (RFC 4287), with one entry per notice and per period of maintenance.
 
 use agent::handle::NodeHandle;
+use base::Wall;
 use config::status_page::StatusPage;
+use config::status_page::strings::Text;
 use config_reader::text::rfc3339;
 use maud::{Markup, PreEscaped, html};
 use ring::digest::{SHA256, digest};
 
+use super::maintenance::AHEAD_MS;
+use super::news::{self, Announcement};
 use super::notice::{self, Shown, printable};
-use crate::ui::common::parts::time;
+use super::{dates, words};
 
-pub(super) fn render(handle: &NodeHandle, page: &StatusPage, notices: &[Shown<'_>]) -> Markup {
+pub(super) fn render(
+    handle: &NodeHandle,
+    page: &StatusPage,
+    notices: &[Shown<'_>],
+    announcements: &[Announcement],
+) -> Markup {
     let (url, title) = (handle.url_of(page), printable(&page.title));
-    let updated = notices.iter().map(|it| it.notice.updated()).max();
+    let announcements = announcements.iter().filter(|it| !it.paragraphs.is_empty());
+    let updated = notices.iter().map(|it| it.notice.updated());
+    let updated = updated.chain(announcements.clone().map(announced_at)).max();
     let identity = match &page.name {
         Some(name) => format!("{title}\n{name}"),
         None => title.clone(),
@@ -33,26 +44,49 @@ pub(super) fn render(handle: &NodeHandle, page: &StatusPage, notices: &[Shown<'_
                     published { (rfc3339(notice.created())) }
                     updated { (rfc3339(notice.updated())) }
                     category term=(notice.latest().progress.name()) {}
-                    link rel="alternate" type="text/html" href={ (url) "#notice-" (&*notice.id) } {}
+                    link rel="alternate" type="text/html" href={ (url) (notice::link(notice)) "#notice-" (&*notice.id) } {}
                     // Readers collapse the line breaks of type="text". As a string, the HTML is
                     // escaped a second time.
-                    content type="html" { (content(shown).into_string()) }
+                    content type="html" { (content(page, shown).into_string()) }
+                }
+            }
+            @for it in announcements {
+                @let (from, until) = it.planned.span;
+                @let key = format!("{}\n{}\n{}", page.id(), from.0, until.0);
+                @let paragraphs = html! { @for text in &it.paragraphs { p { (text) } } };
+                entry {
+                    id { "urn:uuid:" (feed_id(&handle.identity.label, &key)) }
+                    title {
+                        (printable(page.strings.get(Text::MaintenanceScheduled))) ": "
+                        (printable(&news::period(page, it.planned.span)))
+                    }
+                    updated { (rfc3339(announced_at(it))) }
+                    category term="maintenance" {}
+                    link rel="alternate" type="text/html" href=(url) {}
+                    content type="html" { (paragraphs.into_string()) }
                 }
             }
         }
     }
 }
 
-fn content(shown: &Shown<'_>) -> Markup {
-    html! {
+/// A time that is the same on all nodes, and not in the future.
+fn announced_at(announcement: &Announcement) -> Wall {
+    let earliest = Wall(announcement.planned.span.0.0 - AHEAD_MS);
+    earliest.max(announcement.planned.written.unwrap_or_default())
+}
+
+fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
+    let content = html! {
         @for update in shown.notice.updates().iter().rev() {
-            p {
-                b { (notice::label(update.progress)) } " " (time(update.at)) br;
-                (notice::text(update))
-            }
+            p { b { (page.strings.get(notice::word(update.progress))) } " " (dates::time(page, update.at)) }
+            (notice::text(update))
         }
-        (notice::affected(shown))
-    }
+        @if !shown.services.is_empty() {
+            p { (words::affects(page, &shown.services, usize::MAX)) }
+        }
+    };
+    PreEscaped(printable(&content.0))
 }
 
 /// A name-based UUID (RFC 9562, version 8) from values that all nodes share. `api.url` may differ.

@@ -1,0 +1,126 @@
+//! Stores the records of what status pages have sent, and sends their bulletins. See `docs/internals/bulletins.md`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::Wall;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use health::alerting::Answer;
+use health::alerting::bulletins::Record;
+use health::{ApiItem, ItemId};
+use net::http_client::HttpClient;
+use notify::Bulletin;
+use serde_json::Value;
+use tokio::sync::oneshot;
+
+use super::{NodeHandle, NodeRequest};
+
+/// The section of the records.
+pub const SECTION: &str = "bulletins";
+
+/// A page and a sink that it notifies.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Subscriber {
+    /// The page's ID, which has no slash.
+    pub page: Arc<str>,
+    /// The sink's name.
+    pub sink: Arc<str>,
+}
+
+/// When this node applied each subscription.
+pub type Subscriptions = BTreeMap<Subscriber, Wall>;
+
+impl Subscriber {
+    /// The subscriber whose record has this name.
+    #[must_use]
+    pub fn of(item: &str) -> Option<Self> {
+        let (page, sink) = item.split_once('/')?;
+        let (page, sink) = (page.into(), sink.into());
+        Some(Self { page, sink })
+    }
+
+    /// The name of its record.
+    #[must_use]
+    pub fn item(&self) -> String {
+        format!("{}/{}", self.page, self.sink)
+    }
+}
+
+impl NodeHandle {
+    /// Notes the exact start of new subscriptions, which separates the backlog from the news.
+    pub(crate) fn note_subscriptions(&self) {
+        let (before, mut all) = (self.applied.subscriptions.load_full(), Subscriptions::new());
+        for page in self.pages() {
+            for sink in &page.notify {
+                let (page, sink) = (page.id().into(), Arc::clone(sink));
+                let subscriber = Subscriber { page, sink };
+                let began = before.as_ref().and_then(|it| it.get(&subscriber).copied());
+                all.insert(subscriber, began.unwrap_or_else(|| self.clock.wall()));
+            }
+        }
+        self.applied.subscriptions.store(Some(Arc::new(all)));
+    }
+
+    /// The stored record of a subscriber.
+    pub fn bulletin_record(&self, subscriber: &Subscriber) -> Option<Record> {
+        let items = self.items.load();
+        let text = items.get(SECTION, &subscriber.item())?.settings.as_str()?;
+        Record::decode(&STANDARD.decode(text).ok()?).ok()
+    }
+
+    /// The records of the pages that notify a sink.
+    pub fn bulletin_records(&self, sink: &str) -> Vec<Record> {
+        let all = self.applied.subscriptions.load_full().unwrap_or_default();
+        let own = all.keys().filter(|it| *it.sink == *sink);
+        own.filter_map(|it| self.bulletin_record(it)).collect()
+    }
+
+    /// Writes or deletes a record without waiting. The caller repeats a write that the store does not show.
+    pub fn queue_bulletin_record(&self, subscriber: &Subscriber, record: Option<&Record>) {
+        let item = record.map(|record| {
+            let text = Value::from(STANDARD.encode(record.encode())).to_string();
+            Arc::new(ApiItem {
+                content: text.into_bytes().into(),
+                by: Arc::clone(&self.identity.name),
+                at: self.clock.wall(),
+            })
+        });
+        let (section, name) = (SECTION.into(), subscriber.item().into());
+        let request = NodeRequest::Item(ItemId { section, name }, item, oneshot::channel().0);
+        self.requests.try_send(request);
+    }
+
+    /// Sends a bulletin to the recipients of a sink that it has not `reached`, within the sink's timeout.
+    pub async fn send_bulletin(
+        &self,
+        subscriber: &Subscriber,
+        bulletin: &Bulletin,
+        reached: Vec<u64>,
+    ) -> Answer {
+        let sinks = self.applied.sinks.load_full();
+        let Some(way) = sinks.iter().find(|it| it.sink.name == subscriber.sink) else {
+            return Answer::Refused("the sink is no longer configured".into());
+        };
+        let guard = way.is_restricted.then(|| self.sink_guard());
+        let (client, origin) = (Arc::new(HttpClient::new().restricted(guard)), self.origin());
+        let (to, timeout) = ((Arc::clone(&subscriber.sink), reached), way.sink.deadline);
+        let delivery = way.channel.publish(to, bulletin, &origin, &client);
+        let answer = tokio::time::timeout(timeout, delivery).await;
+        let answer = answer.unwrap_or_else(|_| {
+            let why = format!("no response within {timeout:?}").into();
+            match way.channel.fans_out() && client.may_have_sent() {
+                true => Answer::Doubtful(Vec::new(), why),
+                false => Answer::Lost(why),
+            }
+        });
+        let (page, sink) = (&*subscriber.page, &*subscriber.sink);
+        let (result, why) = super::deliveries::result_of(&answer);
+        self.meters.alerted(sink, result);
+        match why.map(|it| &**it) {
+            None => tracing::info!(event = "bulletin_delivered", page, sink, "status page message delivered"),
+            Some(why) => tracing::warn!(event = "bulletin_failed", page, sink, result, why, "status page message not delivered"),
+        }
+        answer
+    }
+}

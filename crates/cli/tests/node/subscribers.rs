@@ -1,0 +1,138 @@
+//! The messages of a status page, from real nodes to a real SMTP server.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+
+use serde_json::json;
+use tempfile::TempDir;
+use testkit::{Process, Wait, free_address};
+
+use crate::cluster::Cluster;
+use crate::support::assert_has;
+use crate::support::node::Node;
+
+/// aiosmtpd, which prints each mail.
+struct MailServer {
+    _process: Process,
+    folder: TempDir,
+}
+
+impl MailServer {
+    fn start(address: SocketAddr) -> Option<Self> {
+        let program = testkit::program("ROUNDSMAN_TEST_AIOSMTPD", "aiosmtpd")?;
+        let folder = TempDir::new().expect("a folder");
+        let mut command = Command::new(program);
+        command.args(["--nosetuid", "--listen", &address.to_string()]);
+        command.env("PYTHONUNBUFFERED", "1");
+        command.stdout(File::create(folder.path().join("mails")).expect("a file"));
+        let _process = Process(command.spawn().expect("aiosmtpd starts"));
+        let listens = || TcpStream::connect(address).is_ok();
+        Wait::secs(30).until("aiosmtpd listens", listens, || address.to_string());
+        Some(Self { _process, folder })
+    }
+
+    /// All mails, once one contains `text`.
+    fn wait_for(&self, text: &str) -> Vec<String> {
+        let read = || fs::read_to_string(self.folder.path().join("mails")).expect("a file");
+        let mails = || {
+            let all = read().replace("=\n", "").replace("=3D", "=");
+            let mut mails = Vec::from_iter(all.split("END MESSAGE").map(str::to_owned));
+            mails.pop();
+            mails
+        };
+        Wait::secs(120).until(text, || mails().iter().any(|it| it.contains(text)), read);
+        mails()
+    }
+}
+
+fn config(server: SocketAddr, page: &str) -> String {
+    format!(
+        "targets: [{{ name: secret-1, push: 1h }}, {{ name: secret-2, push: 1h }}]
+alerts:
+  - name: customers
+    alerts: false
+    mail: {{ server: '{server}', tls: none, from: status@acme.test, to: [ann@a.test, bob@b.test] }}
+status_page:
+  title: Acme
+  url: https://acme.test
+  targets: [{{ target: secret-1, name: Shop }}]
+  strings: {{ resolved: Behoben }}
+  {page}
+"
+    )
+}
+
+fn notice(node: &Node, arguments: &[&str]) -> String {
+    let arguments = [&["notice"], arguments].concat();
+    node.cli(&arguments).success().trim().to_owned()
+}
+
+#[test]
+fn each_update_is_mailed_once_although_the_sender_is_killed() {
+    let address = free_address();
+    let Some(server) = MailServer::start(address) else {
+        return;
+    };
+    let mut cluster = Cluster::start(3, &config(address, "notify: [customers]"));
+    cluster.wait_until("all nodes are members", Cluster::alive);
+    let [first, second, third] = &mut cluster.nodes[..] else {
+        unreachable!("three nodes were started");
+    };
+    let post = ["post", "Checkout fails", "--service", "Shop", "--text", "We are **looking**"];
+    let id = notice(third, &post);
+    server.wait_for("looking");
+    for node in [&second, &third] {
+        node.wait_shows("/notifications", "Last delivery");
+    }
+    first.kill();
+    notice(third, &["update", &id, "--text", "Found it"]);
+    notice(third, &["update", &id, "--text", "Fixed it", "--state", "resolved"]);
+    let mails = server.wait_for("Fixed it");
+    let [one, two, three] = &mails[..] else {
+        panic!("{mails:#?}")
+    };
+    let link = format!("https://acme.test/status?incident={id}");
+    assert_has(one, &["Subject: [Acme] Investigating: Checkout fails", "Affects Shop", &link]);
+    assert_has(two, &["Found it", "Message-ID: <"]);
+    assert_has(three, &["Behoben: Checkout fails"]);
+    for private in ["secret", "admin", "ann@", "bob@", "**", &third.address.to_string()] {
+        assert!(!mails.concat().contains(private), "{private}: {mails:#?}");
+    }
+}
+
+#[test]
+fn a_failing_sink_is_shown_and_then_gets_the_news_but_no_backlog() {
+    let address = free_address();
+    let node = Node::start(&config(address, ""));
+    notice(&node, &["post", "Earlier", "--text", "Backlog"]);
+    node.reload(&config(address, "notify: [customers]"));
+    node.wait_shows("/notifications", "notified by the status page");
+    notice(&node, &["post", "Later", "--text", "News"]);
+    let start = config_reader::text::rfc3339(base::Wall(
+        std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 + 3_600_000,
+    ));
+    for (name, target, duration, announce) in [
+        ("quiet", "secret-1", "1h", false),
+        ("private", "secret-2", "2h", true),
+        ("disks", "secret-1", "3h", true),
+    ] {
+        let window = json!({
+            "start": start, "for": duration, "match": { "target": target }, "announce": announce,
+            "text": format!("About {name}"),
+        });
+        let path = format!("/v1/maintenance/{name}");
+        assert_eq!(node.send("PUT", &path, &window.to_string()).status, 201);
+    }
+    node.wait_shows("/notifications", "Failing since");
+    let Some(server) = MailServer::start(address) else {
+        return;
+    };
+    let mails = server.wait_for("About disks");
+    let [news, maintenance] = &mails[..] else {
+        panic!("{mails:#?}")
+    };
+    assert_has(news, &["News"]);
+    assert_has(maintenance, &["Scheduled maintenance", "Affects Shop"]);
+    assert!(!node.shows("/notifications", "Failing since"));
+}

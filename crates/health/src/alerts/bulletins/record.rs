@@ -1,0 +1,200 @@
+//! What one page has sent to one sink. Copies of a record can be merged in any order.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::wire::{DecodeError, Reader, Writer};
+use base::{Duration, Wall};
+use model::Private;
+
+use super::{Planned, Span};
+
+// With these limits, a record fits an item.
+const POSTS_MAX: usize = 1_000;
+pub(super) const PERIODS_MAX: usize = 600;
+const REACHED_MAX: usize = 500;
+const ERROR_MAX: usize = 1_000;
+
+/// The replicated state of a subscription.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Record {
+    /// Earlier updates are neither sent nor listed.
+    pub(super) since: Wall,
+    pub(super) posts: BTreeMap<u64, Wall>,
+    pub(super) periods: BTreeMap<Span, Announcement>,
+    pub(super) attempt: Attempt,
+    /// When the sink last accepted a bulletin.
+    pub delivered: Option<Wall>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Announcement {
+    /// How often the period was announced or withdrawn.
+    pub(super) count: u32,
+    pub(super) window: u64,
+}
+
+impl Announcement {
+    pub(super) const fn is_announced(self) -> bool {
+        self.count % 2 == 1
+    }
+}
+
+/// The latest result.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Attempt {
+    pub(super) serial: u64,
+    /// The bulletin.
+    pub(super) id: u64,
+    pub(super) failures: u32,
+    /// In whole seconds.
+    pub(super) pause: Duration,
+    pub(super) reached: Vec<u64>,
+    /// The time of the first failure since a delivery, and the latest error.
+    pub(super) failure: Option<(Wall, Arc<str>)>,
+}
+
+impl Attempt {
+    /// The progress of the bulletin `id`.
+    pub(super) fn of(&self, id: u64) -> Self {
+        match self.id == id {
+            true => self.clone(),
+            false => Self::default(),
+        }
+    }
+}
+
+impl Record {
+    /// Treats what the page showed at `since` as sent.
+    pub(super) fn new(since: Wall, periods: &[Planned]) -> Self {
+        let known = periods.iter().filter(|it| it.written < Some(since));
+        let announced = |it: &Planned| {
+            let window = it.window;
+            (it.span, Announcement { count: 1, window })
+        };
+        let mut record = Self {
+            since,
+            periods: known.map(announced).collect(),
+            ..Self::default()
+        };
+        record.trim();
+        record
+    }
+
+    /// Since when deliveries have failed, and the latest error.
+    #[must_use]
+    pub fn failure(&self) -> Option<(Wall, Private)> {
+        let (since, why) = self.attempt.failure.clone()?;
+        Some((since, why.into()))
+    }
+
+    pub(super) fn count(&self, span: Span) -> u32 {
+        self.periods.get(&span).map_or(0, |it| it.count)
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.since = self.since.max(other.since);
+        self.delivered = self.delivered.max(other.delivered);
+        for (id, at) in &other.posts {
+            let own = self.posts.entry(*id).or_insert(*at);
+            *own = (*own).max(*at);
+        }
+        for (span, announcement) in &other.periods {
+            let own = self.periods.entry(*span).or_default();
+            *own = (*own).max(*announcement);
+        }
+        if other.attempt > self.attempt {
+            self.attempt = other.attempt.clone();
+        }
+        self.trim();
+    }
+
+    /// Applies the limits without a clock, so that all nodes get the same result.
+    pub(super) fn trim(&mut self) {
+        let mut times = Vec::from_iter(self.posts.values().copied());
+        times.sort_unstable();
+        if let Some(dropped) = times.iter().rev().nth(POSTS_MAX) {
+            self.since = self.since.max(Wall(dropped.0 + 1));
+        }
+        self.posts.retain(|_, at| *at >= self.since);
+        let mut spans = Vec::from_iter(self.periods.keys().copied());
+        spans.sort_unstable_by_key(|span| (span.1, span.0));
+        let ended = spans.partition_point(|span| span.1 < self.since);
+        for span in &spans[..ended.max(spans.len().saturating_sub(PERIODS_MAX))] {
+            self.periods.remove(span);
+        }
+        self.attempt.reached.truncate(REACHED_MAX);
+        if let Some((_, why)) = &mut self.attempt.failure {
+            *why = Arc::from(&why[..why.floor_char_boundary(ERROR_MAX)]);
+        }
+    }
+
+    /// The stored form.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let (mut w, attempt) = (Writer::new(), &self.attempt);
+        w.field(1, |w| w.signed(self.since.0));
+        for (id, at) in &self.posts {
+            w.field(2, |w| {
+                w.number(*id);
+                w.signed(at.0);
+            });
+        }
+        for ((from, until), it) in &self.periods {
+            w.field(3, |w| {
+                w.signed(from.0);
+                w.signed(until.0);
+                w.number(it.count.into());
+                w.number(it.window);
+            });
+        }
+        w.field(4, |w| {
+            w.number(attempt.serial);
+            w.number(attempt.id);
+            w.number(attempt.failures.into());
+            w.number(attempt.pause.as_secs());
+            attempt.reached.iter().for_each(|it| w.number(*it));
+        });
+        if let Some((since, why)) = &attempt.failure {
+            w.field(5, |w| {
+                w.signed(since.0);
+                w.bytes(why.as_bytes());
+            });
+        }
+        if let Some(at) = self.delivered {
+            w.field(6, |w| w.signed(at.0));
+        }
+        w.finish()
+    }
+
+    /// The inverse of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (mut r, mut record) = (Reader::new(bytes), Self::default());
+        while let Some((tag, mut field)) = r.field()? {
+            let attempt = &mut record.attempt;
+            match tag {
+                1 => record.since = Wall(field.signed()?),
+                2 => {
+                    record.posts.insert(field.number()?, Wall(field.signed()?));
+                }
+                3 => {
+                    let span = (Wall(field.signed()?), Wall(field.signed()?));
+                    let (count, window) = (field.small("count")?, field.number()?);
+                    record.periods.insert(span, Announcement { count, window });
+                }
+                4 => {
+                    (attempt.serial, attempt.id) = (field.number()?, field.number()?);
+                    attempt.failures = field.small("failures")?;
+                    attempt.pause = Duration::from_secs(field.small::<u32>("pause")?.into());
+                    while !field.is_empty() {
+                        attempt.reached.push(field.number()?);
+                    }
+                }
+                5 => attempt.failure = Some((Wall(field.signed()?), field.text()?.into())),
+                6 => record.delivered = Some(Wall(field.signed()?)),
+                _ => {}
+            }
+        }
+        Ok(record)
+    }
+}
