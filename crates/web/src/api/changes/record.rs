@@ -138,8 +138,10 @@ pub(crate) async fn item(
         Value::Null => Value::Null,
         _ => {
             let mut shown = without_secrets(section, it);
-            if let Some(logo) = shown.get_mut("logo") {
-                *logo = "(an image)".into();
+            for (key, text) in [("logo", "(an image)"), ("icon", "(an image)"), ("stylesheet", "(CSS)")] {
+                if let Some(value) = shown.get_mut(key) {
+                    *value = text.into();
+                }
             }
             shown
         }

@@ -93,10 +93,11 @@
   const guess = document.querySelector("[data-guess] code");
   if (guess) guess.textContent = byId("open-page").href;
 
-  const LOGO_MAX = 32 * 1024; // bytes
-  const fits = (url) => ((url.length - url.indexOf(",") - 1) * 3) / 4 <= LOGO_MAX;
+  // Both must fit in one item. The page shows the logo 44 px high, on screens with up to three times that density.
+  const IMAGES = { logo: { bytes: 32 * 1024, height: 132 }, icon: { bytes: 6 * 1024, height: 64 } };
 
-  const scaled = async (file) => {
+  const scaled = async (file, { bytes, height }) => {
+    const fits = (url) => ((url.length - url.indexOf(",") - 1) * 3) / 4 <= bytes;
     const image = new Image();
     image.src = await new Promise((resolve, reject) => {
       const reader = new FileReader();
@@ -107,8 +108,7 @@
     await image.decode();
     if (fits(image.src) && /^image\/(png|jpeg|gif|webp|svg\+xml)$/.test(file.type)) return image.src;
     const canvas = document.createElement("canvas");
-    // The page shows the logo 44 px high, on screens with up to three times that density.
-    for (let scale = Math.min(1, 132 / image.height, 1024 / image.width); ; scale *= 0.8) {
+    for (let scale = Math.min(1, height / image.height, 1024 / image.width); ; scale *= 0.8) {
       canvas.width = Math.ceil(image.width * scale);
       canvas.height = Math.ceil(image.height * scale);
       const context = canvas.getContext("2d");
@@ -119,25 +119,27 @@
     }
   };
 
-  const setLogo = (url) => {
-    byId("logo").value = url;
-    if (url) byId("logo-preview").src = url;
-    byId("logo-preview").hidden = !url;
-    byId("logo-remove").hidden = !url;
-    byId("logo-error").textContent = "";
-  };
-
-  byId("logo-choose")?.addEventListener("click", () => byId("logo-file").click());
-  byId("logo-remove")?.addEventListener("click", () => {
-    setLogo("");
-    byId("logo-choose").focus();
-  });
-  byId("logo-file")?.addEventListener("change", async ({ target }) => {
-    try {
-      if (target.files.length) setLogo(await scaled(target.files[0]));
-    } catch {
-      byId("logo-error").textContent = "This file is not an image. Choose a PNG, JPEG, GIF, WebP or SVG file.";
-    }
-    target.value = "";
-  });
+  for (const [name, limits] of Object.entries(IMAGES)) {
+    const part = (suffix) => byId(`${name}-${suffix}`);
+    const set = (url) => {
+      byId(name).value = url;
+      if (url) part("preview").src = url;
+      part("preview").hidden = !url;
+      part("remove").hidden = !url;
+      part("error").textContent = "";
+    };
+    part("choose")?.addEventListener("click", () => part("file").click());
+    part("remove")?.addEventListener("click", () => {
+      set("");
+      part("choose").focus();
+    });
+    part("file")?.addEventListener("change", async ({ target }) => {
+      try {
+        if (target.files.length) set(await scaled(target.files[0], limits));
+      } catch {
+        part("error").textContent = "This file is not an image. Choose a PNG, JPEG, GIF, WebP or SVG file.";
+      }
+      target.value = "";
+    });
+  }
 }
