@@ -49,8 +49,10 @@ mod sections;
 mod settings;
 mod signals;
 mod sinks;
+mod status_load;
 mod status_pages;
 mod steps;
+mod subscribers;
 mod supervised;
 #[path = "../support/mod.rs"]
 mod support;

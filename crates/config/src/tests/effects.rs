@@ -120,6 +120,8 @@ const RULES: &[(&str, &str)] = &[
     ("alertmanager remind", "alerts: [{ name: s, <slack~alertmanager>: 'http://a', remind: 1h }]"),
     ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),
     ("mail", "alerts: [{ name: s, mail: { server: a, from: a@a.example, to: a@a.example, tls: <tls~none> }, tls: { verify: false } }]"),
+    ("alerts", "alerts: [{ name: s, slack: 'http://a', alerts: false<~, after: 5m> }]"),
+    ("alerts", "alerts: [{ name: s, <slack~webhook>: 'http://a', alerts: false }]"),
     ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: 1h }]"),
     ("for cron", "maintenance: [{ name: w, cron: '0 0 * * *', for: <23h~24h> }]"),
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: [TargetDown, NodeDown], team: <a~b> } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
@@ -149,6 +151,10 @@ const RULES: &[(&str, &str)] = &[
     ("host", "api: { url: 'http://a' }\nstatus_pages: [{ name: p, targets: [a], host: <b~a> }]"),
     ("match", "status_pages: [{ name: p, match: { team: <a~b> } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
     ("groups", "status_pages: [{ name: p, match: { target: a }, groups: [{ name: g, services: <a~b> }] }]\ntargets: [{ name: a, tcp: 'a:1' }, { name: b, tcp: 'a:1' }]"),
+    ("password", "api: { <read: tokens, ~>token: '0123456789abcdefghij' }\nstatus_page: { targets: [a], password: b }"),
+    ("match", "status_page: { match: { team: <a~b> }, groups: [{ name: g, services: a }] }\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
+    ("notify", "alerts: [{ name: s, slack: 'http://a'<, alerts: false~> }, { name: t, slack: 'http://b' }]\nstatus_pages: [{ name: p, targets: [a], notify: s }]"),
+    ("notify", "alerts: [{ name: s, slack: 'http://a', alerts: false }, { name: t, pagerduty: abc }]\nstatus_page: { targets: [a], notify: [s<~, t>] }"),
     ("embed", "status_pages: [{ name: p, targets: [a], embed: 'https://a.example<~/page>' }]"),
     ("for", "maintenance: [{ name: w, cron: '0 3 * * *', for: 30<m~ms> }]"),
     ("match", "maintenance: [{ name: w, cron: '0 3 * * *', for: 1h, match: { team: a<~, node: n1> } }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),
@@ -191,7 +197,7 @@ const RULES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const EXEMPT: &[(&str, &str)] = &[
     ("It selects or contains other keys.",
-     "alerts api authorization basic basic_auth bearer cluster discord discover dns_sd expect \
+     "announce api authorization basic basic_auth bearer cluster discord discover dns_sd expect \
       file_sd gotify http http_sd kubernetes_sd maintenance metrics namespaces node ntfy oauth2 pagerduty pushover \
       selectors slack status_page steps targets teams telegram tls_config tokens udp"),
     ("It is always sent or used to connect, so a wrong value makes a check, a list or a delivery fail.",
@@ -206,6 +212,8 @@ const EXEMPT: &[(&str, &str)] = &[
      "absent at_least at_most equals exists expect_hex fail_on_warning min_rows not_equals present rows"),
     ("It applies to every target, list or node that has it.",
      "days every fall logo logo_file probe_modules refresh rise text"),
+    ("Every visitor of the page sees it. The parser rejects invalid values.",
+     "accent description footer icon icon_file language strings stylesheet stylesheet_file support_url timezone"),
     ("Its effect depends on the entries of a list, which a config does not show.",
      "separator"),
 ];

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::maintenance::submit;
 use crate::schema::{assert_text, call, get, put, visit};
-use crate::user::{User, between, node, private};
+use crate::user::{User, node, private};
 use crate::{fake, public};
 
 #[test]
@@ -110,12 +110,13 @@ async fn a_service_is_degraded_by_what_visitors_notice_and_not_by_an_expiry() {
         [Warning::Expiry(health::Expiry::certificate(Wall(0)), 1)].into(),
     );
     let (page, router) = (public::text(&handle).await, web::router(handle));
-    assert_text(&page, &["3 services are degraded."], &["No known outages"]);
+    assert_text(&page, &["Degraded performance Affects Flapping, Slow, Zonal"], &["All systems operational"]);
     for (n, state) in ["degraded", "degraded", "degraded", "up"]
         .into_iter()
         .enumerate()
     {
-        assert!(page.contains(&format!("{} {state}", names[n])), "{page}");
+        let word = if n < 3 { "Degraded" } else { "Operational" };
+        assert!(page.contains(&format!("{} {word}", names[n])), "{page}");
         let badge = get(&router, &format!("/v1/targets/t{n}/badge.svg")).await;
         assert!(badge.text.contains(&format!("t{n}: {state}")), "{n}");
     }
@@ -126,7 +127,7 @@ async fn only_http_urls_in_a_notice_become_links() {
     let link =
         |url: &str, text: &str| format!("<a href=\"{url}\" rel=\"nofollow noopener\">{text}</a>");
     let bare = |url: &str| link(url, url);
-    let unchanged = "[a](javascript:b) [c](/d) ftp://e xhttps://f https:// **g**";
+    let unchanged = "[a](javascript:b) [c](/d) ftp://e xhttps://f https://";
     for (text, expected) in [
         (
             "See https://a.example/b.",
@@ -147,10 +148,7 @@ async fn only_http_urls_in_a_notice_become_links() {
         let notice = json!({ "title": "a", "text": text }).to_string();
         call(&router, "POST", "/v1/notices", &notice).await;
         let page = visit(&router, "/status").await.text;
-        assert_eq!(
-            between(&page, "class=\"text\" dir=\"auto\">", "</p>"),
-            expected
-        );
+        assert!(page.contains(&format!("<p>{expected}</p>")), "{page}");
         let feed = visit(&router, "/status/feed.atom").await.text;
         assert!(
             feed.contains(&maud::html! { (expected) }.into_string()),
