@@ -150,8 +150,15 @@ impl Report {
     #[must_use]
     pub fn conclusion(&self) -> String {
         let has_data = |row: &&ReportRow| row.without_maintenance.observed_ms > 0;
-        let (count, all) = (self.worst().len(), self.rows.iter().filter(has_data).count());
-        let noun = if self.by.starts_with("label:") { "row" } else { self.subject() };
+        let (count, all) = (
+            self.worst().len(),
+            self.rows.iter().filter(has_data).count(),
+        );
+        let noun = if self.by.starts_with("label:") {
+            "row"
+        } else {
+            self.subject()
+        };
         let of = format!("of {all} {noun}{}", if all == 1 { "" } else { "s" });
         match (self.objective_percent, count) {
             _ if all == 0 => "No uptime was recorded".to_owned(),

@@ -113,7 +113,8 @@ pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {
 pub fn without_image(item: &Item) -> Item {
     let mut fields: BTreeMap<String, Tree> =
         serde_json::from_slice(&item.content).unwrap_or_default();
-    let content = replication::remove_contents(&mut fields).then(|| serde_json::to_vec(&fields).ok());
+    let content =
+        replication::remove_contents(&mut fields).then(|| serde_json::to_vec(&fields).ok());
     let content = content.flatten();
     Item {
         name: Arc::clone(&item.name),

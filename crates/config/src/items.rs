@@ -19,7 +19,8 @@ pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, 
     let mut decoder = Decoder::without_files(&|_| None);
     let at = node.at;
     let resolved = if section == STATUS_PAGE {
-        status_page::read(&mut decoder, section, node, false).map(|page| Resolved::Page(Arc::new(page)))
+        status_page::read(&mut decoder, section, node, false)
+            .map(|page| Resolved::Page(Arc::new(page)))
     } else {
         set_name(&mut decoder, &mut node, name);
         match section {
@@ -30,9 +31,8 @@ pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, 
                 (notify::config::windows(&mut decoder, Node { at, kind }).pop())
                     .map(|window| Resolved::Window(Box::new(window)))
             }
-            STATUS_PAGES => {
-                status_page::read(&mut decoder, section, node, false).map(|page| Resolved::Page(Arc::new(page)))
-            }
+            STATUS_PAGES => status_page::read(&mut decoder, section, node, false)
+                .map(|page| Resolved::Page(Arc::new(page))),
             _ => decoder.fail(at, format!("this version has no section '{section}'")),
         }
     };

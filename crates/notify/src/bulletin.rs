@@ -34,7 +34,11 @@ impl Bulletin {
         let mut content = Content {
             items: &[],
             now: base::Wall(0),
-            title: format!("{0}{1}{0}", format.emphasis, format.markup.escape("", &title)),
+            title: format!(
+                "{0}{1}{0}",
+                format.emphasis,
+                format.markup.escape("", &title)
+            ),
             body: String::new(),
             url: self.url.clone(),
             urgency: match self.is_resolved {

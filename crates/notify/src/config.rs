@@ -76,9 +76,17 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         && ["states", "unchecked", "match", "after", "remind"]
             .iter()
             .any(|key| fields.has(key));
-    let is_filtered = ["states", "unchecked", "match", "after", "remind", "message", "zone"]
-        .iter()
-        .any(|key| fields.has(key));
+    let is_filtered = [
+        "states",
+        "unchecked",
+        "match",
+        "after",
+        "remind",
+        "message",
+        "zone",
+    ]
+    .iter()
+    .any(|key| fields.has(key));
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
     let mut sink = filter(decoder, &mut fields, name.as_deref().unwrap_or("unnamed"));
     let route = net::http_client::route::route(decoder, &mut fields);

@@ -118,8 +118,20 @@ impl NodeHandle {
         let (result, why) = super::deliveries::result_of(&answer);
         self.meters.alerted(sink, result);
         match why.map(|it| &**it) {
-            None => tracing::info!(event = "bulletin_delivered", page, sink, "status page message delivered"),
-            Some(why) => tracing::warn!(event = "bulletin_failed", page, sink, result, why, "status page message not delivered"),
+            None => tracing::info!(
+                event = "bulletin_delivered",
+                page,
+                sink,
+                "status page message delivered"
+            ),
+            Some(why) => tracing::warn!(
+                event = "bulletin_failed",
+                page,
+                sink,
+                result,
+                why,
+                "status page message not delivered"
+            ),
         }
         answer
     }

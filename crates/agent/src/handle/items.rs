@@ -78,7 +78,10 @@ impl StoredItem {
             true => String::from_utf8_lossy(&item.content).into(),
             false => serde_json::from_slice(&item.content).unwrap_or_default(),
         };
-        if *id.section == *MAINTENANCE && item.content.ends_with(UNANNOUNCED) && settings.is_object() {
+        if *id.section == *MAINTENANCE
+            && item.content.ends_with(UNANNOUNCED)
+            && settings.is_object()
+        {
             settings["announce"] = false.into();
         }
         let parse = || {

@@ -26,7 +26,10 @@ fn a_report_is_chosen_downloaded_and_printed_behind_nginx() {
     site.node.wait_state("shop", "up");
     is_up.store(false, Relaxed);
     site.node.wait_state("shop", "down");
-    browser.call("Emulation.setTimezoneOverride", json!({ "timezoneId": "UTC" }));
+    browser.call(
+        "Emulation.setTimezoneOverride",
+        json!({ "timezoneId": "UTC" }),
+    );
     browser.set_screen(1280, 900, "light");
     browser.open(&format!("{}/", site.url));
     browser.follow("header nav a[href$='/reports']");

@@ -44,7 +44,10 @@ fn a_notice_survives_the_death_of_its_node_and_a_restore() {
 
     let restored = Node::restored("", &third.backup());
     assert!(cli(&restored, &["notice", "list"]).starts_with(&format!("{id}  resolved")));
-    cli(&restored, &["notice", "correct", &id, "0", "--text", "- Found"]);
+    cli(
+        &restored,
+        &["notice", "correct", &id, "0", "--text", "- Found"],
+    );
     let shown = cli(&restored, &["notice", "show", &id]);
     let resolving = shown.lines().find_map(|it| it.split_once("  resolved"));
     cli(&restored, &["notice", "remove", &id, resolving.unwrap().0]);

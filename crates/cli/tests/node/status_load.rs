@@ -45,13 +45,21 @@ fn measure(node: &Node, visitors: u32) {
         thread::spawn(move || visit(&client, start + SPACING * n / VISITORS))
     }));
     thread::sleep(PHASE);
-    let times = threads.into_iter().flat_map(|it| it.join().expect("all responses are pages"));
+    let times = threads
+        .into_iter()
+        .flat_map(|it| it.join().expect("all responses are pages"));
     let mut times = Vec::from_iter(times);
     times.sort_unstable();
     let (seconds, after) = (start.elapsed().as_secs_f64(), lag(node));
     let counts = Vec::from_iter(after.iter().zip(&before).map(|(a, b)| (&a.0, a.1 - b.1)));
     let checks = counts.last().expect("a histogram").1;
-    let bound = |share: f64| counts.iter().find(|it| it.1 >= share * checks).expect("the last").0;
+    let bound = |share: f64| {
+        counts
+            .iter()
+            .find(|it| it.1 >= share * checks)
+            .expect("the last")
+            .0
+    };
     println!(
         "{:.0} requests/s, {:.0} checks/s, {:.0} % of a core; checks late by at most {} s (p50), {} s (p99), {} s (all)",
         times.len() as f64 / seconds,
@@ -74,7 +82,9 @@ fn a_page_of_200_services_is_requested_500_times_a_second() {
     let targets = Targets::start();
     let config = targets.config(SERVICES, "interval: 1s, timeout: 1s");
     let names = Vec::from_iter((0..SERVICES).map(|n| format!("t{n}"))).join(", ");
-    let node = Node::start(&format!("{config}status_page: {{ days: 90, targets: [{names}] }}\n"));
+    let node = Node::start(&format!(
+        "{config}status_page: {{ days: 90, targets: [{names}] }}\n"
+    ));
     node.wait("all targets are up", || node.count("up") == SERVICES);
     node.wait_shows("/status", "t199");
     measure(&node, 0);

@@ -79,7 +79,14 @@ fn each_update_is_mailed_once_although_the_sender_is_killed() {
     let [first, second, third] = &mut cluster.nodes[..] else {
         unreachable!("three nodes were started");
     };
-    let post = ["post", "Checkout fails", "--service", "Shop", "--text", "We are **looking**"];
+    let post = [
+        "post",
+        "Checkout fails",
+        "--service",
+        "Shop",
+        "--text",
+        "We are **looking**",
+    ];
     let id = notice(third, &post);
     server.wait_for("looking");
     for node in [&second, &third] {
@@ -87,16 +94,33 @@ fn each_update_is_mailed_once_although_the_sender_is_killed() {
     }
     first.kill();
     notice(third, &["update", &id, "--text", "Found it"]);
-    notice(third, &["update", &id, "--text", "Fixed it", "--state", "resolved"]);
+    notice(
+        third,
+        &["update", &id, "--text", "Fixed it", "--state", "resolved"],
+    );
     let mails = server.wait_for("Fixed it");
     let [one, two, three] = &mails[..] else {
         panic!("{mails:#?}")
     };
     let link = format!("https://acme.test/status?incident={id}");
-    assert_has(one, &["Subject: [Acme] Investigating: Checkout fails", "Affects Shop", &link]);
+    assert_has(
+        one,
+        &[
+            "Subject: [Acme] Investigating: Checkout fails",
+            "Affects Shop",
+            &link,
+        ],
+    );
     assert_has(two, &["Found it", "Message-ID: <"]);
     assert_has(three, &["Behoben: Checkout fails"]);
-    for private in ["secret", "admin", "ann@", "bob@", "**", &third.address.to_string()] {
+    for private in [
+        "secret",
+        "admin",
+        "ann@",
+        "bob@",
+        "**",
+        &third.address.to_string(),
+    ] {
         assert!(!mails.concat().contains(private), "{private}: {mails:#?}");
     }
 }

@@ -43,9 +43,13 @@ pub(super) fn read(
     if let Some(node) = file {
         page.stylesheet = from_file(decoder, keys, &node, STYLESHEET_MAX, stylesheet);
     }
-    page.description = fields.read(decoder, "description", |r, k, n| text(r, k, n, MARKDOWN_MAX));
+    page.description = fields.read(decoder, "description", |r, k, n| {
+        text(r, k, n, MARKDOWN_MAX)
+    });
     page.footer = fields.read(decoder, "footer", |r, k, n| text(r, k, n, MARKDOWN_MAX));
-    page.support_url = fields.read(decoder, "support_url", |r, k, n| value(r, k, n, support_url));
+    page.support_url = fields.read(decoder, "support_url", |r, k, n| {
+        value(r, k, n, support_url)
+    });
     page.accent = fields.read(decoder, "accent", |r, k, n| value(r, k, n, accent));
     if let Some(tag) = fields.read(decoder, "language", |r, k, n| value(r, k, n, language)) {
         page.language = tag;
@@ -193,8 +197,14 @@ impl StatusPage {
             ("accent", accent.as_deref()),
             ("icon", icon.as_deref()),
             ("stylesheet", self.stylesheet.as_deref()),
-            ("language", Some(&*self.language).filter(|it| *it != LANGUAGE)),
-            ("timezone", self.timezone.iana_name().filter(|it| *it != "UTC")),
+            (
+                "language",
+                Some(&*self.language).filter(|it| *it != LANGUAGE),
+            ),
+            (
+                "timezone",
+                self.timezone.iana_name().filter(|it| *it != "UTC"),
+            ),
         ];
         for (key, text) in texts {
             if let Some(text) = text {

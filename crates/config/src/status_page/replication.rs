@@ -80,10 +80,18 @@ pub(super) fn add_default(
 ) {
     // A comparison does not read files, so only `written` shows that the page has them.
     if !page.has_newer_settings() && written.iter().all(|it| it.0 == "logo_file") {
-        shared.sections.insert(STATUS_PAGE.into(), vec![page.item()]);
+        shared
+            .sections
+            .insert(STATUS_PAGE.into(), vec![page.item()]);
         return;
     }
-    add(decoder, shared, STATUS_PAGE, at, vec![settings(page, written)]);
+    add(
+        decoder,
+        shared,
+        STATUS_PAGE,
+        at,
+        vec![settings(page, written)],
+    );
     for item in shared.sections.get_mut(STATUS_PAGE).into_iter().flatten() {
         // JSON can pass for a list of unknown tags. One further byte is a tag without a value.
         if StatusPage::decode(&item.content).is_ok() {
@@ -116,7 +124,9 @@ pub(crate) fn resolve(
     pairs.retain(|(key, _)| section != STATUS_PAGE || key.text != "name");
     let [logo, icon, stylesheet] = FILES.map(|[_, path, content]| {
         pairs.retain(|(key, _)| key.text != path);
-        let (_, node) = pairs.extract_if(.., |(key, _)| key.text == content).next()?;
+        let (_, node) = pairs
+            .extract_if(.., |(key, _)| key.text == content)
+            .next()?;
         STANDARD.decode(decoder.written(content, &node)?).ok()
     });
     let mut page = super::read(decoder, section, node, true)?;

@@ -77,8 +77,14 @@ fn invalid_and_colliding_pages_are_errors() {
     let beside = |keys: &str, other: &str| format!("{}\n{other}", page(keys));
     for (text, expected) in [
         ("status_page: { path: /a }".into(), "status_pages: [{"),
-        (beside("host: h", "status_page: { host: h }"), "the same host"),
-        ("status_page: { host: h }\napi: { url: 'http://h' }".into(), "api.url"),
+        (
+            beside("host: h", "status_page: { host: h }"),
+            "the same host",
+        ),
+        (
+            "status_page: { host: h }\napi: { url: 'http://h' }".into(),
+            "api.url",
+        ),
         (page("accent: red"), "#rrggbb"),
         (page("accent: '#+1+2+3'"), "#rrggbb"),
         (page("support_url: 'javascript:alert(1)'"), "mailto"),
@@ -118,9 +124,15 @@ fn the_default_page_replicates_its_files_but_not_its_password() {
         match: { team: a }, description: 'It costs $${5}', footer: '***', accent: '#0A66c2', language: de-CH, \
         timezone: Europe/Zurich, support_url: 'mailto:help@example.org', notify: [b, a] }";
     let config = parse(section, b"GIF89a ${A}").unwrap();
-    let (page, item) = (config.status_page.unwrap(), &config.shared.items(STATUS_PAGE)[0]);
+    let (page, item) = (
+        config.status_page.unwrap(),
+        &config.shared.items(STATUS_PAGE)[0],
+    );
     assert_eq!(page.stylesheet.as_deref(), Some("GIF89a ${A}"));
-    assert_eq!((&*page.path, page.accent), ("/status", Some([10, 102, 194])));
+    assert_eq!(
+        (&*page.path, page.accent),
+        ("/status", Some([10, 102, 194]))
+    );
     let resolve = |own: &SharedSections| own.resolve(STATUS_PAGE, item, false, &|_| None);
     assert_eq!(resolve(&config.shared), Ok(Resolved::Page(page)));
     assert!(resolve(&SharedSections::default()).is_err());

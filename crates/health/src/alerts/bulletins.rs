@@ -195,7 +195,8 @@ impl Subscription {
 
     fn send(&mut self, now: Time, seen: &Snapshot) {
         let waiting = self.waiting.take();
-        let (Some(record), Some(timeout), None) = (&self.record, seen.timeout, self.in_flight) else {
+        let (Some(record), Some(timeout), None) = (&self.record, seen.timeout, self.in_flight)
+        else {
             return;
         };
         let Some((id, news)) = due(record, seen) else {
@@ -240,9 +241,8 @@ fn due(record: &Record, seen: &Snapshot) -> Option<(u64, News)> {
     };
     let current = record.periods.iter().filter(|it| it.0.1 > seen.wall);
     let has_space = current.clone().count() < record::PERIODS_MAX;
-    let mut gone = current.filter(|(span, it)| {
-        it.is_announced() && periods.iter().all(|shown| shown.span != **span)
-    });
+    let mut gone = current
+        .filter(|(span, it)| it.is_announced() && periods.iter().all(|shown| shown.span != **span));
     let is_new = |it: &&Planned| {
         let count = record.count(it.span);
         it.is_news && has_space && count.is_multiple_of(2) && count < MESSAGES_PER_PERIOD

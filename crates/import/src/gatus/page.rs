@@ -44,7 +44,9 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
     let title = titles.find(|it| is_valid("title", it));
     page.keys.put_text("title", title);
     match description.filter(|it| !it.trim().is_empty()) {
-        Some(text) if is_valid("description", &text) => page.keys.put_text("description", Some(text)),
+        Some(text) if is_valid("description", &text) => {
+            page.keys.put_text("description", Some(text))
+        }
         Some(_) => builder.skip("'ui.dashboard-subheading' (set the page's 'description' instead)"),
         None => {}
     }

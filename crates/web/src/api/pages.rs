@@ -12,7 +12,11 @@ use super::access::credentials::ignoring_settings;
 use super::items::{NAMED_PAGES, SINKS};
 
 /// Replaces `***` with the stored password, so that a client can send back what it has read.
-pub(crate) fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), settings: &mut Value) {
+pub(crate) fn restore_password(
+    handle: &NodeHandle,
+    (section, name): (&str, &str),
+    settings: &mut Value,
+) {
     let items = handle.items.load();
     let stored = items.get(section, name);
     if let Some(password) = stored.and_then(|it| it.settings.get("password"))

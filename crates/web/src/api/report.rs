@@ -95,7 +95,9 @@ const fn has_data(report: &Report) -> bool {
 fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
     let status = handle.history.with_ledger(|it| it.status()).ok()?;
     let months = status.months.iter().map(|it| it.start().0);
-    let first = months.chain(status.older.iter().map(|it| it.0.from)).min()?;
+    let first = months
+        .chain(status.older.iter().map(|it| it.0.from))
+        .min()?;
     for _ in 0..MONTHS_BACK {
         if request.range.from <= first {
             break;

@@ -10,7 +10,10 @@ pub(super) fn is_allowed(url: &str) -> bool {
         let start = url.get(..prefix.len());
         start.is_some_and(|it| it.eq_ignore_ascii_case(prefix))
     };
-    ["http://", "https://", "mailto:"].into_iter().any(has_prefix) && Url::parse(url).is_ok()
+    ["http://", "https://", "mailto:"]
+        .into_iter()
+        .any(has_prefix)
+        && Url::parse(url).is_ok()
 }
 
 /// The text, with its HTTP URLs as links.

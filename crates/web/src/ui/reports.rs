@@ -62,7 +62,9 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         title,
         is_live: false,
     };
-    let status = result.as_ref().map_or_else(Problem::status, |_| StatusCode::OK);
+    let status = result
+        .as_ref()
+        .map_or_else(Problem::status, |_| StatusCode::OK);
     let page = respond(&viewer.app.handle, frame.render(&content, false));
     (status, page).into_response()
 }
@@ -74,7 +76,10 @@ async fn load(viewer: &Viewer, query: &Query) -> Result<Shown, Problem> {
         true => query.clone(),
         false => changed(query, "objective", OBJECTIVE),
     };
-    let (mut named, logo) = (query.clone(), viewer.app.handle.status_page.load().logo.clone());
+    let (mut named, logo) = (
+        query.clone(),
+        viewer.app.handle.status_page.load().logo.clone(),
+    );
     let render = move |report: &Report| {
         if !has_period {
             named = changed(&named, "month", report.from.get(..7).unwrap_or_default());

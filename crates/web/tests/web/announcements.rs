@@ -11,7 +11,11 @@ use crate::browser::{browser, serve};
 use crate::{fake, maintenance};
 
 fn settings(handle: &NodeHandle) -> Value {
-    let item = handle.items.load().get("maintenance", "Maintenance").cloned();
+    let item = handle
+        .items
+        .load()
+        .get("maintenance", "Maintenance")
+        .cloned();
     item.expect("the window is stored").settings.clone()
 }
 
@@ -26,14 +30,18 @@ fn a_window_from_the_form_is_announced_only_if_the_user_asks() {
     browser.fill("[name='text']", "New disks");
     for is_announced in [false, true] {
         if is_announced {
-            browser.open(&format!("http://{address}/maintenance/edit?name=Maintenance"));
+            browser.open(&format!(
+                "http://{address}/maintenance/edit?name=Maintenance"
+            ));
             browser.click("[name='announce']");
         }
         browser.follow("#save");
         maintenance::apply(&handle);
         assert_eq!(settings(&handle).get("announce").is_none(), is_announced);
         for path in ["/status", "/status/feed.atom"] {
-            let script = format!("fetch('{path}').then(it => it.text()).then(it => it.includes('New disks'))");
+            let script = format!(
+                "fetch('{path}').then(it => it.text()).then(it => it.includes('New disks'))"
+            );
             let shows = browser.eval(&script);
             assert_eq!(shows, json!(is_announced), "{path}");
         }

@@ -42,21 +42,65 @@ const FAILING: &str = "Search";
 const ONGOING: i64 = 14 * MINUTE;
 
 /// Each notice's service, title, the start of its outage before now, and its updates with their minutes since then.
-type Story = (&'static str, &'static str, i64, &'static [(i64, Progress, &'static str)]);
+type Story = (
+    &'static str,
+    &'static str,
+    i64,
+    &'static [(i64, Progress, &'static str)],
+);
 const STORIES: [Story; 3] = [
-    ("Shop", "The shop and sign-in are unavailable", 33 * DAY + 300 * MINUTE, &[
-        (4, Progress::Investigating, "Many requests fail. We are investigating."),
-        (66, Progress::Resolved, "A database failover did not complete. All services work again."),
-    ]),
-    ("Payments", "Card payments fail", 12 * DAY + 300 * MINUTE, &[
-        (5, Progress::Identified, "Our payment provider rejects card payments. We are switching to another."),
-        (75, Progress::Resolved, "Card payments work again. **No customer was charged twice.**"),
-    ]),
-    (FAILING, "Search returns no results", ONGOING, &[
-        (3, Progress::Investigating, "Product search fails. We are investigating."),
-        (11, Progress::Identified, "We are rebuilding the search index, which takes **about 30 minutes**.\n\n\
-            - Browsing by category works.\n- Orders are not affected."),
-    ]),
+    (
+        "Shop",
+        "The shop and sign-in are unavailable",
+        33 * DAY + 300 * MINUTE,
+        &[
+            (
+                4,
+                Progress::Investigating,
+                "Many requests fail. We are investigating.",
+            ),
+            (
+                66,
+                Progress::Resolved,
+                "A database failover did not complete. All services work again.",
+            ),
+        ],
+    ),
+    (
+        "Payments",
+        "Card payments fail",
+        12 * DAY + 300 * MINUTE,
+        &[
+            (
+                5,
+                Progress::Identified,
+                "Our payment provider rejects card payments. We are switching to another.",
+            ),
+            (
+                75,
+                Progress::Resolved,
+                "Card payments work again. **No customer was charged twice.**",
+            ),
+        ],
+    ),
+    (
+        FAILING,
+        "Search returns no results",
+        ONGOING,
+        &[
+            (
+                3,
+                Progress::Investigating,
+                "Product search fails. We are investigating.",
+            ),
+            (
+                11,
+                Progress::Identified,
+                "We are rebuilding the search index, which takes **about 30 minutes**.\n\n\
+            - Browsing by category works.\n- Orders are not affected.",
+            ),
+        ],
+    ),
 ];
 
 /// Call it outside a runtime.
@@ -111,7 +155,13 @@ fn row(index: usize, now: i64) -> OpenRow {
     }
     // A fake certificate expires after as many days as its slot's number.
     let slot = Slot(40 + index as u32);
-    OpenRow::new(slot, Arc::new(definition), (Source::Api, false), status, None)
+    OpenRow::new(
+        slot,
+        Arc::new(definition),
+        (Source::Api, false),
+        status,
+        None,
+    )
 }
 
 fn is_down(outages: &[Span], at: i64) -> bool {
@@ -121,7 +171,10 @@ fn is_down(outages: &[Span], at: i64) -> bool {
 /// The ends of the range, and the multiples of `step` and the ends of outages within it.
 fn moments(range: Span, step: i64, outages: &[Span]) -> Vec<i64> {
     let steps = (range.from / step..=range.until / step).map(|it| it * step);
-    let ends = outages.iter().chain([&range]).flat_map(|it| [it.from, it.until]);
+    let ends = outages
+        .iter()
+        .chain([&range])
+        .flat_map(|it| [it.from, it.until]);
     let mut all = Vec::from_iter(steps.chain(ends));
     all.retain(|at| (range.from..=range.until).contains(at));
     all.sort_unstable();
@@ -129,7 +182,13 @@ fn moments(range: Span, step: i64, outages: &[Span]) -> Vec<i64> {
     all
 }
 
-fn record_checks(handle: &NodeHandle, slot: Slot, name: &str, usual: u64, (outages, now): (&[Span], i64)) {
+fn record_checks(
+    handle: &NodeHandle,
+    slot: Slot,
+    name: &str,
+    usual: u64,
+    (outages, now): (&[Span], i64),
+) {
     let terms = Terms {
         name: name_of(name),
         good_for: Duration::from_secs(900),
@@ -157,7 +216,11 @@ fn record_checks(handle: &NodeHandle, slot: Slot, name: &str, usual: u64, (outag
 }
 
 /// The ledger's records of a target that was checked throughout `range`.
-pub(crate) fn records(profile: Profile, range: Span, outages: &[Span]) -> BTreeMap<Month, Vec<Record>> {
+pub(crate) fn records(
+    profile: Profile,
+    range: Span,
+    outages: &[Span],
+) -> BTreeMap<Month, Vec<Record>> {
     let (name, profile) = (name_of(&profile.name), Arc::new(profile));
     let mut months = BTreeMap::new();
     for ends in moments(range, DAY, outages).windows(2) {
@@ -172,7 +235,11 @@ pub(crate) fn records(profile: Profile, range: Span, outages: &[Span]) -> BTreeM
         summary.millis[if is_down { 3 } else { 0 }] = until - from;
         let first = || vec![Record::Assume(Wall(from), Arc::clone(&profile))];
         let records = months.entry(Month::of(Wall(from))).or_insert_with(first);
-        records.push(Record::Summary(name, Span { from, until }, Box::new(summary)));
+        records.push(Record::Summary(
+            name,
+            Span { from, until },
+            Box::new(summary),
+        ));
     }
     months
 }
@@ -195,7 +262,10 @@ fn page() -> Value {
 /// Configures the default page with these settings and a logo.
 pub(crate) fn publish(handle: &Arc<NodeHandle>, mut settings: Value) {
     settings["logo"] = format!("data:image/svg+xml;base64,{}", BASE64_STANDARD.encode(LOGO)).into();
-    let (router, body) = (roundsman_web::router(Arc::clone(handle)), settings.to_string());
+    let (router, body) = (
+        roundsman_web::router(Arc::clone(handle)),
+        settings.to_string(),
+    );
     let reply = runtime().block_on(send(&router, "PUT", "/v1/status-page", &body));
     assert!(reply.status.is_success(), "{}", reply.text);
     page_settings::apply(handle);

@@ -22,14 +22,21 @@ async fn posted() -> (Router, User, String, String) {
     let body = json!({ "title": "Slwo", "text": "Lookign" });
     let notice = post(&router, "/v1/notices", body).await.json();
     let path = format!("/notices/{}", notice["id"].as_str().expect("an ID"));
-    let (otto, api) = (User::sign_in(&router, "otto-token").await, format!("/v1{path}"));
+    let (otto, api) = (
+        User::sign_in(&router, "otto-token").await,
+        format!("/v1{path}"),
+    );
     (router, otto, path, api)
 }
 
 /// Submits `fields` from a tab that shows `page`.
 async fn submit(user: &User, page: &str, path: &str, fields: &[(&str, &str)]) -> Reply {
-    let hidden = ["revision", "initial"]
-        .map(|name| (name, between(page, &format!("name=\"{name}\" value=\""), "\"")));
+    let hidden = ["revision", "initial"].map(|name| {
+        (
+            name,
+            between(page, &format!("name=\"{name}\" value=\""), "\""),
+        )
+    });
     user.post(path, &[&hidden[..], fields].concat()).await
 }
 
@@ -39,7 +46,9 @@ async fn a_correction_is_public_at_once_and_is_logged() {
     let before = read(&router, &api).await;
     visit(&router, "/status").await;
     let body = json!({ "update": "0", "title": "Slow", "text": "Looking", "services": ["Shop"] });
-    let after = post(&router, &format!("{api}/corrections"), body).await.json();
+    let after = post(&router, &format!("{api}/corrections"), body)
+        .await
+        .json();
     assert!(after["updated_at"].as_str() > before["updated_at"].as_str());
     assert_eq!(after["created_at"], before["created_at"]);
     assert_eq!(after["services"], json!(["Shop"]));
@@ -56,20 +65,41 @@ async fn a_correction_is_public_at_once_and_is_logged() {
 async fn a_post_mortem_keeps_the_time_of_resolution_and_a_removal_can_reopen() {
     let (router, _, _, api) = posted().await;
     let (updates, corrections) = (format!("{api}/updates"), format!("{api}/corrections"));
-    let resolved = post(&router, &updates, json!({ "text": "Fixed", "state": "resolved" })).await;
+    let resolved = post(
+        &router,
+        &updates,
+        json!({ "text": "Fixed", "state": "resolved" }),
+    )
+    .await;
     // The clock counts milliseconds, and the two times must differ.
     tokio::time::sleep(std::time::Duration::from_millis(2)).await;
-    let notice = post(&router, &updates, json!({ "text": "é".repeat(8_192) })).await.json();
+    let notice = post(&router, &updates, json!({ "text": "é".repeat(8_192) }))
+        .await
+        .json();
     assert_eq!(notice["resolved_at"], resolved.json()["updates"][1]["at"]);
 
     let id = |index: usize| notice["updates"][index]["id"].as_str().unwrap();
     for (body, status, part) in [
-        (json!({ "update": id(1), "title": "a" }), 422, "does not set the title"),
-        (json!({ "update": id(1), "text": " " }), 422, "must not be empty"),
-        (json!({ "update": "0", "services": ["t0"] }), 422, "no public service"),
+        (
+            json!({ "update": id(1), "title": "a" }),
+            422,
+            "does not set the title",
+        ),
+        (
+            json!({ "update": id(1), "text": " " }),
+            422,
+            "must not be empty",
+        ),
+        (
+            json!({ "update": "0", "services": ["t0"] }),
+            422,
+            "no public service",
+        ),
         (json!({ "update": "7", "text": "a" }), 404, "no update '7'"),
     ] {
-        post(&router, &corrections, body).await.assert_is(status, part);
+        post(&router, &corrections, body)
+            .await
+            .assert_is(status, part);
     }
     for (index, status) in [(0, 422), (2, 204), (2, 404), (1, 204)] {
         let path = format!("{updates}?update={}", id(index));
@@ -77,7 +107,12 @@ async fn a_post_mortem_keeps_the_time_of_resolution_and_a_removal_can_reopen() {
     }
     let notice = read(&router, &api).await;
     assert!(notice["state"] == "investigating" && notice["resolved_at"].is_null());
-    assert!(!visit(&router, "/status/feed.atom").await.text.contains("Fixed"));
+    assert!(
+        !visit(&router, "/status/feed.atom")
+            .await
+            .text
+            .contains("Fixed")
+    );
 }
 
 #[tokio::test]
@@ -87,12 +122,23 @@ async fn an_update_from_an_old_tab_restores_neither_title_nor_state() {
     let other = json!({ "title": "Slow", "text": "Fixed", "state": "resolved" });
     let before = post(&router, &format!("{api}/updates"), other).await.json();
 
-    let old = [("title", "Slwo"), ("state", "investigating"), ("text", "Mine")];
+    let old = [
+        ("title", "Slwo"),
+        ("state", "investigating"),
+        ("text", "Mine"),
+    ];
     let conflict = submit(&otto, &tab, &path, &old).await;
     assert_eq!(conflict.status, 409);
-    let merged = ["value=\"Slow\"", "value=\"resolved\" selected", "Mine</textarea>"];
+    let merged = [
+        "value=\"Slow\"",
+        "value=\"resolved\" selected",
+        "Mine</textarea>",
+    ];
     assert_text(&conflict.text, &merged, &[]);
-    assert_eq!(read(&router, &api).await["updated_at"], before["updated_at"]);
+    assert_eq!(
+        read(&router, &api).await["updated_at"],
+        before["updated_at"]
+    );
 
     let new = [("title", "Slow"), ("state", "resolved"), ("text", "Mine")];
     assert_eq!(submit(&otto, &conflict.text, &path, &new).await.status, 303);
@@ -105,10 +151,18 @@ async fn a_correction_from_an_old_tab_keeps_another_correction() {
     let tab = otto.get(&path).await.text;
     let other = json!({ "update": "0", "text": "Looking" });
     post(&router, &format!("{api}/corrections"), other).await;
-    let old = [("title", "Slow"), ("state", "investigating"), ("text", "Lookign")];
+    let old = [
+        ("title", "Slow"),
+        ("state", "investigating"),
+        ("text", "Lookign"),
+    ];
     let conflict = submit(&otto, &tab, &path, &old).await;
     assert_eq!(conflict.status, 409);
-    assert_text(&conflict.text, &["value=\"Slow\"", "Looking</textarea>"], &[]);
+    assert_text(
+        &conflict.text,
+        &["value=\"Slow\"", "Looking</textarea>"],
+        &[],
+    );
 }
 
 #[test]

@@ -363,7 +363,11 @@ async fn the_public_page_shows_the_text_of_a_window_until_it_is_ended() {
     }
     apply(&handle);
     let page = get(&router, "/status").await.text;
-    assert_text(&page, &["New &lt;disks&gt;", "state maintenance"], &["secret"]);
+    assert_text(
+        &page,
+        &["New &lt;disks&gt;", "state maintenance"],
+        &["secret"],
+    );
     admin.assert_sees("/maintenance", "End now").await;
     let fields = [("name", "secret-a")];
     let end = || admin.post("/maintenance/end", &fields);

@@ -110,7 +110,11 @@ async fn a_service_is_degraded_by_what_visitors_notice_and_not_by_an_expiry() {
         [Warning::Expiry(health::Expiry::certificate(Wall(0)), 1)].into(),
     );
     let (page, router) = (public::text(&handle).await, web::router(handle));
-    assert_text(&page, &["Degraded performance Affects Flapping, Slow, Zonal"], &["All systems operational"]);
+    assert_text(
+        &page,
+        &["Degraded performance Affects Flapping, Slow, Zonal"],
+        &["All systems operational"],
+    );
     for (n, state) in ["degraded", "degraded", "degraded", "up"]
         .into_iter()
         .enumerate()

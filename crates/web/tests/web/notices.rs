@@ -78,7 +78,12 @@ async fn every_change_to_a_notice_is_public_at_once() {
     .await;
     assert_in_order(
         &page().await,
-        &["We are working on an incident", "Slow", "Affects Shop", "one"],
+        &[
+            "We are working on an incident",
+            "Slow",
+            "Affects Shop",
+            "one",
+        ],
     );
     assert!(!page().await.contains("All systems operational"));
     let updated = |feed: &str| {

@@ -129,7 +129,11 @@ async fn the_api_gives_the_share_and_pages_mention_it_only_if_it_is_low() {
         let router = node_with_a_gap(directory.path(), gap_ms);
         let public = get(&router, "/status").await.text;
         assert!(public.contains("100 % uptime"), "{public}");
-        assert_eq!(public.contains("(incomplete data)"), longer < 99, "{public}");
+        assert_eq!(
+            public.contains("(incomplete data)"),
+            longer < 99,
+            "{public}"
+        );
         let mut pages = vec![("/".to_owned(), day)];
         for (over, share) in [("24h", day), ("30d", longer), ("365d", longer)] {
             let path = format!("/v1/targets/shop/uptime?over={over}&periods=true");

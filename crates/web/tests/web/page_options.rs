@@ -62,10 +62,17 @@ async fn both_kinds_of_page_keep_every_setting_and_never_show_the_password() {
         assert_eq!(shown["password"], "***");
         assert_eq!(put(&router, api, &shown).await.status, 200);
         let page = ada.get(form).await.text;
-        assert_text(&page, &["Europe/Berlin", "Acme Ltd</textarea>"], &["hunter2"]);
+        assert_text(
+            &page,
+            &["Europe/Berlin", "Acme Ltd</textarea>"],
+            &["hunter2"],
+        );
         assert_eq!(submit(&ada, form, &[("title", "New")]).await.status, 303);
         settings["title"] = "New".into();
-        assert_eq!(handle.items.load().get(section, name).unwrap().settings, settings);
+        assert_eq!(
+            handle.items.load().get(section, name).unwrap().settings,
+            settings
+        );
         let reply = submit(&ada, form, &[("accent", "blue")]).await;
         reply.assert_is(422, "#rrggbb");
     }

@@ -102,7 +102,11 @@ async fn targets_with_one_public_name_are_one_service_with_the_worst_state_and_h
     crate::uptime::record_history(&handle, 50);
     let page = text(&handle).await;
     assert_eq!(page.matches("days ago").count(), 1, "{page}");
-    assert_text(&page, &["Partial outage Affects Shop", "Shop Partial outage"], &[]);
+    assert_text(
+        &page,
+        &["Partial outage Affects Shop", "Shop Partial outage"],
+        &[],
+    );
     assert!(!page.contains("100 %"), "{page}");
 }
 

@@ -45,11 +45,16 @@ async fn an_incident_keeps_its_link_and_its_end_after_it_has_left_the_overview()
         ids.push(past_incident(&router, &format!("Fault {n}")).await);
     }
     let overview = visit(&router, "/status").await.text;
-    let id = ids.iter().find(|it| !overview.contains(&format!("notice-{it}")));
+    let id = ids
+        .iter()
+        .find(|it| !overview.contains(&format!("notice-{it}")));
     let id = id.unwrap();
     let history = visit(&router, "/status?history=1").await.text
         + &visit(&router, "/status?history=2").await.text;
-    assert!(ids.iter().all(|it| history.contains(&format!("?incident={it}"))));
+    assert!(
+        ids.iter()
+            .all(|it| history.contains(&format!("?incident={it}")))
+    );
 
     let link = format!("/status?utm=a&incident={id}");
     let times = async || {
@@ -74,7 +79,11 @@ async fn a_paused_service_does_not_change_the_headline() {
     fake::change(&handle, "t1", State::Unknown, Reason::None);
     fake::redefine(&handle, "t1", |it| it.paused = true);
     let page = public::text(&handle).await;
-    assert_text(&page, &["All systems operational", "Blog Not monitored"], &[]);
+    assert_text(
+        &page,
+        &["All systems operational", "Blog Not monitored"],
+        &[],
+    );
 }
 
 #[tokio::test]
@@ -85,9 +94,16 @@ async fn a_password_protects_the_default_page_and_the_badges_of_its_targets() {
         page.access = Access::Password(config_reader::Secret::new("sesame"));
     });
     let router = web::router(handle);
-    for path in ["/status?service=Shop", "/status/feed.atom", "/v1/targets/t0/badge.svg"] {
+    for path in [
+        "/status?service=Shop",
+        "/status/feed.atom",
+        "/v1/targets/t0/badge.svg",
+    ] {
         let reply = visit(&router, path).await;
-        assert!(reply.status == 401 && !reply.text.contains("Operational"), "{path}");
+        assert!(
+            reply.status == 401 && !reply.text.contains("Operational"),
+            "{path}"
+        );
     }
 }
 
@@ -97,9 +113,13 @@ async fn a_page_of_200_services_and_90_days_is_small_and_has_few_tab_stops() {
     configure(&handle, |page| page.days = 90);
     let request = Request::get("/status").header("accept-encoding", "br, gzip;q=0.5");
     let response = web::router(handle).oneshot(request.body(Body::empty()).unwrap());
-    let body = to_bytes(response.await.unwrap().into_body(), 100_000).await.unwrap();
+    let body = to_bytes(response.await.unwrap().into_body(), 100_000)
+        .await
+        .unwrap();
     let mut page = String::new();
-    flate2::read::GzDecoder::new(&body[..]).read_to_string(&mut page).unwrap();
+    flate2::read::GzDecoder::new(&body[..])
+        .read_to_string(&mut page)
+        .unwrap();
     assert_eq!(page.matches("</i>").count(), 200 * 90);
     assert_eq!(page.matches("tabindex=\"0\"").count(), 200);
     assert!(page.len() < 1_000_000, "{}", page.len());
@@ -128,18 +148,39 @@ fn days_tell_their_story_in_the_companys_words_and_look() {
     let router = web::router(Arc::clone(&handle));
     let id = runtime().block_on(past_incident(&router, "Slow checkout"));
     let url = format!("http://{}/status", serve(handle));
-    browser.call("Emulation.setFocusEmulationEnabled", json!({ "enabled": true }));
+    browser.call(
+        "Emulation.setFocusEmulationEnabled",
+        json!({ "enabled": true }),
+    );
     browser.set_screen(1100, 900, "light");
     browser.open(&url);
     browser.until("refresh().then(() => document.querySelector('.days > :is(.brief, .long)'))");
-    let words = ["Alle Dienste", "<i>In Betrieb", "90 days ago", "Today", "Impressum"];
+    let words = [
+        "Alle Dienste",
+        "<i>In Betrieb",
+        "90 days ago",
+        "Today",
+        "Impressum",
+    ];
     assert_text(&browser.text("main"), &words, &[]);
     let look = "[getComputedStyle(document.querySelector('.support')).backgroundColor, \
         getComputedStyle(document.querySelector('h1')).letterSpacing]";
     assert_eq!(browser.eval(look), json!(["rgb(102, 51, 153)", "3px"]));
-    let mut fetch = |url: &str| browser.eval(&format!("fetch({url}).then(it => it.text())")).to_string();
-    assert_text(&fetch("document.querySelector('[rel=icon]').href"), &["2000/svg'/>"], &[]);
-    assert_text(&fetch("'/status/badge.svg'"), &["Status: &lt;i&gt;In Betrieb"], &[]);
+    let mut fetch = |url: &str| {
+        browser
+            .eval(&format!("fetch({url}).then(it => it.text())"))
+            .to_string()
+    };
+    assert_text(
+        &fetch("document.querySelector('[rel=icon]').href"),
+        &["2000/svg'/>"],
+        &[],
+    );
+    assert_text(
+        &fetch("'/status/badge.svg'"),
+        &["Status: &lt;i&gt;In Betrieb"],
+        &[],
+    );
 
     // Blog has no downtime, and Shop has the notice.
     browser.eval("document.querySelector('.days > [tabindex=\"0\"]').focus()");
@@ -149,10 +190,17 @@ fn days_tell_their_story_in_the_companys_words_and_look() {
     let yesterday = "new Date(Date.parse(document.querySelector('.days').dataset.from) + 88 * 864e5)\
         .toLocaleDateString('de', { year: 'numeric', month: 'short', day: 'numeric', timeZone: 'UTC' })";
     let yesterday = browser.eval(yesterday);
-    assert_text(tip.as_str().unwrap(), &[yesterday.as_str().unwrap(), "Ausfall"], &[]);
+    assert_text(
+        tip.as_str().unwrap(),
+        &[yesterday.as_str().unwrap(), "Ausfall"],
+        &[],
+    );
     browser.screenshot(&artifacts().join("public-days.png"));
 
-    browser.call("Emulation.setScriptExecutionDisabled", json!({ "value": true }));
+    browser.call(
+        "Emulation.setScriptExecutionDisabled",
+        json!({ "value": true }),
+    );
     browser.set_screen(375, 900, "dark");
     browser.open(&format!("{url}?service=Shop"));
     let day = "document.querySelector('.days > :has(a)')";
@@ -162,7 +210,10 @@ fn days_tell_their_story_in_the_companys_words_and_look() {
     browser.call("Input.dispatchMouseEvent", pointer);
     browser.until_text(".days", "Slow checkout");
     assert_text(&browser.text("main"), &["Downtime: ", "30 days ago"], &[]);
-    assert_eq!(browser.eval("document.documentElement.scrollWidth <= 375"), true);
+    assert_eq!(
+        browser.eval("document.documentElement.scrollWidth <= 375"),
+        true
+    );
     browser.screenshot(&artifacts().join("public-days-phone.png"));
     let link = browser.eval(&format!("{day}.querySelector('a').href"));
     assert_eq!(link, format!("{url}?incident={id}"));

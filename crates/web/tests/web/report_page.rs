@@ -57,18 +57,32 @@ fn a_report_opens_on_the_latest_month_with_data_in_the_readers_zone_and_prints_w
     browser.until_text("#range", "(America/New_York), objective 99.9 %");
     browser.until("document.readyState === 'complete'");
     let Wall(start) = month.start();
-    let title = jiff::Timestamp::from_millisecond(start).unwrap().strftime("%B %Y");
+    let title = jiff::Timestamp::from_millisecond(start)
+        .unwrap()
+        .strftime("%B %Y");
     assert_text(&browser.text("h1"), &[&title.to_string()], &[]);
-    let lead = ["98.6111 %", "1 of 3 targets missed the objective", "t0002", "95.8333 %"];
+    let lead = [
+        "98.6111 %",
+        "1 of 3 targets missed the objective",
+        "t0002",
+        "95.8333 %",
+    ];
     assert_text(&browser.text("#summary"), &lead, &["t0001"]);
     assert_eq!(browser.text("main").matches("incomplete").count(), 1);
-    let columns = browser.eval("[...document.querySelectorAll('#figures thead th')].map(it => it.textContent).join()");
+    let columns = browser.eval(
+        "[...document.querySelectorAll('#figures thead th')].map(it => it.textContent).join()",
+    );
     assert_eq!(columns, "target,Uptime,Downtime,Incidents,Objective");
     assert_text(&browser.text("#figures table"), &[], &["maintenance"]);
     assert_eq!(browser.eval("document.documentElement.scrollWidth"), 375);
 
-    let download = browser.eval("fetch(document.querySelector('#downloads a').href).then(it => it.text())");
-    assert_text(download.as_str().unwrap(), &[&format!("{month}-01"), "America/New_York"], &[]);
+    let download =
+        browser.eval("fetch(document.querySelector('#downloads a').href).then(it => it.text())");
+    assert_text(
+        download.as_str().unwrap(),
+        &[&format!("{month}-01"), "America/New_York"],
+        &[],
+    );
     browser.follow("#next");
     browser.until_text("#summary", "No uptime was recorded");
     browser.follow("#previous");
@@ -87,12 +101,23 @@ fn a_report_opens_on_the_latest_month_with_data_in_the_readers_zone_and_prints_w
 async fn a_report_of_5000_targets_is_short_and_begins_with_the_worst() {
     let (handle, month) = node(5_000);
     let router = roundsman_web::router(handle);
-    let page = visit(&router, &format!("/reports?month={month}")).await.text;
+    let page = visit(&router, &format!("/reports?month={month}"))
+        .await
+        .text;
     let rows = between(&page, "<tbody>", "</tbody>");
     assert_eq!(between(rows, "scope=\"row\">", "<"), "t4999");
     assert_eq!(rows.matches("<tr>").count(), 200);
-    assert_text(&page, &["1 of 5000 targets had downtime", "lowest uptime, of 5,000"], &[]);
+    assert_text(
+        &page,
+        &["1 of 5000 targets had downtime", "lowest uptime, of 5,000"],
+        &[],
+    );
     let link = between(between(&page, "class=\"cut\"", "</p>"), "href=\"", "\"");
     let page = visit(&router, &link.replace("&amp;", "&")).await.text;
-    assert_eq!(between(&page, "<tbody>", "</tbody>").matches("<tr>").count(), 5_000);
+    assert_eq!(
+        between(&page, "<tbody>", "</tbody>")
+            .matches("<tr>")
+            .count(),
+        5_000
+    );
 }

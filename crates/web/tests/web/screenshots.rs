@@ -13,7 +13,12 @@ use testkit::browser::{Browser, artifacts};
 use crate::browser::{browser, serve};
 use crate::company;
 
-const SCREENS: [(u32, &str); 4] = [(1180, "light"), (1180, "dark"), (375, "light"), (375, "dark")];
+const SCREENS: [(u32, &str); 4] = [
+    (1180, "light"),
+    (1180, "dark"),
+    (375, "light"),
+    (375, "dark"),
+];
 
 /// With `ROUNDSMAN_UPDATE=1`, it also replaces the pictures in `docs`.
 #[test]
@@ -25,7 +30,10 @@ fn screenshots_of_a_company() {
     let report = format!("/reports?month={previous}&time_zone=Europe/Berlin&objective=99.9");
     let url = format!("http://{}", serve(handle));
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    browser.call("Emulation.setTimezoneOverride", json!({ "timezoneId": "Europe/Berlin" }));
+    browser.call(
+        "Emulation.setTimezoneOverride",
+        json!({ "timezoneId": "Europe/Berlin" }),
+    );
     browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
     browser.follow("main button");

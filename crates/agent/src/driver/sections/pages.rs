@@ -156,7 +156,11 @@ fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
 }
 
 fn unavailable(section: &str, name: &str, settings: &Value) -> Arc<StatusPage> {
-    let id = if section == STATUS_PAGE { DEFAULT } else { name };
+    let id = if section == STATUS_PAGE {
+        DEFAULT
+    } else {
+        name
+    };
     Arc::new(StatusPage::unavailable(id, settings))
 }
 

@@ -46,8 +46,14 @@ fn the_manuals_cron_job_mails_the_previous_month() {
     node.stop();
     boot_at(&mut node, &faketime, "2025-11-02 08:00:00");
 
-    let (_, recipe) = GUIDE.split_once("### Mailing a report").expect("the recipe");
-    let blocks = Vec::from_iter(recipe.split("```").filter_map(|it| it.strip_prefix("console\n")));
+    let (_, recipe) = GUIDE
+        .split_once("### Mailing a report")
+        .expect("the recipe");
+    let blocks = Vec::from_iter(
+        recipe
+            .split("```")
+            .filter_map(|it| it.strip_prefix("console\n")),
+    );
     let (path, job) = blocks[1].split_once('\n').expect("two lines");
     assert!(!job.contains('%'), "cron would cut the line there");
     let (_, command) = job.trim().split_once(" root ").expect("a command");
@@ -77,5 +83,8 @@ fn the_manuals_cron_job_mails_the_previous_month() {
     assert_has(&mail, &parts);
     node.stop();
     let failed = run(&mut cron);
-    assert!(failed.code != 0 && !failed.err.contains("curl"), "{failed:?}");
+    assert!(
+        failed.code != 0 && !failed.err.contains("curl"),
+        "{failed:?}"
+    );
 }

@@ -141,7 +141,10 @@ fn each_update_arrives_in_order_and_only_a_fault_repeats_one() {
         }
         let posted = Vec::from_iter(cluster.posts.iter().map(|it| it.id));
         assert_eq!(firsts, posted, "seed {seed}");
-        assert!(cluster.received.len() <= posted.len() + excused, "seed {seed}");
+        assert!(
+            cluster.received.len() <= posted.len() + excused,
+            "seed {seed}"
+        );
         let items = cluster.hosts.each_ref().map(|it| it.item.clone());
         (0..3).for_each(|at| cluster.restart(at));
         assert_eq!(cluster.run(100), [], "seed {seed}");
@@ -160,14 +163,21 @@ fn maintenance_is_sent_when_it_appears_moves_or_is_cancelled_and_nothing_older_i
         written: None,
         is_news: true,
     };
-    let (mut cluster, old, first, moved) = (Cluster::new(), period(1, 0), period(2, 5), period(2, 7));
+    let (mut cluster, old, first, moved) =
+        (Cluster::new(), period(1, 0), period(2, 5), period(2, 7));
     let at = Wall(START.0 - 1);
     (cluster.posts, cluster.periods) = (vec![Post { id: 9, at }], vec![old]);
     assert_eq!(cluster.run(100), []);
     for (periods, expected) in [
         (vec![old, first], vec![News::Planned(first, None)]),
-        (vec![old, moved], vec![News::Planned(moved, Some(first.span))]),
-        (vec![old, first], vec![News::Planned(first, Some(moved.span))]),
+        (
+            vec![old, moved],
+            vec![News::Planned(moved, Some(first.span))],
+        ),
+        (
+            vec![old, first],
+            vec![News::Planned(first, Some(moved.span))],
+        ),
         // The window is renamed.
         (vec![old, period(3, 5)], vec![]),
         (vec![old], vec![News::Withdrawn(first.span)]),

@@ -138,7 +138,11 @@ pub(crate) async fn item(
         Value::Null => Value::Null,
         _ => {
             let mut shown = without_secrets(section, it);
-            for (key, text) in [("logo", "(an image)"), ("icon", "(an image)"), ("stylesheet", "(CSS)")] {
+            for (key, text) in [
+                ("logo", "(an image)"),
+                ("icon", "(an image)"),
+                ("stylesheet", "(CSS)"),
+            ] {
                 if let Some(value) = shown.get_mut(key) {
                     *value = text.into();
                 }

@@ -202,8 +202,7 @@ fn hide_in_probe(parent: &str, key: &str, value: &mut Value) {
 
 /// Whether `***` can be a user's own text at this place.
 fn is_free_text(path: &[String]) -> bool {
-    let keys =
-        "title name group labels text message match targets groups depends_on relabel_configs \
+    let keys = "title name group labels text message match targets groups depends_on relabel_configs \
          description footer strings stylesheet";
     path.first()
         .is_some_and(|first| keys.split(' ').any(|it| it == first))

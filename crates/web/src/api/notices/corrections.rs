@@ -97,9 +97,21 @@ pub(crate) async fn store(
     }
     let (id, update) = (&*notice.id, old.id);
     if new.is_some() {
-        tracing::info!(event = "notice_corrected", id, update, by, "notice corrected");
+        tracing::info!(
+            event = "notice_corrected",
+            id,
+            update,
+            by,
+            "notice corrected"
+        );
     } else {
-        tracing::info!(event = "notice_update_removed", id, update, by, "update of a notice removed");
+        tracing::info!(
+            event = "notice_update_removed",
+            id,
+            update,
+            by,
+            "update of a notice removed"
+        );
     }
     let values = |update: Option<&Update>| {
         let update = update.map(|it| {

@@ -127,7 +127,10 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
             }
         }
     };
-    let total = format!("Total of {}", format::count(report.total.targets as usize, "target"));
+    let total = format!(
+        "Total of {}",
+        format::count(report.total.targets as usize, "target")
+    );
     html! {
         table {
             thead {

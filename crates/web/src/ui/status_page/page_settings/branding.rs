@@ -26,7 +26,11 @@ const LOGO: Setting = setting(&["logo"], Control::Text, ["Logo", IMAGE, ""]);
 const ICON: Setting = setting(
     &["icon"],
     Control::Text,
-    ["Icon", IMAGE, "For the browser's tab. Defaults to the logo."],
+    [
+        "Icon",
+        IMAGE,
+        "For the browser's tab. Defaults to the logo.",
+    ],
 );
 const DESCRIPTION: Setting = setting(
     &["description"],

@@ -12,8 +12,8 @@ use config_reader::expand::expand;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::{Subject, branding, sinks};
 use super::groups::{self, Groups};
+use super::{Subject, branding, sinks};
 use crate::api::pages::restore_password;
 use crate::api::published::{former_name, public_name};
 use crate::ui::Form;
@@ -305,7 +305,11 @@ pub(super) fn read(
         .lines()
         .filter(|it| !it.trim().is_empty());
     let groups = Vec::from_iter(lines.map(group));
-    for (field, values) in [(TARGETS.field, targets), (GROUPS, groups), (sinks::FIELD, sinks::read(form))] {
+    for (field, values) in [
+        (TARGETS.field, targets),
+        (GROUPS, groups),
+        (sinks::FIELD, sinks::read(form)),
+    ] {
         if !values.is_empty() {
             document.set(form, field, &[field.name], &values.into());
         }

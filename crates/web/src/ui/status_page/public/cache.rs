@@ -167,7 +167,9 @@ impl Cache {
     pub(super) fn not_found(&self, has_slash: bool) -> Bytes {
         let text = self.sources.page.strings.get(Text::NotFound);
         let topic = Topic::History(1);
-        let markup = self.frame(&topic, has_slash).around(None, &html! { p { (text) } });
+        let markup = self
+            .frame(&topic, has_slash)
+            .around(None, &html! { p { (text) } });
         markup.into_string().into()
     }
 
@@ -245,7 +247,9 @@ impl Cache {
         let renamed: BTreeMap<String, String> = renamed
             .map(|(name, title)| (name.into(), title.into()))
             .collect();
-        let (place, is_service) = ((&**page, &*sources.items), |it: &str| services.contains_key(it));
+        let (place, is_service) = ((&**page, &*sources.items), |it: &str| {
+            services.contains_key(it)
+        });
         let names = self.services.keys().map(String::as_str);
         let is_same = self.renamed == renamed && names.eq(services.keys().copied());
         if !is_same || !self.sources.is(&sources) {

@@ -94,7 +94,10 @@ impl Calendar {
                 days[position].down_ms += down_ms;
             }
         };
-        let (middle, down_ms) = (Wall(from.0 + (until.0 - from.0) / 2), u64::from(cell.down_ms));
+        let (middle, down_ms) = (
+            Wall(from.0 + (until.0 - from.0) / 2),
+            u64::from(cell.down_ms),
+        );
         add(middle, cell.up_ms.into(), 0);
         if down_ms == 0 {
             return;
@@ -102,7 +105,9 @@ impl Calendar {
         let next = self.0.iter().map(|it| it.1).find(|it| *it > from);
         let midnight = next.map_or(until, |it| it.min(until));
         let overlap = |from: Wall, until: Wall| -> u64 {
-            let lengths = outages.iter().map(|it| it.1.min(until).0 - it.0.max(from).0);
+            let lengths = outages
+                .iter()
+                .map(|it| it.1.min(until).0 - it.0.max(from).0);
             lengths.map(|it| it.max(0).unsigned_abs()).sum()
         };
         let (before, after) = (overlap(from, midnight), overlap(midnight, until));

@@ -42,7 +42,10 @@ pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
     let mut codings = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
     codings.any(|coding| {
         let (name, weight) = coding.split_once(';').unwrap_or((coding, "q=1"));
-        let weight = weight.trim().strip_prefix("q=").and_then(|it| it.parse::<f32>().ok());
+        let weight = weight
+            .trim()
+            .strip_prefix("q=")
+            .and_then(|it| it.parse::<f32>().ok());
         name.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|it| it > 0.0)
     })
 }

@@ -16,7 +16,9 @@ const RIGHT_TO_LEFT: [&str; 10] = ["ar", "ckb", "dv", "fa", "he", "ps", "sd", "u
 /// The document of a page and of its password form. `base` is the [`link_base`].
 pub(super) fn document(page: &StatusPage, base: &str, head: &Markup, body: &Markup) -> Markup {
     let language = page.language.split('-').next().unwrap_or_default();
-    let is_reversed = RIGHT_TO_LEFT.iter().any(|it| it.eq_ignore_ascii_case(language));
+    let is_reversed = RIGHT_TO_LEFT
+        .iter()
+        .any(|it| it.eq_ignore_ascii_case(language));
     html! {
         (DOCTYPE)
         html lang=(&*page.language) dir=[is_reversed.then_some("rtl")] {

@@ -122,7 +122,10 @@ fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Markup {
 fn times(page: &StatusPage, notice: &Notice) -> Markup {
     let (strings, start) = (&page.strings, notice.created());
     // A notice that was posted as resolved does not record how long the incident lasted.
-    let was_open = notice.updates().iter().any(|it| it.progress != Progress::Resolved);
+    let was_open = notice
+        .updates()
+        .iter()
+        .any(|it| it.progress != Progress::Resolved);
     html! {
         dl.times {
             div { dt { (strings.get(Text::Started)) } dd { (dates::time(page, start)) } }

@@ -18,7 +18,11 @@ pub(super) type Periods<'a> = BTreeMap<(Wall, Wall, Option<&'a str>), BTreeSet<&
 /// The current or next period of each announced window.
 pub(super) fn periods<'a>(quiet: &'a Quiet, services: &Services<'a>, now: Wall) -> Periods<'a> {
     let is_soon = |period: &Period<'_>| period.from.0.saturating_sub(now.0) <= AHEAD_MS;
-    let next = Vec::from_iter(Period::next(quiet, now).filter(Period::is_announced).filter(is_soon));
+    let next = Vec::from_iter(
+        Period::next(quiet, now)
+            .filter(Period::is_announced)
+            .filter(is_soon),
+    );
     let mut periods = Periods::new();
     if next.is_empty() {
         return periods;

@@ -45,7 +45,9 @@ impl Month {
     /// The uptime of the last `count` days. It is truncated, so that it is 100 only without downtime.
     pub(super) fn percent(&self, count: usize) -> Option<f64> {
         let days = self.days.iter().rev().take(count);
-        let (up, down) = days.fold((0_u64, 0_u64), |sum, it| (sum.0 + it.up_ms, sum.1 + it.down_ms));
+        let (up, down) = days.fold((0_u64, 0_u64), |sum, it| {
+            (sum.0 + it.up_ms, sum.1 + it.down_ms)
+        });
         Some((up * 1_000_000).checked_div(up + down)? as f64 / 10_000.0)
     }
 }

@@ -41,7 +41,10 @@ pub(super) fn announcements(
     let next = Period::next(quiet, now).filter(Period::is_announced);
     let ids = BTreeMap::from_iter(next.map(|it| ((it.from, it.until, it.text()), &it.window.id)));
     let mut all: BTreeMap<Span, Announcement> = BTreeMap::new();
-    for (at, (key, names)) in maintenance::periods(quiet, services, now).into_iter().enumerate() {
+    for (at, (key, names)) in maintenance::periods(quiet, services, now)
+        .into_iter()
+        .enumerate()
+    {
         let Some(&id) = ids.get(&key) else { continue };
         let (span, is_shown) = ((key.0, key.1), at < PERIODS_SHOWN);
         let is_recurring = (windows.iter()).any(|it| it.name == *id && it.once().is_none());
@@ -52,7 +55,10 @@ pub(super) fn announcements(
             is_news: is_shown && (!is_recurring || now < span.0),
         };
         let paragraphs = Vec::new();
-        let entry = all.entry(span).or_insert(Announcement { planned, paragraphs });
+        let entry = all.entry(span).or_insert(Announcement {
+            planned,
+            paragraphs,
+        });
         if is_shown {
             let names = match names.len() == services.len() && names.len() > 1 {
                 true => vec![page.strings.get(Text::AllServices)],
@@ -96,7 +102,10 @@ impl PageNews {
         let (view, items) = (handle.view.load_full(), handle.items.load_full());
         let (now, quiet) = (handle.clock.wall(), Arc::clone(&handle.board.load().quiet));
         let is_recent = |it: &&Arc<Update>| now.0 - it.at.0 <= AGE_MAX_MS;
-        let mut own = view.notices.iter().filter(|it| is_on(&items, page.id(), it));
+        let mut own = view
+            .notices
+            .iter()
+            .filter(|it| is_on(&items, page.id(), it));
         let has_posts = own.any(|it| it.updates().iter().any(|it| is_recent(&it)));
         // Finding the services visits all targets.
         let services = match has_posts || !quiet.windows.is_empty() {
@@ -104,7 +113,8 @@ impl PageNews {
             false => Services::new(),
         };
         let renamed = service::renamed(&services).into_iter();
-        let renamed = BTreeMap::from_iter(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
+        let renamed =
+            BTreeMap::from_iter(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
         let (place, is_service) = ((&**page, &*items), |it: &str| services.contains_key(it));
         let mut posted = BTreeMap::new();
         for shown in notice::of_page(&view.notices, place, &renamed, is_service) {
@@ -120,7 +130,10 @@ impl PageNews {
                 posted.insert(id, entry);
             }
         }
-        let mut posts = Vec::from_iter(posted.iter().map(|(&id, it)| Post { id, at: it.update.at }));
+        let mut posts = Vec::from_iter(posted.iter().map(|(&id, it)| Post {
+            id,
+            at: it.update.at,
+        }));
         posts.sort_by_key(|it| (posted[&it.id].update.order, posted[&it.id].update.id));
         let announcements = announcements(handle, page, (&*quiet, &services), now);
         let periods = || announcements.iter().map(|it| it.planned).collect();
@@ -148,17 +161,36 @@ impl PageNews {
         let (mut link, mut is_resolved) = ("", false);
         let (word, topic, paragraphs) = match news {
             News::Post(post) => {
-                let Posted { update, title, affects, link: own } = &self.posted[&post.id];
+                let Posted {
+                    update,
+                    title,
+                    affects,
+                    link: own,
+                } = &self.posted[&post.id];
                 (link, is_resolved) = (own.as_str(), update.progress == Progress::Resolved);
                 let text = [markdown::plain(&update.text)].into_iter();
-                let all = text.chain(affects.clone()).chain([dates::text(page, update.at)]);
-                (notice::word(update.progress), title.clone(), Vec::from_iter(all))
+                let all = text
+                    .chain(affects.clone())
+                    .chain([dates::text(page, update.at)]);
+                (
+                    notice::word(update.progress),
+                    title.clone(),
+                    Vec::from_iter(all),
+                )
             }
             News::Planned(planned, replaced) => {
-                let word = replaced.map_or(Text::MaintenanceScheduled, |_| Text::MaintenanceChanged);
+                let word =
+                    replaced.map_or(Text::MaintenanceScheduled, |_| Text::MaintenanceChanged);
                 let own = self.announcements.iter().filter(|it| it.planned == planned);
-                let (times, rest) = (period(page, planned.span), own.flat_map(|it| it.paragraphs.clone()));
-                (word, times.clone(), Vec::from_iter([times].into_iter().chain(rest)))
+                let (times, rest) = (
+                    period(page, planned.span),
+                    own.flat_map(|it| it.paragraphs.clone()),
+                );
+                (
+                    word,
+                    times.clone(),
+                    Vec::from_iter([times].into_iter().chain(rest)),
+                )
             }
             News::Withdrawn(span) => {
                 let word = match span.0 <= self.snapshot.wall {
@@ -181,6 +213,7 @@ impl PageNews {
 /// A window that this node cannot read would look cancelled.
 fn reads_all_windows(handle: &NodeHandle) -> bool {
     let (of_files, of_api) = (handle.applied.items.load(), handle.items.load());
-    let is_skipped = (of_files.iter()).any(|(key, it)| *key.0 == *MAINTENANCE && it.error.is_some());
+    let is_skipped =
+        (of_files.iter()).any(|(key, it)| *key.0 == *MAINTENANCE && it.error.is_some());
     !is_skipped && (of_api.section(MAINTENANCE)).all(|it| matches!(it.1.resolved, Some(Ok(_))))
 }

@@ -34,7 +34,9 @@ impl<'a> Headline<'a> {
             let matching = all.filter(|(_, service)| service.condition == condition);
             Vec::from_iter(matching.map(|(name, _)| *name))
         };
-        let mut checked = services.values().filter(|it| it.condition != Condition::Paused);
+        let mut checked = services
+            .values()
+            .filter(|it| it.condition != Condition::Paused);
         let outage = match checked.all(|it| it.sign() == Sign::OUTAGE) {
             true => (Sign::OUTAGE, Text::HeadlineOutage),
             false => (Sign::PARTIAL_OUTAGE, Text::HeadlinePartialOutage),
@@ -49,10 +51,20 @@ impl<'a> Headline<'a> {
             names: Vec::new(),
         };
         cause(outage, Condition::Down)
-            .or_else(|| cause((Sign::DEGRADED, Text::HeadlineDegraded), Condition::Degraded))
+            .or_else(|| {
+                cause(
+                    (Sign::DEGRADED, Text::HeadlineDegraded),
+                    Condition::Degraded,
+                )
+            })
             .or_else(|| has_open_notice.then(|| plain(Sign::INCIDENT, Text::HeadlineIncident)))
             .or_else(|| cause((Sign::NO_DATA, Text::HeadlineUnknown), Condition::Unknown))
-            .or_else(|| cause((Sign::MAINTENANCE, Text::HeadlineMaintenance), Condition::Maintenance))
+            .or_else(|| {
+                cause(
+                    (Sign::MAINTENANCE, Text::HeadlineMaintenance),
+                    Condition::Maintenance,
+                )
+            })
             .unwrap_or_else(|| match services.values().map(|it| it.condition).max() {
                 None => plain(Sign::NOT_MONITORED, Text::HeadlineEmpty),
                 Some(Condition::Paused) => plain(Sign::NOT_MONITORED, Text::HeadlinePaused),

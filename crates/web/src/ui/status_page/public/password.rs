@@ -152,8 +152,7 @@ impl Lock<'_> {
     pub(super) async fn submit(&self, request: Request, topic: &Topic) -> Response {
         let (parts, body) = request.into_parts();
         let body = Form::read_body(body).await;
-        let checked =
-            body.and_then(|it| self.check(Form::parse(&it).raw("password").as_bytes()));
+        let checked = body.and_then(|it| self.check(Form::parse(&it).raw("password").as_bytes()));
         if let Err(problem) = checked {
             return self.form(true, topic, Some(&problem));
         }
@@ -163,7 +162,12 @@ impl Lock<'_> {
     }
 
     /// The document that asks for the password. Of the page, it shows only the title.
-    pub(super) fn form(&self, has_slash: bool, topic: &Topic, problem: Option<&Problem>) -> Response {
+    pub(super) fn form(
+        &self,
+        has_slash: bool,
+        topic: &Topic,
+        problem: Option<&Problem>,
+    ) -> Response {
         let (base, strings) = (link_base(self.page, has_slash), &self.page.strings);
         let address = format!("{base}/{}", topic.link());
         let error = problem.map(|it| match it.status() {

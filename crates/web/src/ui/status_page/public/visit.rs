@@ -76,7 +76,8 @@ impl Visit {
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let is_form = request.method() == Method::POST && matches!(self.file, File::Page { .. });
         // A page may have got a password, or lost targets, while this node was down.
-        let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..)) || app.handle.is_catching_up();
+        let is_loading =
+            matches!(app.handle.liveness(), Liveness::Loading(..)) || app.handle.is_catching_up();
         let query = request.uri().query().map(str::to_owned);
         let is_gzip = accepts_gzip(request.headers());
         let mut response = match (&self.file, &self.page.access) {
