@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use api::{ReportIncident, ReportRow};
+use api::{ReportFigures, ReportIncident, ReportRow};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
@@ -62,6 +62,8 @@ pub(crate) struct Report {
 enum Format {
     /// The figures and the incidents as text
     Table,
+    /// A text to send: the total, the missed objectives, one table and the incidents
+    Summary,
     /// The figures and the incidents as JSON
     Json,
     /// The figures as CSV
@@ -76,7 +78,8 @@ pub(crate) fn report(node: &Client, arguments: &Report) -> Result<(), Failure> {
         other => other.into(),
     })?;
     match arguments.format {
-        Format::Table => print(&node.parse(&text)?),
+        Format::Table => print_tables(&node.parse(&text)?),
+        Format::Summary => print_summary(&node.parse(&text)?),
         Format::Json => out::json(&node.parse::<Value>(&text)?),
         _ if io::stdout().is_terminal() => text.lines().map(plain).for_each(out::print_line),
         Format::Csv | Format::IncidentsCsv => out::bytes(text.as_bytes()),
@@ -86,7 +89,7 @@ pub(crate) fn report(node: &Client, arguments: &Report) -> Result<(), Failure> {
 
 fn path(arguments: &Report) -> String {
     let format = match arguments.format {
-        Format::Table | Format::Json => "json",
+        Format::Table | Format::Summary | Format::Json => "json",
         Format::Csv => "csv",
         Format::IncidentsCsv => "incidents-csv",
     };
@@ -107,23 +110,35 @@ fn path(arguments: &Report) -> String {
     format!("/v1/report{}", query(&pairs))
 }
 
-fn print(report: &api::Report) {
-    print_summary(report);
-    out::print_line("");
-    print_figures(report);
-    if let Some(warning) = report.warning() {
-        out::print_line(format!("\n{warning}"));
+/// Scripts read this layout, so it must not change.
+fn print_tables(report: &api::Report) {
+    out::print_line(plain(&format!("Uptime from {}", report.heading())));
+    out::print_line("\nWithout maintenance");
+    print_table(report, |row| &row.without_maintenance);
+    out::print_line("\nWith maintenance");
+    print_table(report, |row| &row.with_maintenance);
+    if !report.reasons.is_empty() {
+        out::print_line("");
     }
-    for (code, text) in &report.reasons {
-        out::print_line(plain(&format!("{code}: {text}")));
+    print_details(report);
+}
+
+fn print_table(report: &api::Report, of: fn(&ReportRow) -> &ReportFigures) {
+    let remarks = |row: &ReportRow| (row.verdict(of(row)), completeness(row));
+    print_figures(report, of, "DATA", remarks);
+}
+
+/// "complete", or the reasons why the row is not. A gap is described by the share that was observed.
+fn completeness(row: &ReportRow) -> String {
+    if !row.incomplete {
+        return "complete".to_owned();
     }
-    if !report.incidents.is_empty() {
-        out::print_line("\nIncidents");
-        let cells = Vec::from_iter(report.incidents.iter().map(incident));
-        let headings = ["TARGET", "BEGAN", "ENDED", "IN RANGE", "CAUSE"];
-        let lines = rows(headings, &cells, out::columns()).into_iter();
-        lines.chain(report.omission()).for_each(out::print_line);
-    }
+    let describe = |code: &String| match row.observed() {
+        Some(share) if code == "unchecked" => format!("{code} ({share})"),
+        _ => code.clone(),
+    };
+    let reasons = Vec::from_iter(row.incomplete_reasons.iter().map(describe));
+    format!("incomplete: {}", reasons.join(", "))
 }
 
 /// The manual's recipe takes the subject of its mail from the first line.
@@ -140,24 +155,52 @@ fn print_summary(report: &api::Report) {
     if worst.len() > NAMED_MAX {
         out::print_line(format!("  and {} more", worst.len() - NAMED_MAX));
     }
-}
-
-fn print_figures(report: &api::Report) {
+    out::print_line("");
     let shared = report.shared_reasons();
-    let line = |name: &str, row: &ReportRow| {
-        let figures = &row.without_maintenance;
-        let allowed = figures.allowed_down_ms.map(api::Report::allowance);
+    let remarks = |row: &ReportRow| {
         let own = row.incomplete_reasons.iter();
         let own = own.filter(|code| !shared.contains(code)).cloned();
         let notes = Vec::from_iter(own.chain(row.observed()).chain(row.maintenance()));
+        (row.without_maintenance.verdict(), notes.join(", "))
+    };
+    print_figures(report, |row| &row.without_maintenance, "NOTES", remarks);
+    if let Some(warning) = report.warning() {
+        out::print_line(format!("\n{warning}"));
+    }
+    print_details(report);
+}
+
+fn print_details(report: &api::Report) {
+    for (code, text) in &report.reasons {
+        out::print_line(plain(&format!("{code}: {text}")));
+    }
+    if !report.incidents.is_empty() {
+        out::print_line("\nIncidents");
+        let cells = Vec::from_iter(report.incidents.iter().map(incident));
+        let headings = ["TARGET", "BEGAN", "ENDED", "IN RANGE", "CAUSE"];
+        let lines = rows(headings, &cells, out::columns()).into_iter();
+        lines.chain(report.omission()).for_each(out::print_line);
+    }
+}
+
+/// `remarks` returns a row's verdict, and its cell in the column `last`.
+fn print_figures(
+    report: &api::Report,
+    of: fn(&ReportRow) -> &ReportFigures,
+    last: &str,
+    remarks: impl Fn(&ReportRow) -> (&'static str, String),
+) {
+    let line = |name: &str, row: &ReportRow| {
+        let (figures, (verdict, notes)) = (of(row), remarks(row));
+        let allowed = figures.allowed_down_ms.map(api::Report::allowance);
         [
             plain(name),
             figures.uptime(),
             api::Report::duration(figures.down_ms),
             figures.incidents.to_string(),
             allowed.unwrap_or_default(),
-            figures.verdict().to_owned(),
-            plain(&notes.join(", ")),
+            verdict.to_owned(),
+            plain(&notes),
         ]
     };
     let mut cells = Vec::from_iter(report.rows.iter().map(|it| line(&report.name_of(it), it)));
@@ -171,9 +214,9 @@ fn print_figures(report: &api::Report) {
         "INCIDENTS",
         objective("ALLOWED"),
         objective("OBJECTIVE"),
-        "NOTES",
+        last,
     ];
-    // A narrow terminal must not cut off the notes in the last column.
+    // A narrow terminal must not cut off the last column.
     let lines = rows(headings, &cells, usize::MAX);
     lines.into_iter().for_each(out::print_line);
 }

@@ -9,12 +9,15 @@ use pulldown_cmark::{Event, Parser, Tag, TagEnd};
 
 /// Noncharacters stand in for these strings while the text is parsed, because the parser has no options
 /// to disable HTML, quotations and entities, or link definitions, which would swallow "\[EU\]: restored".
-const MASKS: [(&str, &str); 4] = [
+const MASKS: [(&str, &str); 5] = [
     ("<", "\u{fdd0}"),
     (">", "\u{fdd1}"),
     ("&", "\u{fdd2}"),
     ("]:", "]\u{fdd3}"),
+    ("\\", "\u{fdd4}"),
 ];
+/// A backslash escapes only these characters, so that a path such as `\\files\.old` keeps its own.
+const ESCAPED: [char; 5] = ['*', '_', '`', '[', ']'];
 /// Deeper lists are not indented further in plain text, so that its size stays linear.
 const INDENTS_MAX: usize = 4;
 
@@ -120,10 +123,11 @@ fn parse(text: &str) -> Vec<Event<'static>> {
     let source = mask(text);
     let mut parser = Parser::new(&source).into_offset_iter();
     let (mut events, mut pending) = (Vec::new(), String::new());
-    // For each open emphasis, its delimiter if that is part of a URL, as in `https://a/__init__.py`.
+    // For each open emphasis, its delimiter if that is part of a word, as in `2*4*8` or `https://a/__init__.py`.
     let mut delimiters = Vec::new();
+    let mut numbers = Vec::new();
     while let Some((event, range)) = parser.next() {
-        let typed = &source[range];
+        let typed = source.get(range).unwrap_or_default();
         let literal = match &event {
             Event::Text(text) => Some(&**text),
             Event::Start(tag) if is_refused(tag, typed) => {
@@ -141,7 +145,9 @@ fn parse(text: &str) -> Vec<Event<'static>> {
                 let word = pending.rsplit(char::is_whitespace).next();
                 let is_in_url = word.is_some_and(|it| it.contains("://"));
                 let length = if matches!(tag, Tag::Strong) { 2 } else { 1 };
-                let delimiter = typed.get(..length).filter(|_| is_in_url);
+                let is_in_word = pending.ends_with(|c: char| c.is_ascii_alphanumeric() || c == '/');
+                let is_text = is_in_url || (is_in_word && length == 1);
+                let delimiter = typed.get(..length).filter(|_| is_text);
                 delimiters.push(delimiter);
                 delimiter
             }
@@ -157,6 +163,10 @@ fn parse(text: &str) -> Vec<Event<'static>> {
             events.push(Event::Text(unmask(&pending).into()));
             pending.clear();
         }
+        if let Some(number) = skipped_to(&mut numbers, &event, typed) {
+            events.push(Event::End(TagEnd::List(true)));
+            events.push(Event::Start(Tag::List(Some(number))));
+        }
         let mut event = event.into_static();
         if let Event::Code(text) | Event::Start(Tag::Link { dest_url: text, .. }) = &mut event {
             *text = unmask(text).into();
@@ -164,6 +174,25 @@ fn parse(text: &str) -> Vec<Event<'static>> {
         events.push(event);
     }
     events
+}
+
+/// The number of a list item that does not follow its predecessor, as in a list of dates. Markdown would
+/// replace it, which is wanted only for `1.`. `expected` has the next number of each open list.
+fn skipped_to(expected: &mut Vec<Option<u64>>, event: &Event<'_>, typed: &str) -> Option<u64> {
+    match event {
+        Event::Start(Tag::List(first)) => expected.push(*first),
+        Event::End(TagEnd::List(_)) => {
+            expected.pop();
+        }
+        Event::Start(Tag::Item) => {
+            let next = expected.last_mut()?.as_mut()?;
+            let number: u64 = typed.trim_start().split(['.', ')']).next()?.parse().ok()?;
+            let follows = std::mem::replace(next, number + 1) == number;
+            return (!follows && number != 1).then_some(number);
+        }
+        _ => {}
+    }
+    None
 }
 
 /// Whether an element is shown as it was typed.
@@ -182,12 +211,15 @@ fn is_refused(tag: &Tag<'_>, typed: &str) -> bool {
 fn mask(text: &str) -> String {
     let is_invalid = |c: char| {
         c.is_control() && c != '\n' && c != '\t'
-            || matches!(c, '\u{fdd0}'..='\u{fdd3}' | '\u{fffe}' | '\u{ffff}')
+            || matches!(c, '\u{fdd0}'..='\u{fdd4}' | '\u{fffe}' | '\u{ffff}')
     };
     let text = text.replace("\r\n", "\n").replace(is_invalid, "\u{fffd}");
-    MASKS
+    let text = MASKS
         .into_iter()
-        .fold(text, |text, (typed, masked)| text.replace(typed, masked))
+        .fold(text, |text, (typed, masked)| text.replace(typed, masked));
+    ESCAPED.into_iter().fold(text, |text, c| {
+        text.replace(&format!("\u{fdd4}{c}"), &format!("\\{c}"))
+    })
 }
 
 fn unmask(text: &str) -> String {
@@ -221,12 +253,32 @@ mod tests {
             "<!-- a --> &amp; &#0;",
             "> 5% of requests",
             "[EU]: restored",
+            r"\\files\share and C:\Users\.old",
+            "2*4 nodes with 3*8 disks",
+            "/v1/*/users and /v2/*/orders",
+            "*.a.example, *.b.example and max_open_files",
             "![a](b.png)",
             "[a](javascript:b) [c](/d) [e](data:f) [](mailto:g)",
         ] {
             assert_eq!(html(text).0, html! { p { (text) } }.0);
             assert_eq!(plain(text), text);
         }
+    }
+
+    #[test]
+    fn a_backslash_escapes_a_delimiter() {
+        assert_eq!(html(r"\*a\* \[b\]").0, "<p>*a* [b]</p>");
+    }
+
+    #[test]
+    fn a_list_keeps_its_numbers() {
+        assert_eq!(
+            html("24. Dezember\n25. Dezember\n31. Dezember").0,
+            "<ol start=\"24\"><li>Dezember</li><li>Dezember</li></ol>\
+             <ol start=\"31\"><li>Dezember</li></ol>"
+        );
+        assert_eq!(plain("24. a\n31. b"), "24. a\n\n31. b");
+        assert_eq!(plain("1. a\n1. b"), "1. a\n2. b");
     }
 
     #[test]

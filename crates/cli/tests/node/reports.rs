@@ -23,7 +23,10 @@ fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
 
 fn boot_program_at(node: &mut Node, program: &OsStr, faketime: &Path, time: &str) {
     // `faketime` would run the node as its child, where signals do not reach it.
-    let library = run(Command::new(faketime).args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]));
+    // It refuses to start if a killed process with the same ID has left its semaphore behind.
+    let script = "rm -f /dev/shm/sem.faketime_sem_$$ /dev/shm/faketime_shm_$$; \
+        exec \"$0\" -m -f +0 printenv LD_PRELOAD";
+    let library = run(Command::new("sh").args(["-c", script]).arg(faketime));
     let mut command = Command::new(program);
     command
         .args(node.command().get_args())
@@ -161,15 +164,20 @@ fn assert_formats_agree(node: &Node) {
         let expected = ["'=läden", &uptime.to_string(), &down.to_string(), &marked];
         assert_eq!([1, 7, 9, 12].map(|at| cells[at]), expected, "{csv}");
         let table = print(node, &arguments);
-        let line = table.lines().find(|line| line.starts_with("=läden"));
-        let line = line.expect("a row");
-        let texts = [
-            format!("{uptime:.4} %"),
-            format!("{}s", down.ceil() % 60.0),
-            verdict.to_owned(),
-        ];
-        assert!(texts.iter().all(|text| line.contains(text)), "{table}");
-        assert_eq!(table.matches("incomplete").count(), 1, "{table}");
+        let summary = print(node, &format!("{arguments} --format summary"));
+        for (all, verdict) in [(&table, marked.as_str()), (&summary, verdict)] {
+            let line = all.lines().find(|line| line.starts_with("=läden"));
+            let line = line.expect("a row");
+            let texts = [
+                format!("{uptime:.4} %"),
+                format!("{}s", down.ceil() % 60.0),
+                verdict.to_owned(),
+            ];
+            assert!(texts.iter().all(|text| line.contains(text)), "{all}");
+        }
+        assert!(table.starts_with("Uptime from 2025-10-01"), "{table}");
+        assert!(table.contains("\nWith maintenance\n"), "{table}");
+        assert_eq!(summary.matches("incomplete").count(), 1, "{summary}");
     }
     let incidents = print(node, &format!("{range} --format incidents-csv"));
     assert!(incidents.contains("t0,2025-10-31 18:4"), "{incidents}");

@@ -57,7 +57,7 @@ pub(crate) fn started_with(source: ConfigSource, rows: Vec<OpenRow>) -> Arc<Node
     };
     let settings = Settings {
         token: Some(Secret::new(TOKEN)),
-
+        retention_months: 25,
         ..Settings::default()
     };
     let mut handle = NodeHandle::new(Clock::start(), identity, settings, Box::new(driver));
