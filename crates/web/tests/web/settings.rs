@@ -190,12 +190,34 @@ async fn a_node_that_may_lack_the_setting_delays_reads_without_a_valid_token() {
 }
 
 #[tokio::test]
+async fn a_node_that_may_lack_a_password_delays_the_default_page() {
+    for is_new in [false, true] {
+        for (settings, status) in [(json!({ "password": "a" }), 401), (json!({}), 200)] {
+            let (handle, router) = node(|_| {});
+            set_behind(&handle, is_new, true);
+            let arrival = async {
+                put(&router, "/v1/status-page", &settings).await;
+                crate::page_settings::apply(&handle);
+                set_behind(&handle, is_new, false);
+            };
+            let (page, ()) = tokio::join!(biased; visit(&router, "/status"), arrival);
+            assert_eq!(page.status, status);
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_node_that_cannot_catch_up_serves_open_reads_in_the_end() {
     let ((restarted, first), (new, second)) = (node(|_| {}), node(|_| {}));
     set_behind(&restarted, false, true);
     set_behind(&new, true, true);
-    let (served, refused) = tokio::join!(visit(&first, "/metrics"), visit(&second, "/metrics"));
-    assert_eq!(served.status, 200);
+    let (served, refused, page, no_page) = tokio::join!(
+        visit(&first, "/metrics"),
+        visit(&second, "/metrics"),
+        visit(&first, "/status"),
+        visit(&second, "/status"),
+    );
+    assert_eq!([served.status, page.status, no_page.status], [200, 200, 503]);
     refused.assert_is(503, "catching up");
 
     new.sync_deadline.store(Some(new.clock.now().into()));

@@ -80,6 +80,39 @@ fn a_host_in_the_file_of_one_node_never_leads_to_the_web_ui() {
 }
 
 #[test]
+fn the_default_page_is_protected_by_one_file_and_served_at_its_host() {
+    let config = |keys: &str| {
+        format!("targets: [{{ name: shop, push: 1h }}]\nstatus_page: {{ targets: [shop], {keys} }}")
+    };
+    let wait = |node: &Node, status: u16| {
+        let files = ["", "/feed.atom", "/badge.svg", "/services/shop/badge.svg"];
+        let has_status = |file: &&str| on_host(node, "node", &format!("/status{file}")) == status;
+        node.wait(&format!("the page responds with {status}"), || {
+            files.iter().all(has_status)
+        });
+    };
+    let mut cluster = Cluster::converged(2, &config("title: A"));
+    let nodes = &mut cluster.nodes;
+    wait(&nodes[0], 200);
+    let closed = config("password: s3cret, host: a.example");
+    restart(&mut nodes[1], &closed);
+    wait(&nodes[1], 401);
+    wait(&nodes[0], 503);
+    assert_eq!(on_host(&nodes[0], "a.example", "/v1/targets"), 404);
+
+    restart(&mut nodes[0], &closed);
+    nodes[0].wait("the host has the page", || {
+        on_host(&nodes[0], "a.example", "/") == 401
+    });
+    assert_eq!(on_host(&nodes[0], "a.example", "/style.css"), 404);
+    for path in ["/v1/status-page", "/v1/config", "/v1/changes", "/page"] {
+        assert!(!nodes[1].text(path).contains("s3cret"), "{path}");
+    }
+    nodes[0].reload(&config("title: B"));
+    nodes.iter().for_each(|it| wait(it, 200));
+}
+
+#[test]
 fn a_stored_host_never_leads_to_the_web_ui_during_a_restart() {
     let mut cluster = Cluster::converged(2, "targets: [{ name: shop, push: 1h }]");
     let nodes = &mut cluster.nodes;

@@ -30,10 +30,15 @@ pub(crate) fn is_anonymous(app: &AppState, headers: &HeaderMap) -> bool {
 /// Returns whether the setting that the node then has applies. If the wait ends early, it does only for a
 /// restarted node, which has one on its disk.
 pub(crate) async fn wait(handle: &NodeHandle) -> bool {
+    wait_while(handle, NodeHandle::are_reads_undecided).await
+}
+
+/// Like [`wait`], for any setting that may have yet to arrive while `is_undecided` holds.
+pub(crate) async fn wait_while(handle: &NodeHandle, is_undecided: fn(&NodeHandle) -> bool) -> bool {
     let deadline = Instant::now() + DECIDED_WITHIN;
     loop {
         let is_loading = matches!(handle.liveness(), Liveness::Loading(..));
-        match handle.are_reads_undecided() {
+        match is_undecided(handle) {
             false => return true,
             true if is_loading => return false,
             true if Instant::now() >= deadline => return !handle.is_syncing(),

@@ -1,7 +1,7 @@
 //! The problems of the checker itself, which every page of the bar shows above its content.
 
 use agent::handle::NodeHandle;
-use health::alerting::AlertStatus;
+use config::status_page::Access;
 use health::{Audience, ClusterView, MemberView, Private, View};
 use maud::{Markup, html};
 
@@ -21,7 +21,7 @@ pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Ma
         section.banners data-live="banners" aria-label="Problems" {
             (undo)
             @if let Some(cluster) = view.cluster_view() { (nodes(handle, cluster)) (older(handle, &view)) }
-            (sinks(&handle.board.load(), audience))
+            (sinks(handle, audience))
             (config(&handle.config_warnings(), audience))
         }
     }
@@ -73,7 +73,7 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
     }
 }
 
-/// The members that have joined or were rolled back after the settings of the Access page were saved.
+/// The members that have joined or were rolled back after settings that restrict access were saved.
 fn older(handle: &NodeHandle, view: &View) -> Markup {
     let (settings, now) = (stored(handle), handle.clock.wall().0.unsigned_abs());
     // An incarnation starts as the boot time.
@@ -85,12 +85,19 @@ fn older(handle: &NodeHandle, view: &View) -> Markup {
         b { "An older release on " (some(&older)) " ignores the settings of the Access page." }
         @if settings.contains_key(READ) { " Reading there may need no sign-in." }
     };
+    let has_password = handle.status_page.load().access != Access::Open;
+    let exposed = html! {
+        b { "An older release on " (some(&older)) " serves the default status page without its password." }
+    };
+    let link = Some(("/nodes", "Show nodes"));
     html! {
-        @if !older.is_empty() && !settings.is_empty() { (banner("warning", &text, Some(("/nodes", "Show nodes")))) }
+        @if !older.is_empty() && !settings.is_empty() { (banner("warning", &text, link)) }
+        @if !older.is_empty() && has_password { (banner("warning", &exposed, link)) }
     }
 }
 
-fn sinks(board: &AlertStatus, audience: Audience) -> Markup {
+fn sinks(handle: &NodeHandle, audience: Audience) -> Markup {
+    let board = handle.board.load();
     let sinks = board.sinks.iter();
     let failing = sinks.filter_map(|it| Some((it, it.failure.as_ref().or(it.rejected.as_ref())?)));
     let failing = Vec::from_iter(failing);
@@ -104,7 +111,7 @@ fn sinks(board: &AlertStatus, audience: Audience) -> Markup {
         @if failing.len() > NAMED {
             (banner("down", &html! { b { "Notifications to " (failing.len() - NAMED) " more are failing." } }, link))
         }
-        @if board.sinks.is_empty() {
+        @if !handle.has_sink_for_alerts() {
             (banner("warning", &html! { "Nobody is notified of outages." }, Some(("/notifications", "Set up notifications"))))
         }
     }

@@ -272,7 +272,7 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
                     a href="/access#access-settings" { "Require sign-in to read" } "."
                 },
                 Access::Password(_) => p.quiet { "Visitors need the password of the page." },
-                Access::Unavailable => p.quiet { "This node refuses all visitors." },
+                Access::Unavailable => p.quiet { "This node refuses all visitors, because it lacks the password in another node's config file or cannot read the settings." },
             }
         }
     }

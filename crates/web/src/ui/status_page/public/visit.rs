@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agent::handle::NodeHandle;
 use agent::telemetry::liveness::Liveness;
 use axum::body::Bytes;
 use axum::extract::Request;
@@ -14,6 +15,7 @@ use super::document::{Document, accepts_gzip};
 use super::password::Lock;
 use super::query::Topic;
 use super::{PublicPages, badge};
+use crate::api::access::reads;
 use crate::api::{Problem, Query};
 use crate::loading;
 use crate::ui::common::assets;
@@ -71,13 +73,11 @@ impl File {
 }
 
 impl Visit {
-    pub(crate) async fn respond(self, pages: &PublicPages, request: Request) -> Response {
+    pub(crate) async fn respond(mut self, pages: &PublicPages, request: Request) -> Response {
         let app = &*pages.app;
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let is_form = request.method() == Method::POST && matches!(self.file, File::Page { .. });
-        // A page may have got a password, or lost targets, while this node was down.
-        let is_loading =
-            matches!(app.handle.liveness(), Liveness::Loading(..)) || app.handle.is_catching_up();
+        let is_loading = !self.settle(&app.handle).await;
         let query = request.uri().query().map(str::to_owned);
         let is_gzip = accepts_gzip(request.headers());
         let mut response = match (&self.file, &self.page.access) {
@@ -111,6 +111,21 @@ impl Visit {
             headers.insert("x-robots-tag", HeaderValue::from_static("noindex"));
         }
         response
+    }
+
+    /// Returns whether this node knows the page well enough to serve it. The page may have got a password,
+    /// or lost targets, while the node was down.
+    ///
+    /// An open default page is delayed like an open read, and not refused, because visitors need it most
+    /// when a node starts without its peers.
+    async fn settle(&mut self, handle: &NodeHandle) -> bool {
+        let is_open_default = self.page.name.is_none() && self.page.access == Access::Open;
+        if !is_open_default || matches!(self.file, File::Asset(_) | File::Unknown) {
+            return !is_starting(handle);
+        }
+        let is_known = reads::wait_while(handle, |it| is_starting(it) || it.is_syncing()).await;
+        self.page = handle.status_page.load_full();
+        is_known
     }
 
     /// The response to a visitor who may not see the file yet.
@@ -178,6 +193,10 @@ impl Visit {
             File::Logo | File::Icon | File::Asset(_) | File::Unknown => not_found(),
         }
     }
+}
+
+fn is_starting(handle: &NodeHandle) -> bool {
+    matches!(handle.liveness(), Liveness::Loading(..)) || handle.is_catching_up()
 }
 
 /// The same for every name, so that a visitor cannot tell which targets exist.
