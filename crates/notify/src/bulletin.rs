@@ -1,5 +1,9 @@
 //! A message from a status page to its subscribers. It uses none of the wording, links or templates of alerts.
 
+use base::Wall;
+use config_reader::text::rfc3339;
+use serde_json::{Value, json};
+
 use crate::content::{Content, Format, Layout, Urgency};
 use crate::layout::shortened;
 use crate::sinks::KINDS;
@@ -25,15 +29,50 @@ pub struct Bulletin {
 /// Whether a sink of this kind takes a title and a text for people, and opens no incident for them.
 #[must_use]
 pub fn carries_bulletins(kind: &str) -> bool {
-    (KINDS.iter()).any(|it| it.name == kind && it.format.is_some() && !it.keeps_open)
+    let mut for_people = (KINDS.iter()).filter(|it| it.format.is_some() && !it.keeps_open);
+    kind == "webhook" || for_people.any(|it| it.name == kind)
 }
 
 impl Bulletin {
+    /// The test of a sink that customers read.
+    pub(crate) fn test(now: Wall) -> Self {
+        Self {
+            id: now.0.unsigned_abs(),
+            title: "Test message".to_owned(),
+            text: "This is only a test.".to_owned(),
+            url: String::new(),
+            is_resolved: true,
+        }
+    }
+
+    /// The variables of a webhook. They have the names of an alert's, so that one template can serve both.
+    pub(crate) fn context(&self, now: Wall) -> Value {
+        let title = self.content(Format::PLAIN).title;
+        let text = format!("{title}\n\n{}\n\n{}", self.text, self.url);
+        json!({
+            "event": "notice",
+            "incident": "notice",
+            "state": if self.is_resolved { "up" } else { "warning" },
+            "title": title,
+            "text": text.trim_end(),
+            "count": 0,
+            "cause": null,
+            "key": format!("{:016x}", self.id),
+            "closes_key": false,
+            "url": self.url,
+            "node": "",
+            "sink": "",
+            "time": rfc3339(now),
+            "local_time": rfc3339(now),
+            "items": [],
+        })
+    }
+
     pub(crate) fn content(&self, format: Format) -> Content<'static> {
         let title = shortened(&self.title.replace(char::is_control, " "), TITLE_MAX);
         let mut content = Content {
             items: &[],
-            now: base::Wall(0),
+            now: Wall(0),
             title: format!(
                 "{0}{1}{0}",
                 format.emphasis,
@@ -84,8 +123,17 @@ mod tests {
             assert!(format.layout != Layout::Chat || content.body.ends_with(&bulletin.url));
             assert!(kind.name != "slack" || !content.body.contains("<!"));
         }
-        for kind in ["pagerduty", "alertmanager", "alive", "exec", "webhook"] {
+        for kind in ["pagerduty", "alertmanager", "alive", "exec"] {
             assert!(!carries_bulletins(kind), "{kind}");
         }
+    }
+
+    #[test]
+    fn a_webhook_has_the_same_variables_as_for_an_alert() {
+        let names = |it: Value| Vec::from_iter(it.as_object().unwrap().keys().cloned());
+        let (alert, origin) = (crate::test_message("s", Wall(0)), crate::samples::origin());
+        let of_alert = crate::wording::context(&alert, &origin, &jiff::tz::TimeZone::UTC);
+        let own = Bulletin::test(Wall(0)).context(Wall(0));
+        assert_eq!(names(own), names(of_alert));
     }
 }

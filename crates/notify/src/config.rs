@@ -125,7 +125,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     let channel = (kind.parse)(&mut parser, settings);
     let wants = parser.sink.subscriptions;
     if has_no_alerts && !crate::carries_bulletins(kind.name) {
-        parser.warn("only mail, chat and push services can serve a status page; remove 'alerts: false' from");
+        parser.warn("only mail, chat, push services and webhooks can serve a status page; remove 'alerts: false' from");
     } else if has_no_alerts && is_filtered {
         parser.warn("filters, timing, 'message' and 'zone' have no effect with 'alerts: false'; remove them from");
     } else if channel.as_ref().is_some_and(crate::Channel::keeps_open) && !wants.up {

@@ -26,8 +26,11 @@ mod template;
 mod tests;
 mod wording;
 
+use std::sync::Arc;
+
 use base::{Duration, Wall};
-use model::alerting::{Plan, Sink};
+use model::alerting::{Answer, Message, Plan, Sink};
+use net::http_client::HttpClient;
 
 pub use bulletin::{Bulletin, carries_bulletins};
 pub use maintenance::MaintenanceWindow;
@@ -62,6 +65,27 @@ pub struct SinkConfig {
     pub hosts: Vec<String>,
     /// Whether it was created through the API, and therefore needs a restricted client.
     pub is_restricted: bool,
+}
+
+impl SinkConfig {
+    /// Like [`Channel::deliver`], but a sink with `alerts: false` gets a test without links and names, because
+    /// customers read it.
+    pub async fn deliver(
+        &self,
+        message: &Message,
+        origin: &Origin,
+        client: &Arc<HttpClient>,
+    ) -> Answer {
+        if self.sink.subscriptions == config::NO_STATES
+            && carries_bulletins(self.channel.kind())
+            && message.items.iter().any(samples::is_test)
+        {
+            let to = (Arc::clone(&message.sink), Vec::new());
+            let test = Bulletin::test(origin.now);
+            return self.channel.publish(to, &test, origin, client).await;
+        }
+        self.channel.deliver(message, origin, client).await
+    }
 }
 
 impl Alerting {

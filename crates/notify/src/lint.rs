@@ -19,7 +19,7 @@ pub(crate) fn message(parser: &mut Parser<'_, '_>) {
 pub(crate) fn template(parser: &mut Parser<'_, '_>, template: &Template) {
     if template.compares_in_vain() {
         parser.warn(
-            "'state' is down, unknown, warning or up, and 'event' is problem or recovery; \
+            "'state' is down, unknown, warning or up, and 'event' is problem, recovery or notice; \
              correct the comparison in the template of",
         );
     }

@@ -73,7 +73,7 @@ impl Template {
             let name = left.trim_end().rsplit(|c| !is_in_name(c)).next();
             let values: &[&str] = match name {
                 Some("state") => &["down", "unknown", "warning", "up"],
-                Some("event") => &["problem", "recovery"],
+                Some("event") => &["problem", "recovery", "notice"],
                 _ => return false,
             };
             let literal = right

@@ -210,7 +210,7 @@ impl Worker {
             tokio::select! {
                 biased;
                 true = cancelled => Answer::Refused("the node is stopping".into()),
-                answer = way.channel.deliver(&sent, &origin, &client) => answer,
+                answer = way.deliver(&sent, &origin, &client) => answer,
             }
         };
         let started = std::time::Instant::now();

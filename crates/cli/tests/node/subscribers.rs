@@ -6,6 +6,7 @@ use std::process::Command;
 
 use serde_json::json;
 use tempfile::TempDir;
+use testkit::http::Server;
 use testkit::{Process, Wait, free_address};
 
 use crate::cluster::Cluster;
@@ -159,4 +160,34 @@ fn a_failing_sink_is_shown_and_then_gets_the_news_but_no_backlog() {
     assert_has(news, &["News"]);
     assert_has(maintenance, &["Scheduled maintenance", "Affects Shop"]);
     assert!(!node.shows("/notifications", "Failing since"));
+}
+
+#[test]
+fn a_webhook_without_alerts_gets_only_notices_and_a_plain_test() {
+    let server = Server::accepting();
+    let node = Node::start(&format!(
+        "targets: [{{ name: secret, tcp: '{}', interval: 300ms, timeout: 300ms, fall: 1 }}]
+alerts: [{{ name: chat, alerts: false, webhook: 'http://{}/' }}]
+status_page: {{ title: Acme, targets: [{{ target: secret, name: Shop }}], notify: chat }}
+",
+        free_address(),
+        server.address
+    ));
+    node.wait("the target is down", || node.state("secret") == "down");
+    node.cli(&["alert", "test", "chat"]).success();
+    notice(&node, &["post", "Slow", "--text", "We are looking"]);
+    let bodies = || Vec::from_iter(server.requests().into_iter().map(|it| it.body));
+    node.wait("the notice arrives", || bodies().concat().contains("Slow"));
+    let bodies = bodies();
+    let [test, news] = &bodies[..] else {
+        panic!("{bodies:#?}")
+    };
+    assert_has(test, &["This is only a test."]);
+    let text = r#""text":"[Acme] Investigating: Slow\n\nWe are looking"#;
+    assert_has(news, &[r#""event":"notice""#, text]);
+    for private in ["secret", "http", "DOWN", r#""test""#] {
+        assert!(!bodies.concat().contains(private), "{private}: {bodies:#?}");
+    }
+    assert!(node.shows("/", "Nobody is notified of outages."));
+    assert_has(&node.text("/notifications"), &["outages yet", "No alerts"]);
 }

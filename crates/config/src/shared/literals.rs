@@ -46,7 +46,7 @@ pub(crate) fn visit(
 pub(crate) fn is_public(parent: &str, key: &str) -> bool {
     match (parent, key) {
         ("headers", _) => is_among("accept content-type user-agent", key),
-        ("", "zone" | "message") | ("apprise", "tag") => true,
+        ("", "zone" | "message" | "alerts" | "unchecked") | ("apprise", "tag") => true,
         ("mail", "user") | ("authorization", "type") | (_, "file") => true,
         _ => is_among(PUBLIC_KEYS, key) || key.ends_with("_file"),
     }

@@ -29,7 +29,7 @@ pub fn check_sink(name: &str, settings: Option<&Value>) -> Result<Option<String>
         .ok_or_else(|| format!("there is no sink '{name}'; add it, or remove it from 'notify'"))?;
     if !notify::carries_bulletins(kind_of(settings)) {
         return Err(format!(
-            "the sink '{name}' cannot receive notices; use a mail, chat or push service in 'notify'"
+            "the sink '{name}' cannot receive notices; use mail, chat, a push service or a webhook in 'notify'"
         ));
     }
     let has_alerts = filter_of(name, settings).subscriptions.has_alerts();

@@ -121,7 +121,7 @@ const RULES: &[(&str, &str)] = &[
     ("tls verify", "alerts: [{ name: s, webhook: '<https~http>://a', tls: { verify: false } }]"),
     ("mail", "alerts: [{ name: s, mail: { server: a, from: a@a.example, to: a@a.example, tls: <tls~none> }, tls: { verify: false } }]"),
     ("alerts", "alerts: [{ name: s, slack: 'http://a', alerts: false<~, after: 5m> }]"),
-    ("alerts", "alerts: [{ name: s, <slack~webhook>: 'http://a', alerts: false }]"),
+    ("alerts", "alerts: [{ name: s, <slack~alertmanager>: 'http://a', alerts: false }]"),
     ("for cron", "maintenance: [{ name: w, cron: '<0~*> 3 * * *', for: 1h }]"),
     ("for cron", "maintenance: [{ name: w, cron: '0 0 * * *', for: <23h~24h> }]"),
     ("match", "alerts: [{ name: s, slack: 'http://a', match: { alertname: [TargetDown, NodeDown], team: <a~b> } }, { name: t, slack: 'http://a' }]\ntargets: [{ name: a, tcp: 'a:1', labels: { team: a } }]"),

@@ -48,6 +48,8 @@ pub struct Planned {
     pub span: Span,
     /// Identifies its window.
     pub window: u64,
+    /// How many windows have these times. Another number makes the period news again.
+    pub parts: u32,
     /// When the window was last written, if that is known.
     pub written: Option<Wall>,
     /// If not, the period only keeps an earlier announcement of its window from being withdrawn.
@@ -244,8 +246,8 @@ fn due(record: &Record, seen: &Snapshot) -> Option<(u64, News)> {
     let mut gone = current
         .filter(|(span, it)| it.is_announced() && periods.iter().all(|shown| shown.span != **span));
     let is_new = |it: &&Planned| {
-        let count = record.count(it.span);
-        it.is_news && has_space && count.is_multiple_of(2) && count < MESSAGES_PER_PERIOD
+        let known = record.periods.get(&it.span).copied().unwrap_or_default();
+        it.is_news && has_space && !known.includes(it) && known.count < MESSAGES_PER_PERIOD
     };
     if let Some(period) = periods.iter().find(is_new) {
         let replaced = gone.find(|it| it.1.window == period.window);
@@ -293,10 +295,13 @@ fn conclude(record: &mut Record, (id, news): (u64, News), wall: Wall, answer: An
 }
 
 fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
-    let mut set = |span: Span, window: Option<u64>| {
+    let mut set = |span: Span, period: Option<Planned>| {
         let entry: &mut Announcement = record.periods.entry(span).or_default();
-        entry.count += u32::from(entry.is_announced() != window.is_some());
-        entry.window = window.unwrap_or(entry.window);
+        match period {
+            Some(period) if entry.includes(&period) => {}
+            Some(period) => *entry = Announcement::of(&period, (entry.count + 1) | 1),
+            None => entry.count += u32::from(entry.is_announced()),
+        }
     };
     match news {
         News::Post(post) => {
@@ -305,7 +310,7 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
             at = at.min(post.at);
         }
         News::Planned(period, replaced) => {
-            set(period.span, Some(period.window));
+            set(period.span, Some(period));
             if let Some(span) = replaced {
                 set(span, None);
             }

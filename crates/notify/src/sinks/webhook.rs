@@ -5,7 +5,8 @@ use config_reader::yaml::{Kind, Node};
 use model::alerting::Answer;
 use serde_json::Value;
 
-use crate::config::Source;
+use crate::Bulletin;
+use crate::config::{NO_STATES, Source};
 use crate::endpoint::{self, Endpoint};
 use crate::kind::{Delivery, Parser, SinkKind};
 use crate::samples::{of_every_state, origin};
@@ -26,13 +27,19 @@ impl SinkKind for Webhook {
             Ok(keys.fields.take("body").map(template).unwrap_or_default())
         })?;
         // Render samples now, so that template errors appear before the first outage.
+        let origin = origin();
         let samples = match parser.source {
-            Source::File | Source::Request => of_every_state(&parser.sink.name),
             Source::Store => Vec::new(),
+            _ if parser.sink.subscriptions == NO_STATES => {
+                vec![Bulletin::test(origin.now).context(origin.now)]
+            }
+            Source::File | Source::Request => {
+                let all = of_every_state(&parser.sink.name).into_iter();
+                Vec::from_iter(all.map(|it| context(&it, &origin, &parser.style.zone)))
+            }
         };
-        for message in samples {
-            let rendered = body.render(&context(&message, &origin(), &parser.style.zone));
-            parser.decoder.value(parser.at, rendered)?;
+        for sample in samples {
+            parser.decoder.value(parser.at, body.render(&sample))?;
         }
         crate::lint::template(parser, &body);
         if !has_body && endpoint.url.host_str() == Some("discord.com") {
@@ -47,7 +54,10 @@ impl SinkKind for Webhook {
 
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let Self(endpoint, template) = self;
-        let mut context = context(delivery.message, delivery.origin, &delivery.style.zone);
+        let mut context = match delivery.bulletin {
+            Some(bulletin) => bulletin.context(delivery.origin.now),
+            None => context(delivery.message, delivery.origin, &delivery.style.zone),
+        };
         let request = match template.render(&context) {
             Ok((kind, body)) => endpoint.post(kind, body),
             Err(why) => {

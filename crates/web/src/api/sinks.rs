@@ -92,7 +92,7 @@ pub(crate) async fn trial(app: &AppState, sink: SinkConfig) -> JsonResult<Accept
         let client = Arc::new(HttpClient::new().restricted(Some(guard)));
         let timeout = sink.sink.deadline.min(TIMEOUT_MAX);
         let send = |message: &Message| {
-            let delivery = sink.channel.deliver(message, &origin, &client);
+            let delivery = sink.deliver(message, &origin, &client);
             let answer = runtime.block_on(tokio::time::timeout(timeout, delivery));
             answer
                 .unwrap_or_else(|_| Answer::Lost(format!("no response within {timeout:?}").into()))

@@ -117,13 +117,14 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             @if let Some(sink) = sinks.iter().find(is_tested) {
                 p.why.up role="status" { "The test notification was delivered to " b { (sink.filter.name) } "." }
             }
-            @if sinks.is_empty() {
+            @if !sinks.iter().any(|it| it.filter.subscriptions.has_alerts()) {
                 p.why.unknown {
                     b { "Nobody is notified of outages yet." } " "
                     @if may_add { "Choose a service below. It applies to all targets unless you add a filter." }
                     @else { "An administrator can add a notification here." }
                 }
-            } @else {
+            }
+            @if !sinks.is_empty() {
                 section.card aria-label="Configured notifications" {
                     ul.rows { @for sink in &sinks { (row(&viewer, sink, &survey)) } }
                 }

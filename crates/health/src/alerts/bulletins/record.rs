@@ -29,12 +29,25 @@ pub struct Record {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Announcement {
-    /// How often the period was announced or withdrawn.
+    /// Grows with each message, and is odd while the period is announced.
     pub(super) count: u32,
     pub(super) window: u64,
+    pub(super) parts: u32,
 }
 
 impl Announcement {
+    pub(super) const fn of(period: &Planned, count: u32) -> Self {
+        Self {
+            count,
+            window: period.window,
+            parts: period.parts,
+        }
+    }
+
+    pub(super) const fn includes(self, period: &Planned) -> bool {
+        self.is_announced() && self.parts == period.parts
+    }
+
     pub(super) const fn is_announced(self) -> bool {
         self.count % 2 == 1
     }
@@ -68,10 +81,7 @@ impl Record {
     /// Treats what the page showed at `since` as sent.
     pub(super) fn new(since: Wall, periods: &[Planned]) -> Self {
         let known = periods.iter().filter(|it| it.written < Some(since));
-        let announced = |it: &Planned| {
-            let window = it.window;
-            (it.span, Announcement { count: 1, window })
-        };
+        let announced = |it: &Planned| (it.span, Announcement::of(it, 1));
         let mut record = Self {
             since,
             periods: known.map(announced).collect(),
@@ -146,6 +156,7 @@ impl Record {
                 w.signed(until.0);
                 w.number(it.count.into());
                 w.number(it.window);
+                w.number(it.parts.into());
             });
         }
         w.field(4, |w| {
@@ -179,8 +190,12 @@ impl Record {
                 }
                 3 => {
                     let span = (Wall(field.signed()?), Wall(field.signed()?));
-                    let (count, window) = (field.small("count")?, field.number()?);
-                    record.periods.insert(span, Announcement { count, window });
+                    let announcement = Announcement {
+                        count: field.small("count")?,
+                        window: field.number()?,
+                        parts: field.small("parts")?,
+                    };
+                    record.periods.insert(span, announcement);
                 }
                 4 => {
                     (attempt.serial, attempt.id) = (field.number()?, field.number()?);

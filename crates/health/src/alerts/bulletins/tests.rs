@@ -160,12 +160,13 @@ fn maintenance_is_sent_when_it_appears_moves_or_is_cancelled_and_nothing_older_i
             Wall(START.0 + (hour + 1) * 3_600_000),
         ),
         window,
+        parts: 1,
         written: None,
         is_news: true,
     };
     let (mut cluster, old, first, moved) =
         (Cluster::new(), period(1, 0), period(2, 5), period(2, 7));
-    let at = Wall(START.0 - 1);
+    let (at, shared) = (Wall(START.0 - 1), Planned { parts: 2, ..first });
     (cluster.posts, cluster.periods) = (vec![Post { id: 9, at }], vec![old]);
     assert_eq!(cluster.run(100), []);
     for (periods, expected) in [
@@ -178,6 +179,9 @@ fn maintenance_is_sent_when_it_appears_moves_or_is_cancelled_and_nothing_older_i
             vec![old, first],
             vec![News::Planned(first, Some(moved.span))],
         ),
+        // Another window has the same times, and is deleted.
+        (vec![old, shared], vec![News::Planned(shared, None)]),
+        (vec![old, first], vec![News::Planned(first, None)]),
         // The window is renamed.
         (vec![old, period(3, 5)], vec![]),
         (vec![old], vec![News::Withdrawn(first.span)]),
@@ -213,7 +217,12 @@ fn a_full_record_fits_an_item_as_base64() {
         let (at, window) = (Wall(START.0 + n), u64::MAX - n as u64);
         let far = Wall(2 * at.0);
         record.posts.insert(window, at);
-        (record.periods).insert((at, far), Announcement { count: 1, window });
+        let announcement = Announcement {
+            count: 1,
+            window,
+            parts: 1,
+        };
+        record.periods.insert((at, far), announcement);
         record.attempt.reached.push(window);
     }
     record.attempt.failure = Some((START, "é".repeat(5_000).into()));

@@ -51,7 +51,7 @@ fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
     let (page, tokens) = (handle.status_page.load(), Tokens::of(handle));
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),
-        !handle.board.load().sinks.is_empty(),
+        handle.has_sink_for_alerts(),
         view.rows(None).any(|row| public_name(&page, row).is_some()),
         handle.are_reads_closed() || tokens.settings.is_read_open,
         // The owner is the user of the generated token.

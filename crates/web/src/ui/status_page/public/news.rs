@@ -11,7 +11,7 @@ use health::alerting::Quiet;
 use health::alerting::bulletins::{AGE_MAX_MS, News, Planned, Post, Snapshot, Span};
 use health::notice::{Progress, Update};
 use health::section::MAINTENANCE;
-use notify::Bulletin;
+use notify::{Bulletin, MaintenanceWindow};
 
 use super::maintenance::{self, PERIODS_SHOWN};
 use super::notice::{self, printable};
@@ -22,6 +22,7 @@ use crate::markdown;
 use crate::ui::common::period::Period;
 
 const NAMES_SHOWN: usize = 10;
+const HOUR_MS: i64 = 3_600_000;
 
 /// The maintenance with one start and end.
 #[derive(Debug, PartialEq, Eq)]
@@ -39,20 +40,32 @@ pub(super) fn announcements(
 ) -> Vec<Announcement> {
     let (items, windows) = (handle.items.load(), handle.applied.windows.load());
     let next = Period::next(quiet, now).filter(Period::is_announced);
-    let ids = BTreeMap::from_iter(next.map(|it| ((it.from, it.until, it.text()), &it.window.id)));
+    let next = Vec::from_iter(next);
+    let is_public = |period: &&Period<'_>| {
+        let mut rows = services.values().flat_map(|it| &it.rows);
+        rows.any(|row| period.covers(&row.definition()))
+    };
+    let written = |period: &Period<'_>| items.get(MAINTENANCE, &period.window.id).map(|it| it.at);
+    let is_news = |period: &Period<'_>| {
+        let window = windows.iter().find(|it| it.name == period.window.id);
+        let recurring = window.filter(|it| it.once().is_none());
+        recurring.is_none_or(|it| now < period.from && is_first(it, period.from, written(period)))
+    };
     let mut all: BTreeMap<Span, Announcement> = BTreeMap::new();
     for (at, (key, names)) in maintenance::periods(quiet, services, now)
         .into_iter()
         .enumerate()
     {
-        let Some(&id) = ids.get(&key) else { continue };
         let (span, is_shown) = ((key.0, key.1), at < PERIODS_SHOWN);
-        let is_recurring = (windows.iter()).any(|it| it.name == *id && it.once().is_none());
+        let own = next.iter().filter(|it| (it.from, it.until) == span);
+        let own = Vec::from_iter(own.filter(is_public).copied());
+        let Some(first) = own.first() else { continue };
         let planned = Planned {
             span,
-            window: hash64(id.as_bytes()),
-            written: items.get(MAINTENANCE, id).map(|it| it.at),
-            is_news: is_shown && (!is_recurring || now < span.0),
+            window: hash64(first.window.id.as_bytes()),
+            parts: own.len() as u32,
+            written: own.iter().filter_map(written).max(),
+            is_news: is_shown && own.iter().any(is_news),
         };
         let paragraphs = Vec::new();
         let entry = all.entry(span).or_insert(Announcement {
@@ -70,6 +83,19 @@ pub(super) fn announcements(
         }
     }
     all.into_values().collect()
+}
+
+/// Whether the occurrence at `start` is the first for a day, of its week, or since the window was written. Otherwise
+/// a nightly window would send the same message every day.
+fn is_first(window: &MaintenanceWindow, start: Wall, written: Option<Wall>) -> bool {
+    // Time began on a Thursday, and a change of the clocks makes a day last 25 hours.
+    let monday = start.0 - (start.0 + 3 * 24 * HOUR_MS).rem_euclid(7 * 24 * HOUR_MS);
+    let since = monday.max(start.0 - 25 * HOUR_MS);
+    let since = since.max(written.unwrap_or_default().0);
+    // The occurrences that end later than this are those that start at `since` or later.
+    let end = Wall(since + window.duration.as_millis() as i64 - 1);
+    let earliest = window.next(end, 1);
+    earliest.iter().all(|it| it.0.as_millisecond() >= start.0)
 }
 
 /// "START to END".
@@ -216,4 +242,36 @@ fn reads_all_windows(handle: &NodeHandle) -> bool {
     let is_skipped =
         (of_files.iter()).any(|(key, it)| *key.0 == *MAINTENANCE && it.error.is_some());
     !is_skipped && (of_api.section(MAINTENANCE)).all(|it| matches!(it.1.resolved, Some(Ok(_))))
+}
+
+#[cfg(test)]
+mod tests {
+    use config::items::{node_of, parse};
+    use config::shared::Resolved;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_daily_window_is_news_when_it_is_saved_and_then_once_a_week() {
+        // Monday, 2027-01-04, 03:00 UTC.
+        let start = |day: i64| Wall(1_799_031_600_000 + day * 24 * HOUR_MS);
+        for (cron, days, written, expected) in [
+            ("0 3 * * *", Vec::from_iter(0..15), None, vec![0, 7, 14]),
+            (
+                "0 3 * * *",
+                Vec::from_iter(2..9),
+                Some(Wall(start(2).0 - HOUR_MS)),
+                vec![2, 7],
+            ),
+            ("0 3 * * tue,fri", vec![1, 4, 8], None, vec![1, 4, 8]),
+        ] {
+            let settings = json!({ "cron": cron, "for": "1h" });
+            let Ok(Resolved::Window(window)) = parse(MAINTENANCE, "w", node_of(&settings)) else {
+                panic!("{cron}")
+            };
+            let is_sent = |day: &i64| is_first(&window, start(*day), written);
+            assert_eq!(Vec::from_iter(days.into_iter().filter(is_sent)), expected);
+        }
+    }
 }

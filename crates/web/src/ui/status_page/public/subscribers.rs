@@ -15,12 +15,19 @@ use health::alerting::Answer;
 use health::alerting::bulletins::{Input, Output, Snapshot, Subscription};
 use notify::Bulletin;
 use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::news::PageNews;
 
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// A look may visit all targets, so the pause after it is at least this multiple of its duration.
 const PAUSE_FACTOR: u32 = 30;
+/// The limit of that pause, because a look also seems slow if the process was stopped during it.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A timer that is this late means that the process was stopped.
+const FROZEN: Duration = Duration::from_secs(2);
+/// The time after that for the records of a peer that has taken over to arrive.
+const CATCH_UP: Duration = Duration::from_secs(5);
 /// A record of an unknown subscription is kept at least this long, because the page may arrive after it.
 const SWEEP_EVERY: Duration = Duration::from_mins(1);
 
@@ -51,14 +58,21 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
         let now = handle.clock.now();
         let deadlines = driver.running.values().filter_map(Subscription::deadline);
         let wait = deadlines.fold(now + LOOK_EVERY, Time::min).since(now);
-        let next = tokio::time::Instant::now() + wait.max(now.since(began) * PAUSE_FACTOR);
-        // A result is stored at once, because a crash before that repeats the bulletin.
-        while let Ok(Some(ended)) = tokio::time::timeout_at(next, deliveries.join_next()).await {
-            if let Ok((subscriber, answer)) = ended {
-                driver.answered(&subscriber, answer);
+        let pause = (now.since(began) * PAUSE_FACTOR).min(PAUSE_MAX);
+        let mut next = Instant::now() + wait.max(pause);
+        loop {
+            // A result is stored at once, because a crash before that repeats the bulletin.
+            while let Ok(Some(ended)) = timeout_at(next, deliveries.join_next()).await {
+                if let Ok((subscriber, answer)) = ended {
+                    driver.answered(&subscriber, answer);
+                }
             }
+            sleep_until(next).await;
+            if next.elapsed() < FROZEN {
+                break;
+            }
+            next = Instant::now() + CATCH_UP;
         }
-        tokio::time::sleep_until(next).await;
     }
 }
 
