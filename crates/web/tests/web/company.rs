@@ -1,4 +1,4 @@
-//! A fake node with the past three months of a small company: checks, outages, notices and a status page.
+//! A fake node with the past three months of a small company: checks, outages, notices, maintenance and a status page.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,6 +7,8 @@ use agent::handle::NodeHandle;
 use base::{Duration, Slot, Time, Wall};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use config_reader::text::rfc3339;
+use health::alerting::{AlertStatus, Standing};
 use health::history::ledger::{Month, Profile, Record, Span, Summary};
 use health::history::{Note, Seen, Terms, name_of};
 use health::notice::{Change, Ledger, Progress, Update};
@@ -15,7 +17,7 @@ use serde_json::{Value, json};
 
 use crate::browser::runtime;
 use crate::schema::send;
-use crate::{fake, page_settings, uptime, user};
+use crate::{fake, maintenance, page_settings, uptime, user};
 
 const MINUTE: i64 = 60_000;
 const DAY: i64 = 1_440 * MINUTE;
@@ -110,10 +112,11 @@ pub(crate) fn node() -> Arc<NodeHandle> {
     let handle = fake::handle(rows);
     user::configure(&handle, |_| {});
     uptime::record_history(&handle, -1);
+    let mut notes: Vec<Note> = Vec::new();
     for (index, target) in TARGETS.iter().enumerate() {
         let (row, outages) = (row(index, now), outages(index, now));
         fake::check(&handle, &row);
-        record_checks(&handle, row.slot, target.0, target.2, (&outages, now));
+        notes.extend(checks(row.slot, target.0, target.2, (&outages, now)));
         let range = Span {
             from: now - DAYS * DAY,
             until: now,
@@ -122,8 +125,16 @@ pub(crate) fn node() -> Arc<NodeHandle> {
         let added = handle.history.with_ledger(|it| it.add_converted(records));
         added.expect("a ledger");
     }
+    // All targets share the period in progress, so history must get their checks in the order of time.
+    notes.sort_by_key(|note| match note {
+        Note::Seen(_, seen) => Some(seen.at),
+        _ => None,
+    });
+    assert!(handle.history.note(notes).is_ok());
     publish(&handle, page());
     post_notices(&handle, now);
+    announce_maintenance(&handle, now);
+    add_sink(&handle);
     handle
 }
 
@@ -154,7 +165,7 @@ fn row(index: usize, now: i64) -> OpenRow {
         }
     }
     // A fake certificate expires after as many days as its slot's number.
-    let slot = Slot(40 + index as u32);
+    let slot = Slot(41 + index as u32);
     OpenRow::new(
         slot,
         Arc::new(definition),
@@ -182,13 +193,7 @@ fn moments(range: Span, step: i64, outages: &[Span]) -> Vec<i64> {
     all
 }
 
-fn record_checks(
-    handle: &NodeHandle,
-    slot: Slot,
-    name: &str,
-    usual: u64,
-    (outages, now): (&[Span], i64),
-) {
+fn checks(slot: Slot, name: &str, usual: u64, (outages, now): (&[Span], i64)) -> Vec<Note> {
     let terms = Terms {
         name: name_of(name),
         good_for: Duration::from_secs(900),
@@ -212,7 +217,7 @@ fn record_checks(
         };
         notes.push(Note::Seen(slot, seen));
     }
-    assert!(handle.history.note(notes).is_ok());
+    notes
 }
 
 /// The ledger's records of a target that was checked throughout `range`.
@@ -262,13 +267,40 @@ fn page() -> Value {
 /// Configures the default page with these settings and a logo.
 pub(crate) fn publish(handle: &Arc<NodeHandle>, mut settings: Value) {
     settings["logo"] = format!("data:image/svg+xml;base64,{}", BASE64_STANDARD.encode(LOGO)).into();
-    let (router, body) = (
-        roundsman_web::router(Arc::clone(handle)),
-        settings.to_string(),
-    );
-    let reply = runtime().block_on(send(&router, "PUT", "/v1/status-page", &body));
-    assert!(reply.status.is_success(), "{}", reply.text);
+    put(handle, "/v1/status-page", &settings);
     page_settings::apply(handle);
+}
+
+fn put(handle: &Arc<NodeHandle>, path: &str, settings: &Value) {
+    let router = roundsman_web::router(Arc::clone(handle));
+    let reply = runtime().block_on(send(&router, "PUT", path, &settings.to_string()));
+    assert!(reply.status.is_success(), "{}", reply.text);
+}
+
+fn announce_maintenance(handle: &Arc<NodeHandle>, now: i64) {
+    let window = json!({
+        "start": rfc3339(Wall((now / DAY + 5) * DAY + 120 * MINUTE)),
+        "for": "90m",
+        "match": { "target": ["Shop", "Payments"] },
+        "text": "We are upgrading our database. Orders may fail for a few minutes.",
+    });
+    put(handle, "/v1/maintenance/database-upgrade", &window);
+    maintenance::apply(handle);
+}
+
+/// Without a sink, every page of the web UI has a warning. A fake node sends nothing.
+fn add_sink(handle: &Arc<NodeHandle>) {
+    let sink = json!({ "slack": "https://chat.example.com/hook" });
+    put(handle, "/v1/sinks/on-call", &sink);
+    let mut board = AlertStatus::clone(&handle.board.load());
+    board.sinks.push(Standing {
+        name: "on-call".into(),
+        sender: None,
+        failure: None,
+        rejected: None,
+        is_avoided: false,
+    });
+    handle.board.store(Arc::new(board));
 }
 
 fn post_notices(handle: &NodeHandle, now: i64) {

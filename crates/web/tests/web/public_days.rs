@@ -140,6 +140,7 @@ fn days_tell_their_story_in_the_companys_words_and_look() {
         for (key, text) in [
             ("operational", "<i>In Betrieb"),
             ("no_downtime", "Kein \"Ausfall\""),
+            ("resolved", "Wiederherstellungsende"),
             ("date", "{day}.{month}.{year}"),
         ] {
             page.strings.set(key, text).unwrap();
@@ -166,6 +167,9 @@ fn days_tell_their_story_in_the_companys_words_and_look() {
     let look = "[getComputedStyle(document.querySelector('.support')).backgroundColor, \
         getComputedStyle(document.querySelector('h1')).letterSpacing]";
     assert_eq!(browser.eval(look), json!(["rgb(102, 51, 153)", "3px"]));
+    let lines = "(it => (it.selectNodeContents(document.querySelector('.update > b')), \
+        it.getClientRects().length))(new Range())";
+    assert_eq!(browser.eval(lines), 1, "a long state must stay one word");
     let mut fetch = |url: &str| {
         browser
             .eval(&format!("fetch({url}).then(it => it.text())"))

@@ -9,6 +9,7 @@ use base64::prelude::BASE64_STANDARD;
 use health::history::ledger::Month;
 use serde_json::json;
 use testkit::browser::{Browser, artifacts};
+use testkit::wait_until;
 
 use crate::browser::{browser, serve};
 use crate::company;
@@ -34,9 +35,15 @@ fn screenshots_of_a_company() {
         "Emulation.setTimezoneOverride",
         json!({ "timezoneId": "Europe/Berlin" }),
     );
+    browser.open(&format!("{url}/status"));
+    // History records the three months in the background.
+    let is_complete = "refresh().then(() => \
+        document.querySelector('.periods') !== null && !document.querySelector('.days > .none'))";
+    wait_until("every day has data", || browser.eval(is_complete) == true);
     browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
     browser.follow("main button");
+    browser.follow("#first-steps button.link");
     for (name, path, folder) in [
         ("report", report.as_str(), "guides/images"),
         ("status-page", "/status", "guides/images"),
