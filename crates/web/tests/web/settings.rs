@@ -217,7 +217,10 @@ async fn a_node_that_cannot_catch_up_serves_open_reads_in_the_end() {
         visit(&first, "/status"),
         visit(&second, "/status"),
     );
-    assert_eq!([served.status, page.status, no_page.status], [200, 200, 503]);
+    assert_eq!(
+        [served.status, page.status, no_page.status],
+        [200, 200, 503]
+    );
     refused.assert_is(503, "catching up");
 
     new.sync_deadline.store(Some(new.clock.now().into()));

@@ -113,12 +113,15 @@ impl<'a> Bars<'a> {
         let first = self.calendar.0.first().map(|it| it.0.to_string());
         html! {
             li {
-                a.name dir="auto" href=(Topic::Service(name.to_owned()).link()) { (name) }
-                span class={ "state " (service.sign.look) } {
-                    (page.strings.get(service.sign.word))
-                    @if let Some(since) = service.down_since {
-                        @let duration = dates::duration(page, between(since, self.now));
-                        " " small { (page.strings.fill(Text::Lasting, &[("duration", &duration)])) }
+                // Scripts read these two elements, so their classes and order stay.
+                a.head href=(Topic::Service(name.to_owned()).link()) {
+                    span.name { (name) }
+                    span class={ "state " (service.sign.look) } {
+                        (page.strings.get(service.sign.word))
+                        @if let Some(since) = service.down_since {
+                            @let duration = dates::duration(page, between(since, self.now));
+                            " " small { (page.strings.fill(Text::Lasting, &[("duration", &duration)])) }
+                        }
                     }
                 }
                 @if let Some(open) = open {
