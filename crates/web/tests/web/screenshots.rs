@@ -43,7 +43,7 @@ fn screenshots_of_a_company() {
     browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
     browser.follow("main button");
-    browser.follow("#first-steps button.link");
+    browser.eval("document.cookie = 'roundsman_first_steps=hidden; path=/'");
     for (name, path, folder) in [
         ("report", report.as_str(), "guides/images"),
         ("status-page", "/status", "guides/images"),
