@@ -115,7 +115,9 @@ mod tests {
             url: "https://status.example.org/".to_owned(),
             is_resolved: false,
         };
-        for kind in KINDS.iter().filter(|it| carries_bulletins(it.name)) {
+        // A webhook has a template instead of a format.
+        let carriers = KINDS.iter().filter(|it| carries_bulletins(it.name));
+        for kind in carriers.filter(|it| it.name != "webhook") {
             let format = kind.format.unwrap();
             let content = bulletin.content(format);
             assert!((format.fits)(&content), "{}", kind.name);

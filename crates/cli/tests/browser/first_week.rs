@@ -136,6 +136,8 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
         [""; 0]
     );
 
+    // A phone's header has no room for the user's name.
+    browser.set_screen(1280, 900, "light");
     browser.call("Network.clearBrowserCookies", json!({}));
     browser.open(&format!("{url}/status"));
     browser.until_text("main", "We are replacing a disk.");

@@ -44,9 +44,8 @@ impl Cluster {
                 config,
             )
         };
-        let mut nodes: Vec<Node> = (0..count).map(prepare).collect();
-        Node::boot_all(&mut nodes);
-        Self { nodes, addresses }
+        let nodes: Vec<Node> = (0..count).map(prepare).collect();
+        Self::boot(nodes, addresses)
     }
 
     /// Starts nodes with these names and zones, and waits until they are ready. The config can refer
@@ -60,8 +59,22 @@ impl Cluster {
             node.set_identity(&format!("name: {name}, zone: {zone}"));
             node
         };
-        let mut nodes = Vec::from_iter(members.iter().zip(&join).map(prepare));
+        let nodes = Vec::from_iter(members.iter().zip(&join).map(prepare));
+        Self::boot(nodes, addresses)
+    }
+
+    /// A new cluster is ready a moment before its first revision is on disk, and shows no targets until then.
+    fn boot(mut nodes: Vec<Node>, addresses: Vec<SocketAddr>) -> Self {
         Node::boot_all(&mut nodes);
+        for node in &nodes {
+            let log = node.log();
+            let count = log.split_once(" targets=").map(|it| it.1);
+            if count.is_some_and(|it| !it.starts_with('0')) {
+                node.wait("it has its targets", || {
+                    !node.shows("/v1/targets?limit=1", r#""items":[]"#)
+                });
+            }
+        }
         Self { nodes, addresses }
     }
 

@@ -67,7 +67,6 @@ fn a_job_without_a_first_heartbeat_is_marked_everywhere() {
     node.wait_state("job", "up");
     let paths = [
         "/",
-        "/status",
         "/targets/job",
         "/v1/targets/job",
         "/v1/targets/job/badge.svg",
@@ -78,6 +77,8 @@ fn a_job_without_a_first_heartbeat_is_marked_everywhere() {
     for text in pages.into_iter().chain(outputs) {
         assert!(text.contains("waiting for its first heartbeat"), "{text}");
     }
+    let public = node.text("/status");
+    assert!(public.contains("\">No data</span></a>"), "{public}");
     assert_eq!(node.post("/v1/push/job"), Some(200));
     node.wait("the wait ends before its next scheduled check", || {
         node.get("/v1/targets/job")["error"].is_null()

@@ -1,4 +1,4 @@
-//! The manual's screenshots that show history, and their dark, phone and print versions for review.
+//! The manual's screenshots, and their dark, phone and print versions for review.
 
 use std::fs;
 use std::path::Path;
@@ -48,12 +48,18 @@ fn screenshots_of_a_company() {
         ("report", report.as_str(), "guides/images"),
         ("status-page", "/status", "guides/images"),
         ("incident", "/targets/Payments?over=30d", "guides/images"),
+        ("add-target", "/new-target", "guides/images"),
+        ("notifications", "/notifications", "guides/images"),
         ("page", "/", ""),
     ] {
         for (width, scheme) in SCREENS {
             browser.set_screen(width, 600, scheme);
             browser.open(&format!("{url}{path}"));
             browser.until("(document.querySelector('#pulse') ?? { dataset: { state: 'live' } }).dataset.state === 'live'");
+            // The prepared history has no journal, so the report's incidents have no causes.
+            if name == "report" {
+                browser.eval("document.querySelector('#incidents').remove()");
+            }
             let height = browser.eval("document.documentElement.scrollHeight");
             browser.set_screen(width, height.as_u64().expect("a height") as u32, scheme);
             browser.screenshot(&artifacts().join(format!("company-{name}-{width}-{scheme}.png")));
