@@ -48,6 +48,8 @@ pub(super) enum Response {
         #[serde(default)]
         completed: Value,
     },
+    /// The process that read the requests is dead, although others may keep its pipes open.
+    Died,
 }
 
 fn milliseconds<S: serde::Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
