@@ -123,11 +123,41 @@ def test_work_can_finish_after_the_member_is_killed(group: Group, sandbox: Sandb
     until(lambda: sandbox.events("end"))
 
 
-def test_a_worker_without_multiplex_names_the_flag(group: Group, sandbox: Sandbox) -> None:
+def test_a_process_per_resource_takes_its_threads_and_subprocesses_with_it(group: Group, sandbox: Sandbox) -> None:
     group.add("a")
-    group.join("ann", sandbox.script(THREADS))
-    until(lambda: "was not started by `rebalanser run --multiplex`" in sandbox.log("ann"))
-    assert sandbox.events() == []
+    command = sandbox.script("""
+        import fcntl
+        rebalanser._single._EXIT_GRACE_S = 0.2
+
+        def hold(name):
+            lock = open(name, "w")
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                note("overlap")
+            return lock
+
+        def consume(work):
+            threading.Thread(target=lambda lock: time.sleep(100), args=(hold("thread"),)).start()
+            subprocess.Popen(["sleep", "100"], stdout=hold("subprocess"), start_new_session=True)
+            note("start", work.resource, work.token)
+            if not os.path.exists("failed"):
+                open("failed", "w").close()
+                raise OSError("broken")
+            work.wait()
+            note("end", work.resource, work.token)
+
+        rebalanser.run(consume)
+    """)
+    ann = group.join("ann", command)
+    until(lambda: len(sandbox.events("start")) == 2)
+    group.join("bob", command)
+    ann.terminate()
+    until(lambda: len(sandbox.events("start")) == 3)
+    events = sandbox.events()
+    assert [f"{event[0]} {event[3]}" for event in events] == ["start ann", "start ann", "end ann", "start bob"]
+    assert events[0][2] < events[1][2] < events[3][2]
+    assert "command_failed" in sandbox.log("ann")
 
 
 def test_the_workers_in_the_manual_run(group: Group, sandbox: Sandbox) -> None:

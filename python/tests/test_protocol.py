@@ -390,3 +390,30 @@ def test_a_worker_that_is_started_by_hand_explains_how_to_start_it(sandbox: Sand
     assert sandbox.spawn("worker", command, stdin=subprocess.PIPE, stdout=subprocess.PIPE).wait(TIMEOUT_S) == 1
     [line] = sandbox.log("worker").splitlines()
     assert "rebalanser run --group NAME --multiplex" in line
+
+
+@pytest.mark.parametrize(("ending", "status"), [("return", 0), ("raise OSError", 1), ("sys.exit(0)", 1)])
+def test_a_process_per_resource_reports_through_its_file_and_its_status(
+    start_either: Start, sandbox: Sandbox, ending: str, status: int
+) -> None:
+    sandbox.environment.update(REBALANSER_RESOURCE="a", REBALANSER_TOKEN="7", REBALANSER_PROGRESS_FILE="progress")
+    worker = start_either(f"""
+        async def consume(work):
+            note("start", work.resource, work.token)
+            os.remove("progress")
+            work.report_progress()
+            gate("progress")
+            {ending}
+    """)
+    assert worker.process.wait(TIMEOUT_S) == status
+    assert sandbox.events() == [("start", "a", 7, "ann")]
+
+
+def test_only_one_process_of_a_per_resource_command_works_at_a_time(start: Start, sandbox: Sandbox) -> None:
+    sandbox.environment.update(REBALANSER_RESOURCE="a", REBALANSER_TOKEN="7", REBALANSER_MARK=str(os.getpid()))
+    start("""
+        os.fork()
+        rebalanser.run(lambda work: (note("start"), time.sleep(0.3), note("end")))
+    """)
+    until(lambda: len(sandbox.events()) == 4)
+    assert [event[0] for event in sandbox.events()] == ["start", "end"] * 2

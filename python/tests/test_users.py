@@ -1,138 +1,247 @@
-"""The tasks and threads that outlive the function that started them."""
+"""The tasks, calls and subprocesses that outlive the function that started them."""
 
 from __future__ import annotations
 
-import time
+import os
+import sys
 
 import pytest
 from conftest import TIMEOUT_S, Sandbox, until
 from test_protocol import Start, stopped
 
-POLL = """
-    import concurrent.futures, contextvars
-    pool = concurrent.futures.ThreadPoolExecutor()
 
-    def poll(work):
-        while not work.is_stopped:
-            open("polling", "w").close()
-            time.sleep(0.01)
-        note("stopping")
-        gate("end")
-
-    class Poller(threading.Thread):
-        def __init__(self, work):
-            super().__init__()
-            self.work = work
-
-        def run(self):
-            while not self.work.wait(0.01):
-                open("polling", "w").close()
-            note("stopping")
-            gate("end")
-
-    class Slotted:
-        __slots__ = ("work",)
-
-        def run(self):
-            while not self.work.wait(0.01):
-                open("polling", "w").close()
-            note("stopping")
-            gate("end")
-
-    async def pump(work):
-        open("polling", "w").close()
-        await work.wait()
-        note("stopping")
-        while not os.path.exists("end"):
-            await asyncio.sleep(0.01)
-
-    async def fail():
-        await asyncio.to_thread(gate, "polling")
-        raise OSError("broken")
-"""
-
-
-@pytest.mark.parametrize(
-    ("prefix", "statement"),
-    [
-        ("async ", "await asyncio.gather(pump(work), fail())"),
-        ("async ", "await asyncio.gather(asyncio.to_thread(poll, work), fail())"),
-        ("async ", "pool.submit(contextvars.copy_context().run, poll, work); await fail()"),
-        ("", "pool.submit(poll, work); asyncio.run(fail())"),
-        ("", "Poller(work).start(); asyncio.run(fail())"),
-        ("", "slotted = Slotted(); slotted.work = work; pool.submit(slotted.run); asyncio.run(fail())"),
-    ],
-)
-def test_the_end_of_the_function_stops_its_users_and_waits_for_them(
-    start: Start, sandbox: Sandbox, prefix: str, statement: str
-) -> None:
-    consume = f"""
-        {prefix}def consume(work):
-            if work.resource == "a":
-                {statement}
-    """
-    worker = start(POLL, consume, "rebalanser.run(consume)")
-    worker.send("start")
-    until(lambda: sandbox.events("stopping"))
-    time.sleep(0.1)
-    worker.send("start", "b")
-    assert worker.receive() == stopped("b", completed=True)
-    sandbox.open_gate("end")
-    assert worker.receive() == stopped(error="OSError: broken")
-    assert worker.finish() == []
-
-
-def test_shared_tasks_and_threads_do_not_delay_the_release(start: Start) -> None:
-    worker = start("""
-        import queue
-
-        def shared_thread(requests):
-            while True:
-                work = requests.get()
-                note("thread", work.resource, work.token)
-                requests.task_done()
-
-        async def shared_task(requests):
-            while True:
-                work = await requests.get()
-                note("task", work.resource, work.is_stopped)
-                requests.task_done()
+@pytest.fixture(params=["asyncio", "uvloop"])
+def start_on_loop(request: pytest.FixtureRequest, start: Start) -> Start:
+    """Runs `consume`, after `prepare` if the script defines it."""
+    main = f"""
+        import {request.param}
 
         async def main():
-            for_task, for_thread = asyncio.Queue(), queue.Queue()
-            shared = asyncio.create_task(shared_task(for_task))
-
-            async def consume(work):
-                threading.Thread(target=shared_thread, args=(for_thread,), daemon=True).start()
-                for_task.put_nowait(work)
-                for_thread.put(work)
-                await for_task.join()
-                for_thread.join()
-                unrelated = asyncio.create_task(asyncio.sleep(1000))
-
+            globals().get("prepare", id)(asyncio.get_running_loop())
             await rebalanser.serve(consume)
 
-        asyncio.run(main())
+        {request.param}.run(main())
+    """
+    return lambda *parts: start(*parts, main)
+
+
+#: Each way starts `use`, which never sees the work. Its end is slow, so that a release that does not wait precedes it.
+WAYS = """
+    async def use(name):
+        note("start", name)
+        try:
+            await asyncio.sleep(1000)
+        finally:
+            await asyncio.wait_for(asyncio.create_task(asyncio.sleep(0.1)), 1000)
+            note("end", name)
+
+    async def gather(name):
+        await asyncio.gather(use(name), fail(name))
+
+    async def nested(name):
+        await asyncio.create_task(direct(name))
+
+    async def direct(name):
+        kept.append(asyncio.Task(use(name)))
+
+    async def shielded(name):
+        kept.append(asyncio.shield(use(name)))
+
+    async def callback(name):
+        asyncio.get_running_loop().call_soon(lambda: kept.append(asyncio.ensure_future(use(name))))
+
+    async def from_thread(name):
+        loop = asyncio.get_running_loop()
+        kept.append(await loop.run_in_executor(None, asyncio.run_coroutine_threadsafe, use(name), loop))
+
+    async def during_cancellation(name):
+        async def parent():
+            try:
+                note("ready", name)
+                await asyncio.sleep(1000)
+            finally:
+                kept.append(asyncio.create_task(use(name)))
+                await asyncio.sleep(0)
+        kept.append(asyncio.create_task(parent()))
+
+    async def ignoring_cancellation(name):
+        async def stubborn():
+            note("start", name)
+            try:
+                await asyncio.sleep(1000)
+            except asyncio.CancelledError:
+                await asyncio.sleep(0.2)
+            note("end", name)
+        kept.append(asyncio.create_task(stubborn()))
+
+    async def fail(name):
+        while f" {name} " not in open("events").read():
+            await asyncio.sleep(0.01)
+        raise OSError("broken")
+
+    kept = []
+
+    async def consume(work):
+        await globals()[work.resource](work.resource)
+        await fail(work.resource)
+"""
+
+FACTORIES = {
+    "default": "None",
+    "own": "lambda loop, coro, **options: note('factory') or asyncio.Task(coro, loop=loop)",
+}
+if sys.version_info >= (3, 12):
+    FACTORIES["eager"] = "lambda loop, coro, **options: asyncio.Task(coro, loop=loop, eager_start=True)"
+
+
+@pytest.mark.parametrize("factory", FACTORIES)
+def test_every_task_has_ended_before_the_release(start_on_loop: Start, sandbox: Sandbox, factory: str) -> None:
+    worker = start_on_loop(WAYS, f"def prepare(loop): loop.set_task_factory({FACTORIES[factory]})")
+    ways = {"gather", "nested", "direct", "shielded", "callback", "from_thread"}
+    ways |= {"during_cancellation", "ignoring_cancellation"}
+    for way in ways:
+        worker.send("start", way)
+    for _ in ways:
+        response = worker.receive()
+        assert response["error"] == "OSError: broken"
+        assert response["resource"] in [event[1] for event in sandbox.events("end")]
+    assert worker.finish() == []
+    assert bool(sandbox.events("factory")) == (factory == "own")
+
+
+def test_a_callback_starts_nothing_after_the_release(start_on_loop: Start, sandbox: Sandbox) -> None:
+    worker = start_on_loop("""
+        async def use():
+            note("use")
+
+        def later(loop):
+            if not os.path.exists("released"):
+                return loop.call_later(0.01, later, loop)
+            both = asyncio.gather(use(), loop.run_in_executor(None, note, "use"), return_exceptions=True)
+            both.add_done_callback(lambda _: note("tried"))
+
+        async def consume(work):
+            later(asyncio.get_running_loop())
+    """)
+    worker.send("start")
+    assert worker.receive() == stopped(completed=True)
+    sandbox.open_gate("released")
+    until(lambda: sandbox.events("tried"))
+    assert sandbox.events("use") == []
+    assert "create_shared_task" in sandbox.log("worker")
+
+
+def test_a_task_that_restarts_itself_does_not_prevent_the_release(start: Start) -> None:
+    worker = start("""
+        async def restarting():
+            try:
+                await asyncio.sleep(1000)
+            finally:
+                asyncio.create_task(restarting())
+
+        async def consume(work):
+            asyncio.create_task(restarting())
+
+        rebalanser.run(consume)
     """)
     worker.send("start")
     assert worker.receive() == stopped(completed=True)
 
 
-def test_a_user_that_ignores_the_stop_is_named_and_ends_the_process(start: Start, sandbox: Sandbox) -> None:
-    worker = start("""
-        rebalanser._job._WARN_AFTER_S = rebalanser._job._EXIT_AFTER_S = 0.2
+def test_subprocesses_and_their_children_are_gone_before_the_release(start_on_loop: Start, sandbox: Sandbox) -> None:
+    worker = start_on_loop("""
+        import ctypes
 
-        async def endless(work):
-            while work.token:
-                await asyncio.sleep(0.01)
+        # This stands in for the guard, which reaps orphans.
+        ctypes.CDLL(None).prctl(36, 1, 0, 0, 0)
 
         async def consume(work):
-            task = asyncio.create_task(endless(work))
+            script = "sleep 100 & echo $! > $0.new; mv $0.new $0; " + ("wait" if work.resource == "waits" else "exit")
+            starting = asyncio.create_task(asyncio.create_subprocess_exec("sh", "-c", script, work.resource))
+            if work.resource == "cancelled":
+                await asyncio.sleep(0)
+                await asyncio.sleep(0)
+                gate(work.resource)
+                starting.cancel()
+            await asyncio.to_thread(gate, work.resource)
+    """)
+    for name in ["waits", "exits", "cancelled"]:
+        worker.send("start", name)
+        assert worker.receive() == stopped(name, completed=True)
+        with pytest.raises(ProcessLookupError):
+            os.kill(int((sandbox.folder / name).read_text()), 0)
+
+
+def test_the_release_waits_for_a_call_whose_task_was_cancelled(start_on_loop: Start, sandbox: Sandbox) -> None:
+    worker = start_on_loop("""
+        async def call():
+            try:
+                await asyncio.to_thread(lambda: (open("called", "w").close(), gate("end")))
+            finally:
+                note("cancelled")
+
+        async def consume(work):
+            if work.resource == "a":
+                task = asyncio.create_task(call())
+                await asyncio.to_thread(gate, "called")
+            else:
+                await asyncio.sleep(0.1)
+    """)
+    worker.send("start")
+    until(sandbox.events)
+    worker.send("start", "b")
+    assert worker.receive() == stopped("b", completed=True)
+    sandbox.open_gate("end")
+    assert worker.receive() == stopped(completed=True)
+
+
+def test_shared_tasks_and_those_of_other_resources_continue(start_on_loop: Start, sandbox: Sandbox) -> None:
+    worker = start_on_loop("""
+        import contextvars
+        tasks = []
+
+        def prepare(loop):
+            tasks.append(loop.create_task(asyncio.sleep(1000)))
+
+        async def open_pool():
+            tasks.append(asyncio.create_task(asyncio.sleep(1000)))
+
+        async def consume(work):
+            if work.resource == "a":
+                await rebalanser.create_shared_task(open_pool())
+                tasks.append(rebalanser.create_shared_task(asyncio.sleep(1000)))
+                tasks.append(contextvars.Context().run(asyncio.create_task, asyncio.sleep(1000)))
+            else:
+                await open_pool()
+                await work.wait()
+                assert [task.done() for task in tasks] == [False] * 5
+    """)
+    worker.send("start", "b")
+    worker.send("start")
+    assert worker.receive() == stopped(completed=True)
+    worker.stop("b")
+    assert worker.finish() == [stopped("b")]
+
+
+def test_a_task_that_never_ends_is_named_and_ends_the_process(start: Start, sandbox: Sandbox) -> None:
+    worker = start("""
+        rebalanser._job._WARN_AFTER_S = rebalanser._job._EXIT_AFTER_S = float("inf")
+
+        async def endless():
+            try:
+                await asyncio.sleep(1000)
+            finally:
+                rebalanser._job._WARN_AFTER_S = 0
+                rebalanser._job._EXIT_AFTER_S = 0.2
+                await asyncio.sleep(1000)
+
+        async def consume(work):
+            task = asyncio.create_task(endless())
             await asyncio.sleep(0)
 
         rebalanser.run(consume)
     """)
     worker.send("start")
-    assert worker.line() is None
+    assert worker.receive() == {"type": "died"}
     assert worker.process.wait(TIMEOUT_S) == 1
     assert "still used by endless" in sandbox.log("worker")

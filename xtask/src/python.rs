@@ -10,8 +10,16 @@ use crate::test_counts::TestCounts;
 use crate::tools::{self, PYTHON_VENV};
 
 const LINTERS: [&str; 2] = ["ruff==0.17.8", "mypy==2.5.0"];
-/// The tests of the installation build the package with Flit, without a network.
-const TEST_TOOLS: [&str; 3] = ["pytest==9.2.0", "pytest-xdist==3.9.0", "flit_core==4.2.0"];
+/// The tests of the installation build the package with Flit, without a network. Workers are tested on uvloop and
+/// in both web servers.
+const TEST_TOOLS: [&str; 6] = [
+    "pytest==9.2.0",
+    "pytest-xdist==3.9.0",
+    "flit_core==4.2.0",
+    "uvloop==0.24.0",
+    "gunicorn==27.0.1",
+    "uvicorn==0.58.0",
+];
 const EXAMPLE: &str = "crates/rebalanser-cli/examples/multiplex.py";
 const MISSING: &str = "needs Python 3.10 or later with venv, and access to PyPI";
 

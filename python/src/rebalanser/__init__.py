@@ -8,10 +8,12 @@
 
     rebalanser.run(consume)
 
-Start the script with `rebalanser run --group NAME --multiplex -- python3 worker.py`.
+Start the script with `rebalanser run --group NAME -- python3 worker.py`. With `--multiplex`, all resources share one
+process.
 """
 
+from ._tasks import create_shared_task
 from ._work import AsyncWork, Work
 from ._worker import run, serve
 
-__all__ = ["AsyncWork", "Work", "run", "serve"]
+__all__ = ["AsyncWork", "Work", "create_shared_task", "run", "serve"]

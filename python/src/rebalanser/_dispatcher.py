@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -11,8 +10,8 @@ from typing import Any
 from ._channel import Channel
 from ._job import Job
 
-#: The seconds between checks of the tasks and threads that have outlived their function.
-_CHECK_INTERVAL_S = 0.02
+#: The seconds between checks of the jobs that have outlived their function.
+_CHECK_INTERVAL_S = 0.1
 
 
 class Dispatcher:
@@ -47,7 +46,8 @@ class Dispatcher:
                     for job in self._running():
                         job.stop()
                 with self._lock:
-                    if not self._jobs:
+                    # Another process may continue to read, and must find whole lines.
+                    if not self._jobs and (self.error or not self._channel.partial_line):
                         return
 
     def _apply(self, request: dict[str, Any]) -> None:
@@ -84,11 +84,8 @@ class Dispatcher:
                 return None
             finished = list(self._finished) if time.monotonic() >= self._next_check else []
         if finished:
-            frames = sys._current_frames()
-            # A dictionary that holds the frame that refers to it would keep all frames until a garbage collection.
-            del frames[threading.get_ident()]
             for job in finished:
-                job.check_users(frames)
+                job.check_overdue()
             self._next_check = time.monotonic() + _CHECK_INTERVAL_S
         return max(0.0, self._next_check - time.monotonic())
 

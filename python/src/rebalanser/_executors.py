@@ -8,9 +8,8 @@ wrapped.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-from collections.abc import Callable, Iterator
-from concurrent.futures import Executor, Future
+from collections.abc import Callable
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import TypeVar
 
 from ._job import current_job
@@ -18,8 +17,7 @@ from ._job import current_job
 _T = TypeVar("_T")
 
 
-@contextlib.contextmanager
-def track_executor_calls(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
     original = loop.run_in_executor
 
     def submit_to_default(function: Callable[[], _T]) -> Future[_T]:
@@ -38,18 +36,29 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
 
     def run_in_executor(executor: Executor | None, func: Callable[..., _T], *args: object) -> asyncio.Future[_T]:
         job = current_job.get()
-        if job is None or not job.acquire():
+        if job is None:
             return original(executor, func, *args)
-        try:
-            call = submit_to_default(lambda: func(*args)) if executor is None else executor.submit(func, *args)
-        except BaseException:
-            job.release()
-            raise
-        call.add_done_callback(lambda _: job.release())
+
+        # Unlike `to_thread`, this method passes no context, but the thread may start tasks.
+        def run() -> _T:
+            token = current_job.set(job)
+            try:
+                return func(*args)
+            finally:
+                current_job.reset(token)
+
+        call: Future[_T]
+        if not job.admit():
+            call = Future()
+            call.cancel()
+        elif executor is None:
+            call = submit_to_default(run)
+        elif type(executor) is ThreadPoolExecutor:
+            call = executor.submit(run)
+        else:
+            call = executor.submit(func, *args)
+        job.calls.add(call)
+        call.add_done_callback(job.calls.remove)
         return asyncio.wrap_future(call, loop=loop)
 
     vars(loop)["run_in_executor"] = run_in_executor
-    try:
-        yield
-    finally:
-        vars(loop)["run_in_executor"] = original

@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
 import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from contextvars import ContextVar
-from types import FrameType
-from typing import Any
 
 from ._channel import Channel
-from ._threads import is_busy_with
 
 #: Progress is written about this many times per progress deadline.
 _REPORTS_PER_DEADLINE = 10
@@ -26,16 +22,14 @@ _WARN_AFTER_S = 2.0
 #: The seconds after which they end the process, unless a `stop` request has set a deadline. The program sets none for
 #: work that it believes to be running, so the resource would count as served forever.
 _EXIT_AFTER_S = 30.0
+_SHARING_ADVICE = "open what several resources share before `serve`, or with `rebalanser.create_shared_task`"
 
 #: Tasks inherit it from the task that creates them.
 current_job: ContextVar[Job | None] = ContextVar("rebalanser_job", default=None)
 
 
 class Job:
-    """Writes `stopped` when its last user has ended.
-
-    The users are the function, its calls in executors, and the tasks and threads that `track_caller` has seen.
-    """
+    """Its users are the function, the tasks that have it in their context, and their calls and subprocesses."""
 
     def __init__(
         self, channel: Channel, resource: str, token: int, progress_ms: int | None, on_change: Callable[[Job], None]
@@ -49,17 +43,23 @@ class Job:
         self.progress_interval = None if progress_ms is None else progress_ms / 1000 / _REPORTS_PER_DEADLINE
         #: `stopped` has been written.
         self.has_ended = False
+        #: It gets no new tasks or calls.
+        self.is_closed = False
+        #: How often its remaining tasks have been cancelled.
+        self.cancelled_generations = 0
+        #: The unfinished calls in executors and starts of subprocesses.
+        self.calls: set[object] = set()
+        #: For each subprocess, the function that kills it.
+        self.subprocesses: set[Callable[[], None]] = set()
+        #: The names of the cancelled tasks that the release waits for.
+        self.lingering: list[str] = []
         self._channel = channel
         #: Called when the function has ended, and when the last user has.
         self._on_change = on_change
         self._lock = threading.Lock()
         # `_lock` is held during writes, which must not delay a stop.
         self._first_stop = threading.Lock()
-        self._users = 1
-        self._tasks: set[asyncio.Task[Any]] = set()
-        #: The work object by the id of each thread that has used it.
-        self._threads: dict[int, object] = {}
-        self._waits_for_threads = False
+        self._has_refused = False
         self._finished_at = float("inf")
         self._has_warned = False
         self._error: str | None = None
@@ -80,51 +80,30 @@ class Job:
         if self._first_stop.acquire(blocking=False):
             self.on_stop()
 
-    def track_caller(self, work: object) -> None:
-        """Makes the calling task or thread a user. A task that the function did not start is shared, and is not."""
-        try:
-            task = asyncio.current_task()
-        except RuntimeError:
-            task = None
-        if task is None or current_job.get() is not self:
-            self._threads[threading.get_ident()] = work
-        elif task not in self._tasks and not self._channel.is_forked and self.acquire():
-            self._tasks.add(task)
-            task.add_done_callback(self._release_task)
+    def admit(self) -> bool:
+        """Whether a new task or call may start."""
+        if self.is_closed and not self._has_refused:
+            self._has_refused = True
+            self._print(f"has ended, so its new tasks and calls in executors are cancelled; {_SHARING_ADVICE}\n")
+        return not self.is_closed
 
     def finish(self) -> None:
-        """Stops the remaining users. Must be called in the function's thread, once the function has ended."""
-        # A thread that is tracked too late for the check below finds the job stopped.
+        """Records the end of the function, and stops its remaining users."""
         self.stop()
         self._finished_at = time.monotonic()
-        self._threads.pop(threading.get_ident(), None)
-        if self._threads:
-            self._waits_for_threads = True
-        else:
-            self.release()
         self._on_change(self)
 
-    def check_users(self, frames: Mapping[int, FrameType]) -> None:
-        """Polls the users that have outlived the function. `frames` must have been sampled after `finish`."""
-        for task in self._tasks.copy():
-            # A loop that is no longer run does not call the callback of a finished task.
-            if task.done() or task.get_loop().is_closed():
-                self._release_task(task)
-        threads = [thread for thread, work in self._threads.copy().items() if is_busy_with(frames.get(thread), work)]
-        if self._waits_for_threads and not threads:
-            self._waits_for_threads = False
-            self.release()
+    def check_overdue(self) -> None:
+        """Names the users that have outlived the function, and finally ends the process."""
         waited = time.monotonic() - self._finished_at
         if self.has_ended or waited < _WARN_AFTER_S:
             return
         if not self._has_warned:
             self._has_warned = True
-            names = [thread.name for thread in threading.enumerate() if thread.ident in threads]
-            names += [getattr(task.get_coro(), "__qualname__", task.get_name()) for task in self._tasks.copy()]
+            names = ", ".join(self.lingering) or "a call in an executor, a subprocess or a blocked event loop"
             self._print(
-                f"has ended, but is still used by {', '.join(names) or 'a call in an executor'}; end tasks and threads "
-                "when `is_stopped` is true, start shared tasks before `serve`, and clear attributes that refer to "
-                "the work from shared threads\n"
+                f"has ended, but is still used by {names}; end tasks when they are cancelled, and calls when "
+                "`is_stopped` is true\n"
             )
         if self.deadline is None and waited >= _EXIT_AFTER_S:
             self._print(f"is still used {_EXIT_AFTER_S:g} s after its end; exiting to release the resource\n")
@@ -146,7 +125,7 @@ class Job:
         with self._lock:
             self._has_unsent_progress = False
             self._next_progress = time.monotonic() + self.progress_interval
-            if self._users:
+            if not self.has_ended:
                 self._send("progress")
 
     def fail(self, error: BaseException) -> None:
@@ -155,18 +134,9 @@ class Job:
         lines = traceback.format_exception(type(error), error, error.__traceback__)
         self._print(f"failed:\n{''.join(lines)}")
 
-    def acquire(self) -> bool:
-        """Adds a user, unless the job has ended."""
-        with self._lock:
-            if self._users:
-                self._users += 1
-            return self._users > 0
-
     def release(self) -> None:
+        """Writes `stopped`. Nothing may use the resource any more."""
         with self._lock:
-            self._users -= 1
-            if self._users:
-                return
             if self._error is not None:
                 self._send("stopped", error=self._error)
             elif self.deadline is None:
@@ -175,12 +145,6 @@ class Job:
                 self._send("stopped")
             self.has_ended = True
         self._on_change(self)
-
-    def _release_task(self, task: asyncio.Task[Any]) -> None:
-        # The task's callback and `check_users` may both get here.
-        with contextlib.suppress(KeyError):
-            self._tasks.remove(task)
-            self.release()
 
     def _print(self, text: str) -> None:
         # A broken standard error must not keep the resource from being released.

@@ -10,17 +10,10 @@ from ._job import Job
 
 class _BaseWork:
     def __init__(self, job: Job) -> None:
-        self._untracked_job = job
-
-    @property
-    def _job(self) -> Job:
-        """Every use of the work goes through here, so that the resource is not released under its user."""
-        self._untracked_job.track_caller(self)
-        return self._untracked_job
+        self._job = job
 
     def __repr__(self) -> str:
-        job = self._untracked_job
-        return f"<{type(self).__name__} resource={job.resource!r} token={job.token}>"
+        return f"<{type(self).__name__} resource={self.resource!r} token={self.token}>"
 
     @property
     def resource(self) -> str:

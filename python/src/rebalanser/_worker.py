@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
 import contextlib
 import contextvars
 import inspect
@@ -13,40 +14,91 @@ import traceback
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, NoReturn
 
-from ._channel import Channel, NotMultiplexedError
+from ._channel import Channel, NoMemberError
 from ._dispatcher import Dispatcher
 from ._executors import track_executor_calls
 from ._job import Job, current_job
+from ._multiplex import MultiplexChannel
 from ._signals import on_sigterm
+from ._single import SingleChannel
+from ._subprocesses import track_subprocesses
+from ._tasks import Sweeper, refuse_late_tasks
 from ._work import AsyncWork, Work
+
+#: The seconds between attempts to take over from another process of the command.
+_STANDBY_INTERVAL_S = 0.1
+#: The seconds for which an exiting interpreter waits for the work of a daemon thread.
+_EXIT_WAIT_S = 10.0
+
+_was_called = False
 
 
 def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
     """Calls `function` for each resource of this member: a plain function in a thread, a coroutine function in a task.
 
-    When the function returns or raises, its work is stopped. The resource is released once the tasks and threads that
-    use the work object have ended too. Standard input becomes empty, and standard output goes to standard error.
+    When the function returns or raises, its tasks are cancelled and its asyncio subprocesses are killed. Under
+    `rebalanser run`, the resource is released when this process and its descendants are gone. With `--multiplex`, it is
+    released when those tasks, subprocesses and their calls in executors have ended; other threads and processes are
+    not awaited. Standard input is then empty, and standard output goes to standard error.
 
     When the member exits or the process receives SIGTERM, stops all work and returns once it has ended. Exits with a
-    message if the process was not started by `rebalanser run --multiplex`.
+    message if the process was not started by `rebalanser run`.
     """
     try:
         asyncio.run(serve(function))
-    except NotMultiplexedError as error:
+    except NoMemberError as error:
         sys.exit(f"error: {error}")
 
 
 async def serve(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
     """Like `run`, in the running event loop. Cancelling it stops all work, and takes effect when the work has ended.
 
-    An existing handler for SIGTERM is kept. Raises `RuntimeError` if the process was not started by
-    `rebalanser run --multiplex`.
+    An existing handler for SIGTERM is kept. Raises `RuntimeError` if the process was not started by `rebalanser run`.
     """
     if not callable(function):
         raise TypeError(f"expected a function that takes the work as its argument, got {function!r}")
     loop = asyncio.get_running_loop()
-    with contextlib.closing(Channel()) as channel, on_sigterm(channel.shut_down), track_executor_calls(loop):
-        await _Worker(function, channel, loop).serve()
+    with contextlib.closing(_open_channel()) as channel, on_sigterm(channel.shut_down):
+        while not channel.try_take():
+            await asyncio.sleep(_STANDBY_INTERVAL_S)
+            if channel.is_shutting_down:
+                return
+        # These stay in place, because a timer of the work can fire after this function has returned.
+        refuse_late_tasks(loop)
+        track_executor_calls(loop)
+        track_subprocesses(loop)
+        with _stopping_at_exit(channel, loop):
+            await _Worker(function, channel, loop).serve()
+    if channel.exit_status:
+        sys.exit(channel.exit_status)
+
+
+def _open_channel() -> Channel:
+    global _was_called
+    if _was_called:
+        raise RuntimeError("a process can call rebalanser.run or rebalanser.serve only once")
+    if "REBALANSER_MEMBER" not in os.environ:
+        raise NoMemberError("REBALANSER_MEMBER is not set")
+    channel = SingleChannel() if "REBALANSER_RESOURCE" in os.environ else MultiplexChannel()
+    _was_called = True
+    return channel
+
+
+@contextlib.contextmanager
+def _stopping_at_exit(channel: Channel, loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    """Ends the work of a daemon thread in order, so that a web server can replace its worker without a restart."""
+    ended = threading.Event()
+
+    def stop() -> None:
+        if loop.is_running() and not channel.is_forked:
+            channel.shut_down()
+            ended.wait(_EXIT_WAIT_S)
+
+    atexit.register(stop)
+    try:
+        yield
+    finally:
+        ended.set()
 
 
 class _Worker:
@@ -55,6 +107,7 @@ class _Worker:
         self._is_async = any(map(inspect.iscoroutinefunction, [function, type(function).__call__]))
         self._channel = channel
         self._loop = loop
+        self._sweeper = Sweeper(loop)
         self._context = contextvars.copy_context()
         # The loop keeps only weak references to tasks.
         self._tasks: set[asyncio.Task[None]] = set()
@@ -75,6 +128,8 @@ class _Worker:
             except asyncio.CancelledError as error:
                 cancellation = error
                 self._channel.shut_down()
+        if dispatcher.error is None:
+            self._channel.leave()
         if cancellation is not None:
             raise cancellation
         if dispatcher.error is not None:
@@ -96,14 +151,23 @@ class _Worker:
                 threading.Thread(target=self._context.copy().run, args=(self._call, job), name=name).start()
         except Exception as error:
             job.fail(error)
-            job.finish()
+            self._finish(job)
+
+    def _finish(self, job: Job) -> None:
+        job.finish()
+        try:
+            self._loop.call_soon_threadsafe(self._sweeper.add, job, context=self._context)
+        except RuntimeError:
+            # A closed loop runs no tasks.
+            if not job.calls and not job.subprocesses:
+                job.release()
 
     def _call(self, job: Job) -> None:
         current_job.set(job)
         with self._catching(job):
             if job.begin():
                 _reject_unstarted(self._function(Work(job)))
-        job.finish()
+        self._finish(job)
 
     def _begin_task(self, job: Job) -> None:
         stopped: asyncio.Future[None] = self._loop.create_future()
@@ -120,7 +184,7 @@ class _Worker:
             self._tasks.remove(task)
             if task.cancelled():
                 job.fail(asyncio.CancelledError())
-            job.finish()
+            self._finish(job)
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
         self._tasks.add(task)

@@ -1,0 +1,66 @@
+"""The channel of a process that `rebalanser run` has started for one resource.
+
+The program releases the resource when this process and all its descendants are gone, so the channel only translates:
+the environment is the `start`, SIGTERM is the `stop`, and the exit status is the `stopped`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import socket
+import sys
+import threading
+from pathlib import Path
+from typing import Any
+
+from ._channel import Channel
+
+#: The program's shortest progress deadline. It does not pass on the actual one.
+_PROGRESS_MS = 2000
+#: The seconds that the application has for its cleanup after the work, during which the resource counts as served.
+_EXIT_GRACE_S = 5.0
+
+
+class SingleChannel(Channel):
+    def __init__(self) -> None:
+        super().__init__()
+        self._progress_file = os.environ.get("REBALANSER_PROGRESS_FILE")
+        self._has_started = False
+
+    def receive(self, timeout: float | None) -> list[dict[str, Any]]:
+        if self._has_started:
+            self._wait(timeout)
+            return []
+        self._has_started = True
+        resource, token = os.environ["REBALANSER_RESOURCE"], int(os.environ["REBALANSER_TOKEN"])
+        progress_ms = _PROGRESS_MS if self._progress_file else None
+        return [{"type": "start", "resource": resource, "token": token, "progress_ms": progress_ms}]
+
+    def send(self, message: dict[str, object]) -> None:
+        if message["type"] == "stopped":
+            self.exit_status = int("error" in message)
+            self.shut_down()
+        elif self._progress_file:
+            with contextlib.suppress(OSError):
+                Path(self._progress_file).touch()
+
+    def try_take(self) -> bool:
+        # All workers of a pre-forking server have the same token. An abstract address is freed when its process dies.
+        if sys.platform == "linux" and "REBALANSER_MARK" in os.environ:
+            with socket.socket(socket.AF_UNIX) as lock:
+                try:
+                    lock.bind(f"\0rebalanser-{os.environ['REBALANSER_MARK']}")
+                except OSError as error:
+                    return error.errno != errno.EADDRINUSE
+                self._descriptors.append(os.dup(lock.fileno()))
+        return True
+
+    def leave(self) -> None:
+        # A thread that the work has left behind would keep the process, and so the resource, forever.
+        timer = threading.Timer(_EXIT_GRACE_S, os._exit, [self.exit_status])
+        timer.daemon = True
+        # Python refuses new threads while it exits.
+        with contextlib.suppress(RuntimeError):
+            timer.start()

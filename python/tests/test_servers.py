@@ -1,0 +1,100 @@
+"""Workers inside gunicorn and uvicorn, whose master process outlives them."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+
+import pytest
+from conftest import Group, Sandbox, until
+
+APPLICATION = """
+    import contextlib
+
+    async def consume(work):
+        # The helper outlives a worker that is killed. It holds the lock for as long as it uses the resource.
+        lock = open(work.resource + ".lock", "w")
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            note("overlap", work.resource)
+        with lock:
+            await asyncio.create_subprocess_exec("sleep", "100", stdout=lock)
+        note("start", work.resource, os.getpid())
+        await work.wait()
+
+    async def asgi(scope, receive, send):
+        await receive()
+        serving = asyncio.create_task(rebalanser.serve(consume))
+        await send({"type": "lifespan.startup.complete"})
+        note("boot", token=os.getppid())
+        await receive()
+        serving.cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await serving
+        await send({"type": "lifespan.shutdown.complete"})
+
+    def wsgi():
+        threading.Thread(target=rebalanser.run, args=(consume,), daemon=True).start()
+        note("boot", token=os.getppid())
+        return print
+"""
+
+SERVERS = {
+    "gunicorn": ["--workers=3", "--bind=unix:socket", "--no-control-socket", "worker:wsgi()"],
+    "uvicorn": ["--workers=3", "--uds=socket", "--lifespan=on", "--timeout-worker-healthcheck=60", "worker:asgi"],
+}
+
+
+@pytest.mark.parametrize("server", SERVERS)
+def test_a_web_server_survives_handovers_and_its_dead_worker_is_noticed(
+    group: Group, sandbox: Sandbox, server: str
+) -> None:
+    def workers(member: str) -> dict[str, int]:
+        """The process that last started each resource."""
+        return {resource: pid for _, resource, pid, name in sandbox.events("start") if name == member}
+
+    def is_served_without(pid: int) -> bool:
+        return all(workers("ann")[resource] != pid for resource in kept)
+
+    group.add("a", "b", "c", "d")
+    plain = sandbox.script("import fcntl", APPLICATION, "if __name__ == '__main__': rebalanser.run(consume)")
+    group.join("ann", [sys.executable, "-m", server, *SERVERS[server]], "--multiplex")
+    until(lambda: len(workers("ann")) == 4 and len(sandbox.events("boot")) >= 3)
+    [first] = set(workers("ann").values())
+
+    group.join("bob", plain, "--multiplex")
+    until(lambda: len(workers("bob")) == 2)
+    kept = set("abcd") - set(workers("bob"))
+    assert len(sandbox.events("start")) == 6
+
+    os.kill(first, signal.SIGTERM)
+    until(lambda: is_served_without(first))
+    assert len({master for _, _, master, _ in sandbox.events("boot")}) == 1, "the web server was restarted"
+
+    [second] = {workers("ann")[resource] for resource in kept}
+    started = len(sandbox.events("start"))
+    os.kill(second, signal.SIGKILL)
+    until(lambda: {event[1] for event in sandbox.events("start")[started:]} >= kept)
+    assert sandbox.events("overlap") == []
+    assert "command_line_ignored" not in sandbox.log("ann")
+
+
+def test_resources_are_unserved_when_no_process_takes_over(group: Group, sandbox: Sandbox) -> None:
+    def is_served() -> bool:
+        [resource] = json.loads(group.call("status", "--json").stdout)["resources"]
+        return resource["served"]
+
+    group.add("a")
+    command = sandbox.script("""
+        if os.fork() == 0:
+            rebalanser.run(lambda work: (note("start", token=os.getpid()), work.wait()))
+        else:
+            time.sleep(100)
+    """)
+    group.join("ann", command, "--multiplex")
+    until(lambda: sandbox.events() and is_served())
+    os.kill(sandbox.events()[0][2], signal.SIGTERM)
+    until(lambda: not is_served())
