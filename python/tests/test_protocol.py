@@ -400,6 +400,7 @@ def test_a_process_per_resource_reports_through_its_file_and_its_status(
     worker = start_either(f"""
         async def consume(work):
             note("start", work.resource, work.token)
+            gate("progress")
             os.remove("progress")
             work.report_progress()
             gate("progress")

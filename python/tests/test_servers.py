@@ -8,7 +8,8 @@ import signal
 import sys
 
 import pytest
-from conftest import Group, Sandbox, until
+from conftest import TIMEOUT_S, Group, Sandbox, until
+from test_protocol import Start, stopped
 
 APPLICATION = """
     import contextlib
@@ -98,3 +99,43 @@ def test_resources_are_unserved_when_no_process_takes_over(group: Group, sandbox
     until(lambda: sandbox.events() and is_served())
     os.kill(sandbox.events()[0][2], signal.SIGTERM)
     until(lambda: not is_served())
+
+
+def test_an_exit_stops_the_work_of_a_daemon_thread_before_it_joins_executors(start: Start) -> None:
+    worker = start("""
+        def block(work):
+            open("started", "w").close()
+            while not work.is_stopped:
+                time.sleep(0.01)
+
+        async def consume(work):
+            await asyncio.to_thread(block, work)
+            await asyncio.to_thread(note, "cleanup")
+
+        threading.Thread(target=rebalanser.run, args=(consume,), daemon=True).start()
+        gate("started")
+    """)
+    worker.send("start")
+    assert worker.receive() == stopped(completed=True)
+    assert worker.process.wait(TIMEOUT_S) == 0
+
+
+def test_the_work_of_a_daemon_thread_continues_while_another_thread_keeps_the_process(
+    start: Start, sandbox: Sandbox
+) -> None:
+    worker = start("""
+        def application():
+            threading.main_thread().join()
+            note("alone")
+            gate("exit")
+
+        threading.Thread(target=rebalanser.run, args=(lambda work: None,), daemon=True).start()
+        threading.Thread(target=application).start()
+        gate("return")
+    """)
+    worker.send("start")
+    assert worker.receive() == stopped(completed=True)
+    sandbox.open_gate("return")
+    until(sandbox.events)
+    worker.send("start", "b")
+    assert worker.receive() == stopped("b", completed=True)

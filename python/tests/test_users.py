@@ -74,6 +74,26 @@ WAYS = """
             note("end", name)
         kept.append(asyncio.create_task(stubborn()))
 
+    async def in_generator(name):
+        async def source():
+            try:
+                yield
+            finally:
+                await asyncio.wait_for(asyncio.sleep(0.1), 1000)
+        async def messages():
+            inner = source()
+            try:
+                yield await inner.__anext__()
+            finally:
+                await inner.aclose()
+                note("end", name)
+        async def read():
+            stream = messages()
+            async for _ in stream:
+                note("start", name)
+                await asyncio.sleep(1000)
+        asyncio.create_task(read())
+
     async def fail(name):
         while f" {name} " not in open("events").read():
             await asyncio.sleep(0.01)
@@ -98,7 +118,7 @@ if sys.version_info >= (3, 12):
 def test_every_task_has_ended_before_the_release(start_on_loop: Start, sandbox: Sandbox, factory: str) -> None:
     worker = start_on_loop(WAYS, f"def prepare(loop): loop.set_task_factory({FACTORIES[factory]})")
     ways = {"gather", "nested", "direct", "shielded", "callback", "from_thread"}
-    ways |= {"during_cancellation", "ignoring_cancellation"}
+    ways |= {"during_cancellation", "ignoring_cancellation", "in_generator"}
     for way in ways:
         worker.send("start", way)
     for _ in ways:

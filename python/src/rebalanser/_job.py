@@ -8,8 +8,9 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import AsyncGenerator, Callable
 from contextvars import ContextVar
+from weakref import WeakKeyDictionary
 
 from ._channel import Channel
 
@@ -51,6 +52,8 @@ class Job:
         self.calls: set[object] = set()
         #: For each subprocess, the function that kills it.
         self.subprocesses: set[Callable[[], None]] = set()
+        #: The asynchronous generators that it has started, in that order.
+        self.generators: WeakKeyDictionary[AsyncGenerator[object, None], None] = WeakKeyDictionary()
         #: The names of the cancelled tasks that the release waits for.
         self.lingering: list[str] = []
         self._channel = channel

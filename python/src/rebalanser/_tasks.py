@@ -1,4 +1,4 @@
-"""Ends the tasks and subprocesses of a job, and then releases it.
+"""Ends the tasks, asynchronous generators and subprocesses of a job, and then releases it.
 
 A task belongs to the job in its context. The contexts of the loop's tasks are searched, because a task factory would
 miss `asyncio.Task(...)`, and the application could replace it.
@@ -9,8 +9,9 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import gc
+import sys
 from collections import defaultdict
-from collections.abc import Coroutine
+from collections.abc import AsyncGenerator, Coroutine
 from typing import Any, TypeVar
 
 from ._job import Job, current_job
@@ -53,6 +54,20 @@ def refuse_late_tasks(loop: asyncio.AbstractEventLoop) -> None:
     vars(loop)["create_task"] = create_task
 
 
+def track_generators() -> None:
+    """Records asynchronous generators, because the garbage collector would run their cleanup after the release."""
+    original = sys.get_asyncgen_hooks().firstiter
+
+    def record(generator: AsyncGenerator[Any, Any]) -> None:
+        job = current_job.get()
+        if job is not None:
+            job.generators[generator] = None
+        if original is not None:
+            original(generator)
+
+    sys.set_asyncgen_hooks(firstiter=record)
+
+
 class Sweeper:
     """Runs in callbacks, because applications cancel all tasks when they shut down."""
 
@@ -60,10 +75,13 @@ class Sweeper:
         self._loop = loop
         #: The jobs whose function has ended, each with the tasks that were cancelled last.
         self._ending: dict[Job, list[asyncio.Task[Any]]] = {}
+        #: Keeps their generators from the garbage collector until the tasks have ended.
+        self._generators: defaultdict[Job, list[AsyncGenerator[object, None]]] = defaultdict(list)
         self._next_sweep: asyncio.Handle | None = None
 
     def add(self, job: Job) -> None:
         self._ending[job] = []
+        self._hold_generators(job)
         if self._next_sweep is None:
             self._next_sweep = self._loop.call_soon(self._sweep)
 
@@ -77,7 +95,19 @@ class Sweeper:
             self._advance(job, owned[job])
         self._next_sweep = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep) if self._ending else None
 
+    def _hold_generators(self, job: Job) -> None:
+        for generator in job.generators:
+            self._generators[job].append(generator)
+        job.generators.clear()
+
     def _advance(self, job: Job, tasks: list[asyncio.Task[Any]]) -> None:
+        self._hold_generators(job)
+        if not tasks and job in self._generators:
+            context = contextvars.copy_context()
+            context.run(current_job.set, job)
+            self._ending[job] = [context.run(self._loop.create_task, _close(self._generators.pop(job)))]
+            job.lingering = ["the cleanup of an asynchronous generator"]
+            return
         job.cancelled_generations += 1
         if not tasks or job.cancelled_generations > _MAX_GENERATIONS:
             job.is_closed = True
@@ -93,6 +123,16 @@ class Sweeper:
             del self._ending[job]
             # The callbacks of the last task may still be queued.
             self._loop.call_soon(job.release)
+
+
+async def _close(generators: list[AsyncGenerator[object, None]]) -> None:
+    # One at a time, because a generator may close those that it has started.
+    for generator in generators:
+        try:
+            await generator.aclose()
+        except (Exception, asyncio.CancelledError) as error:
+            context = {"message": f"cannot close {generator!r}", "exception": error}
+            asyncio.get_running_loop().call_exception_handler(context)
 
 
 def _owner(task: asyncio.Task[Any]) -> Job | None:

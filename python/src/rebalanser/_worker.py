@@ -12,6 +12,7 @@ import sys
 import threading
 import traceback
 from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import thread as thread_pools
 from typing import Any, NoReturn
 
 from ._channel import Channel, NoMemberError
@@ -22,7 +23,7 @@ from ._multiplex import MultiplexChannel
 from ._signals import on_sigterm
 from ._single import SingleChannel
 from ._subprocesses import track_subprocesses
-from ._tasks import Sweeper, refuse_late_tasks
+from ._tasks import Sweeper, refuse_late_tasks, track_generators
 from ._work import AsyncWork, Work
 
 #: The seconds between attempts to take over from another process of the command.
@@ -67,6 +68,7 @@ async def serve(function: Callable[[Work], object] | Callable[[AsyncWork], Await
         refuse_late_tasks(loop)
         track_executor_calls(loop)
         track_subprocesses(loop)
+        track_generators()
         with _stopping_at_exit(channel, loop):
             await _Worker(function, channel, loop).serve()
     if channel.exit_status:
@@ -94,6 +96,17 @@ def _stopping_at_exit(channel: Channel, loop: asyncio.AbstractEventLoop) -> Iter
             channel.shut_down()
             ended.wait(_EXIT_WAIT_S)
 
+    def stop_if_exiting() -> None:
+        ending = {threading.current_thread(), *thread_pools._threads_queues}
+        if all(thread.daemon or thread in ending for thread in threading.enumerate()):
+            atexit.unregister(stop)
+            stop()
+
+    # Before it calls `atexit`, Python closes all thread pools and awaits their calls, which may be awaiting the stop.
+    # Only this private hook runs earlier. It fails if the main thread has already ended.
+    if threading.current_thread().daemon:
+        with contextlib.suppress(AttributeError, RuntimeError):
+            threading._register_atexit(stop_if_exiting)  # type: ignore[attr-defined]
     atexit.register(stop)
     try:
         yield
