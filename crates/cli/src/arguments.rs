@@ -114,8 +114,7 @@ pub(crate) enum Command {
         secrets: bool,
     },
     /// Add a target to a running node (requires the API token)
-    ///
-    /// Example: roundsman add https://shop.example/health --name shop
+    #[command(after_help = "Example: roundsman add https://shop.example/health --name shop")]
     Add(crate::targets::Add),
     /// Delete targets that are not from a config file (requires the API token)
     Delete {

@@ -1,6 +1,6 @@
 //! Stores the change log as items, so that it is replicated and backed up. See `docs/internals/items.md`.
 //!
-//! An entry is one item, and the version that it replaced is another. Entries are spread over [`SHARDS`] sections
+//! An entry is one item, and the version that it replaced is another. Entries are spread over `SHARDS` sections
 //! by their subject, so a write and the lookup of one subject read only a small part of the log.
 
 use std::sync::Arc;
