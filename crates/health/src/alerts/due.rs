@@ -205,7 +205,7 @@ impl Evaluation<'_> {
         let delay = self.sink.after;
         let is_due = match incident.kind {
             Kind::Certificate | Kind::Domain => {
-                delay.is_zero() || self.is_due(after(step(incident), delay))
+                delay.is_zero() || self.is_due(delayed_warning(incident.began, delay))
             }
             Kind::Outage
             | Kind::Flapping
@@ -405,18 +405,12 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
     map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
-/// When an expiry warning reached its current severity level. `incident.began` holds the expiry time, and
-/// [`STEPS`] lists how many days before that time levels 2 and higher begin. For level 1, this returns the
-/// start of level 2, because the true start depends on the warning period, which is not available here.
-fn step(incident: &Incident) -> Wall {
-    let passed = usize::from(incident.level).saturating_sub(2);
-    let days = STEPS[passed.min(STEPS.len() - 1)];
-    Wall(
-        incident
-            .began
-            .0
-            .saturating_sub(i64::try_from(days * 86_400_000).unwrap_or(i64::MAX)),
-    )
+/// When a sink with this delay is first warned of an expiry. The true start of the warning is not stored, so
+/// the delay counts from the first of the [`STEPS`]. It ends with the last, so that the warning is in time.
+fn delayed_warning(expiry: Wall, delay: Duration) -> Wall {
+    let [first, .., last] =
+        STEPS.map(|days| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000)));
+    after(first, delay).min(last)
 }
 
 const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> bool {

@@ -540,6 +540,27 @@ fn certificate_warnings_obey_a_sinks_delay_but_not_its_reminder_interval() {
 }
 
 #[test]
+fn a_sink_with_any_delay_is_warned_before_a_certificate_expires() {
+    let is_warned = |delay_days: u64, hours_left: i64| {
+        let mut sink = Sink::new("boss");
+        sink.after = Duration::from_hours(24 * delay_days);
+        let mut harness = Harness::with(sink);
+        let ends = model::Expiry::certificate(Wall(harness.wall().0 + hours_left * 60 * MINUTE));
+        let warning = Warning::of_expiry(ends, harness.wall(), Duration::from_hours(21 * 24));
+        let incident = warning.unwrap().incident();
+        harness.set_state_with("web", State::Up, |web| web.incidents = [incident].into());
+        harness.run_minutes(5);
+        !harness.received.is_empty()
+    };
+    for (delay_days, days_left) in [(1, 13), (7, 7), (10, 4), (30, 1)] {
+        assert!(!is_warned(delay_days, 24 * days_left + 1), "{delay_days}");
+        for days in 0..=days_left {
+            assert!(is_warned(delay_days, 24 * days), "{delay_days}, {days}");
+        }
+    }
+}
+
+#[test]
 fn an_outage_with_a_start_time_in_the_future_is_sent_despite_the_sinks_delay() {
     let mut harness = Harness::delayed(5);
     let ahead = Wall(harness.wall().0 + 120 * MINUTE);
