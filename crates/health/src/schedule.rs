@@ -75,6 +75,9 @@ pub(crate) enum Effect {
 pub(crate) struct Scheduler {
     schedule: Schedule,
     pace: Pace,
+    /// Whether the current input starts the due checks. If every input did, the results of each group would
+    /// start the next one early, and groups would stay small.
+    is_group_due: bool,
     overload: Overload,
     /// The targets to remove from and add to the schedule at the end of the current input. Each `usize` is a
     /// sequence number that orders the changes across both lists.
@@ -152,9 +155,12 @@ impl Scheduler {
         if self.is_stopping {
             return first;
         }
-        let due = self.schedule.deadline();
-        let due = due.map(|due| clock.time(due) + self.pace.grouping());
-        earlier(first, earlier(due, self.pace.deadline()))
+        earlier(first, earlier(self.next_group(clock), self.pace.deadline()))
+    }
+
+    /// When the next group of scheduled checks starts.
+    fn next_group(&self, clock: &NodeClock) -> Option<Time> {
+        Some(clock.time(self.schedule.deadline()?) + self.pace.grouping())
     }
 
     /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.

@@ -593,6 +593,18 @@ fn a_stopping_node_starts_no_check_and_writes_its_counters_at_once() {
 }
 
 #[test]
+fn frequent_inputs_do_not_split_a_busy_nodes_groups_of_checks() {
+    let mut harness = Harness::with(&many(1_000));
+    harness.run_for(3 * SECOND);
+    harness.starts.clear();
+    (0..2_000).for_each(|_| harness.run_for(Duration::from_millis(1)));
+    let groups = harness.starts.chunk_by(|a, b| a.0 == b.0).count();
+    assert!((40..200).contains(&groups), "{groups}");
+    assert!(harness.starts.len().abs_diff(2_000) < 50);
+    assert_eq!(harness.node.totals().skipped, 0);
+}
+
+#[test]
 fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check() {
     let mut harness = Harness::with_web_up();
     harness.starts.clear();

@@ -75,6 +75,7 @@ impl Scheduler {
         if self.is_stopping {
             return;
         }
+        self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
         for slot in self.pace.forget_if_late(now) {
             let active = &mut checks[slot.index()];
             (active.waits, active.is_overdue) = (false, false);
@@ -117,7 +118,9 @@ impl Scheduler {
         if self.is_stopping {
             return None;
         }
-        while let Some(next) = self.schedule.next(clock.node(now)) {
+        while self.is_group_due
+            && let Some(next) = self.schedule.next(clock.node(now), self.pace.grouping())
+        {
             match next {
                 Next::Due(slot, due) => {
                     let (active, due) = (&mut checks[slot.index()], clock.time(due));

@@ -123,8 +123,9 @@ impl Schedule {
             .collect();
     }
 
-    /// The next due time at or before `now`, if any; call again until `None`.
-    pub(super) fn next(&mut self, now: NodeTime) -> Option<Next> {
+    /// The next due time at or before `now`, if any; call again until `None`. A delay of `grouping` is
+    /// intended, so it does not count as a stall.
+    pub(super) fn next(&mut self, now: NodeTime, grouping: Duration) -> Option<Next> {
         let &(due, interval) = self.order.first().filter(|(due, _)| *due <= now)?;
         let ring = self
             .rings
@@ -132,7 +133,7 @@ impl Schedule {
             .expect("`order` holds only rings that are there");
         let tolerance = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
         let tolerance = tolerance.max(interval.saturating_sub(micros(SKIP_COSTS_MAX)));
-        let next = ring.next(now, tolerance.max(micros(TOO_LATE)));
+        let next = ring.next(now, tolerance.max(micros(TOO_LATE + grouping)));
         let after = ring.due().expect("a ring in `order` has entries");
         if after != due {
             self.order.pop_first();
@@ -295,7 +296,7 @@ mod tests {
 
     fn drain(schedule: &mut Schedule, now: NodeTime) -> (Vec<u32>, u64) {
         let (mut due, mut missed) = (Vec::new(), 0);
-        while let Some(next) = schedule.next(now) {
+        while let Some(next) = schedule.next(now, Duration::ZERO) {
             match next {
                 Next::Due(slot, _) => due.push(slot.0),
                 Next::Missed(n) => missed += n,
