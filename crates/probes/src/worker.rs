@@ -20,13 +20,13 @@ use net::clock::Clock;
 use net::trace::{ProbeError, Trace};
 use tokio::runtime::{Builder, LocalOptions};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval};
 
 use crate::http::excerpt;
 use crate::http::idle::Idle;
 use crate::{Prepared, PreparedKind, Run, Shared};
 
-/// The period of the timer that detects stalls.
+/// The period of the timer that detects stalls, and the longest that an outcome waits for its batch.
 const HEARTBEAT: Duration = Duration::from_millis(20);
 /// A timer that fires later than this indicates a stall.
 const TOLERANCE: Duration = Duration::from_millis(5);
@@ -37,8 +37,6 @@ const BATCH: usize = 64;
 const RECYCLED_MAX: usize = 1_024;
 /// This many checks go to one worker, because waking another costs more CPU time than a check.
 const GROUP: usize = 16;
-/// The longest that an outcome waits for its batch. Every batch wakes the driver, which costs CPU.
-const FLUSH_AFTER: Duration = Duration::from_millis(12);
 
 /// A probe to run now.
 #[derive(Clone, Debug)]
@@ -75,6 +73,8 @@ pub struct Finished {
     pub transit: model::Transit,
 }
 
+type Sink = Box<dyn Fn(Vec<Finished>) + Send>;
+
 enum Order {
     Run(Vec<Job>),
     Forget(Slot),
@@ -99,16 +99,26 @@ impl Workers {
         idle_max: usize,
         sink: impl Fn(Vec<Finished>) + Send + Clone + 'static,
     ) -> io::Result<Self> {
-        let idle_each = idle_max / count.max(1);
+        let sinks = (0..count.max(1)).map(|_| Box::new(sink.clone()) as Sink);
+        Self::spawn(sinks.collect(), shared, clock, idle_max)
+    }
+
+    /// Not generic, or every probe would be compiled in the caller's crate, which is optimized for size.
+    fn spawn(
+        sinks: Vec<Sink>,
+        shared: &Arc<Shared>,
+        clock: Clock,
+        idle_max: usize,
+    ) -> io::Result<Self> {
+        let idle_each = idle_max / sinks.len();
         let mut workers = Self {
             orders: Vec::new(),
             threads: Vec::new(),
             next: AtomicUsize::new(0),
         };
-        for number in 0..count.max(1) {
+        for (number, sink) in sinks.into_iter().enumerate() {
             let (sender, orders) = unbounded_channel();
             let shared = Arc::clone(shared);
-            let sink = sink.clone();
             // The runtime is not `Send`, so its thread builds it and reports any error back.
             let mut builder = Builder::new_current_thread();
             builder.enable_all();
@@ -185,18 +195,18 @@ impl Drop for Workers {
 }
 
 /// One thread's state, shared by its tasks.
-struct Worker<S> {
+struct Worker {
     shared: Arc<Shared>,
     clock: Clock,
-    sink: S,
+    sink: Sink,
     idle: Idle,
     done: RefCell<Vec<Finished>>,
     in_flight: Cell<usize>,
     stalls: StallMeter,
 }
 
-impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
-    fn new(shared: Arc<Shared>, clock: Clock, idle_max: usize, sink: S) -> Rc<Self> {
+impl Worker {
+    fn new(shared: Arc<Shared>, clock: Clock, idle_max: usize, sink: Sink) -> Rc<Self> {
         let recycled = (idle_max / 8).min(RECYCLED_MAX);
         net::recycle::keep_at_most(recycled);
         Rc::new(Self {
@@ -228,7 +238,10 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
                     Some(Order::Forget(slot)) => self.idle.forget(slot),
                     None => return,
                 },
-                _ = tick.tick(), if self.in_flight.get() > 0 => self.stalls.tick(),
+                _ = tick.tick(), if self.in_flight.get() > 0 => {
+                    self.stalls.tick();
+                    self.flush();
+                }
             }
         }
     }
@@ -280,7 +293,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
     /// Waits for `probe` until its timeout, which is extended once by the length of any stall.
     async fn within(
         &self,
-        pending: &Pending<'_, S>,
+        pending: &Pending<'_>,
         timeout: Duration,
         mut probe: Pin<&mut impl Future<Output = Result<(), ProbeError>>>,
     ) -> Result<(), ProbeError> {
@@ -310,8 +323,9 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
         }
     }
 
-    /// Adds an outcome to the batch, which is sent when it is full or after [`FLUSH_AFTER`].
-    fn collect(self: &Rc<Self>, finished: Finished) {
+    /// Adds an outcome to the batch, because every message wakes the driver. The batch is sent when it is
+    /// full, when no check is left, or at the next [`HEARTBEAT`].
+    fn collect(&self, finished: Finished) {
         self.in_flight.set(self.in_flight.get() - 1);
         let count = {
             let mut done = self.done.borrow_mut();
@@ -321,14 +335,8 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
             done.push(finished);
             done.len()
         };
-        if count >= BATCH {
+        if count >= BATCH || self.in_flight.get() == 0 {
             self.flush();
-        } else if count == 1 {
-            let worker = Rc::clone(self);
-            tokio::task::spawn_local(async move {
-                sleep(FLUSH_AFTER).await;
-                worker.flush();
-            });
         }
     }
 
@@ -345,8 +353,8 @@ impl<S: Fn(Vec<Finished>) + 'static> Worker<S> {
 }
 
 /// A running check. If its task panics, it still reports an outcome.
-struct Pending<'a, S: Fn(Vec<Finished>) + 'static> {
-    worker: &'a Rc<Worker<S>>,
+struct Pending<'a> {
+    worker: &'a Rc<Worker>,
     job: &'a Job,
     trace: Trace,
     started: Instant,
@@ -354,7 +362,7 @@ struct Pending<'a, S: Fn(Vec<Finished>) + 'static> {
     is_finished: bool,
 }
 
-impl<S: Fn(Vec<Finished>) + 'static> Pending<'_, S> {
+impl Pending<'_> {
     fn late(&self) -> Duration {
         self.worker
             .stalls
@@ -378,7 +386,7 @@ impl<S: Fn(Vec<Finished>) + 'static> Pending<'_, S> {
     }
 }
 
-impl<S: Fn(Vec<Finished>) + 'static> Drop for Pending<'_, S> {
+impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if !self.is_finished && thread::panicking() {
             let mut outcome = Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Unable));
