@@ -42,6 +42,8 @@ pub(super) struct Position {
     /// The OID of the database.
     pub(super) database: i64,
     pub(super) timeline: i64,
+    /// Whether `timeline` is only the last recorded one. Each start of such a server begins an epoch.
+    pub(super) hides_timeline: bool,
     /// The revision at the last failover or restore.
     pub(super) epoch: i64,
     pub(super) revision: i64,
@@ -54,6 +56,13 @@ impl Position {
             return self.timeline < other.timeline;
         }
         self.identity == other.identity && self.epoch < other.epoch
+    }
+
+    /// Whether these are two server processes of one registry, and no timeline shows which is newer.
+    pub(super) fn competes_with(&self, other: &Self) -> bool {
+        (self.hides_timeline || other.hides_timeline)
+            && self.identity == other.identity
+            && self.epoch != other.epoch
     }
 }
 
@@ -161,7 +170,11 @@ impl Request {
         let row = client.query_typed_one(&call, &arguments).await?;
         let mut response = Response::of(&row, listens)?;
         if matches!((self, response.outcome), (Self::Status, Outcome::Done)) {
-            response.version = Some(array(&row, "revisions")?.pop().unwrap_or(1));
+            let mut facts = array(&row, "revisions")?;
+            response.version = Some(facts.pop().unwrap_or(1));
+            response.position.hides_timeline = facts.pop() == Some(1);
+        } else if let Some(known) = caller.known {
+            response.position.hides_timeline = known.hides_timeline;
         }
         Ok(response)
     }
@@ -243,6 +256,7 @@ impl Response {
                 system,
                 database,
                 timeline,
+                hides_timeline: false,
                 epoch,
                 revision,
             },

@@ -255,8 +255,9 @@ BEGIN
     IF NOT admission.is_admitted THEN
         outcome := 'rejected';
     ELSIF action = 'status' THEN
-        -- The version of the routines. A separate function would outlive the restore of an older dump.
-        revisions := ARRAY[2];
+        -- Whether the timeline is hidden, because released clients refuse a longer `place`, and the version of
+        -- the routines. A separate function would outlive the restore of an older dump.
+        revisions := ARRAY[(rebalanser_timeline() IS NULL)::int, 2];
     ELSIF waiting[1] < waiting[2] THEN
         -- Reads wait too: a member whose release was lost would find that it still holds the lock.
         outcome := CASE WHEN action IN ('read', 'write') THEN 'waiting' ELSE 'gap' END;

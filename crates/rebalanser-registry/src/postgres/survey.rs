@@ -3,6 +3,9 @@
 //! A request goes to the newest primary, and only while all other servers have been probed recently. A
 //! client therefore leaves an old primary that still accepts writes before the new one's waiting period
 //! ends. No sockets; time enters through arguments. Start reading at [`Survey::choose`].
+//!
+//! Without timelines, a restarted old primary looks like the newest one. Of two such primaries, a client
+//! uses only one that it saw promoted; see [`Survey::rival`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +50,11 @@ struct Server {
     probed: Option<Instant>,
     /// Since when all probes have failed, and the earliest time for the next one.
     backoff: Option<(Instant, Instant)>,
+    /// When the last probe that found a standby started.
+    standby: Option<Instant>,
+    /// The epochs of the primaries that lost to this one at its last response. They stay unusable while
+    /// it fails, or a single timeout would send the client back to an old primary.
+    outranks: Vec<i64>,
 }
 
 /// The result of the last request or probe.
@@ -57,6 +65,15 @@ pub(super) enum Report {
     Primary(Position),
     Standby,
     Failed(Refusal),
+}
+
+impl Report {
+    const fn position(&self) -> Option<Position> {
+        match self {
+            Self::Primary(position) => Some(*position),
+            _ => None,
+        }
+    }
 }
 
 impl From<Failure> for Report {
@@ -74,10 +91,7 @@ impl Server {
     }
 
     const fn position(&self) -> Option<Position> {
-        match self.report {
-            Report::Primary(position) => Some(position),
-            _ => None,
-        }
+        self.report.position()
     }
 
     fn is_surveyed(&self, now: Instant) -> bool {
@@ -111,7 +125,9 @@ impl Survey {
         if self.current.is_none() {
             self.pin();
             let mut all = self.servers.iter();
-            self.current = Some(all.find(|(_, server)| self.is_usable(server))?.0.clone());
+            let (target, server) = all.find(|(_, server)| self.is_usable(server))?;
+            self.current = Some(target.clone());
+            self.adopt(server.position()?);
         }
         let target = self.current.clone()?;
         let session = self.servers.get(&target)?.session.clone()?;
@@ -125,22 +141,44 @@ impl Survey {
         position.is_some_and(|position| self.admits(&position))
     }
 
-    /// Whether the position is in the known registry, and its server has not been superseded.
+    /// Whether the position is in the known registry, and its server has no successor or rival.
     pub(super) fn admits(&self, position: &Position) -> bool {
         let known = self
             .known
             .filter(|known| known.identity == position.identity);
-        known.is_some_and(|known| !position.is_older(&known))
+        known.is_some_and(|known| !position.is_older(&known)) && self.rival(position).is_none()
+    }
+
+    /// A competing primary, unless the one at `position` was seen as a standby later than it.
+    fn rival(&self, position: &Position) -> Option<&Target> {
+        // All addresses of one server report the same epoch.
+        let is_same = |it: &&Server| it.position().is_some_and(|it| it.epoch == position.epoch);
+        let addresses = self.servers.values().filter(is_same);
+        let standby = addresses.filter_map(|it| it.standby).max();
+        let is_rival = |server: &Server| match server.position() {
+            Some(other) => other.competes_with(position) && server.standby >= standby,
+            None => server.outranks.contains(&position.epoch),
+        };
+        Some(self.servers.iter().find(|(_, it)| is_rival(it))?.0)
+    }
+
+    /// Moves [`Self::known`] forward to an admitted position.
+    fn adopt(&mut self, position: Position) {
+        let is_behind = |it: Position| it.is_older(&position) || it.revision < position.revision;
+        if self.known.is_some_and(is_behind) {
+            self.known = Some(position);
+        }
     }
 
     /// Adopts the first identity, or a new one after a wipe, if all primaries agree on it.
     fn pin(&mut self) {
         let all = self.servers.values().filter_map(Server::position);
-        let all: Vec<Position> = all.chain(self.known).collect();
+        let is_unrivalled = |it: &Position| self.rival(it).is_none();
+        let all: Vec<Position> = all.filter(is_unrivalled).chain(self.known).collect();
         let is_newest = |it: &Position| !all.iter().any(|other| it.is_older(other));
         let primaries = self.servers.values().filter_map(Server::position);
         let primaries: Vec<Position> = primaries.filter(is_newest).collect();
-        let Some(&first) = primaries.first() else {
+        let Some(&first) = primaries.iter().find(|it| is_unrivalled(it)) else {
             return;
         };
         // Another database system may be a wrong address that only seems right while the real one is down.
@@ -209,20 +247,38 @@ impl Survey {
                 let delay = ((now - since) / 8).clamp(2 * SEARCH_INTERVAL, MAX_BACKOFF);
                 (since, started + delay.mul_f64(0.5 + random / 2.0))
             });
+            if matches!(report, Report::Standby) {
+                server.standby = Some(started);
+                server.outranks.clear();
+            }
             self.report(target, report);
         }
     }
 
     /// Records the result of a request. A server whose request failed is probed before it is used again.
     pub(super) fn report(&mut self, target: &Target, report: Report) {
-        if let (Report::Primary(position), Some(known)) = (&report, self.known)
-            && self.admits(position)
-            && (known.is_older(position) || known.revision < position.revision)
-        {
-            self.known = Some(*position);
-        }
+        let previous = self.servers.get(target).and_then(Server::position);
+        let position = report.position();
         if let Some(server) = self.servers.get_mut(target) {
             server.report = report;
+        }
+        let Some(position) = position.filter(|it| self.admits(it)) else {
+            return;
+        };
+        let others = self.servers.values().filter_map(Server::position);
+        let losers = others.filter(|it| it.competes_with(&position));
+        let outranks = losers.map(|it| it.epoch).collect();
+        if let Some(server) = self.servers.get_mut(target) {
+            server.outranks = outranks;
+        }
+        let may_be_old = self.known.is_some_and(|it| it.competes_with(&position));
+        if !may_be_old || self.current.as_ref() == Some(target) {
+            self.adopt(position);
+        } else if previous.is_none_or(|it| it.epoch != position.epoch) {
+            // Adopting an epoch is final, so `choose` must first learn whether there is a rival by now.
+            for (_, other) in self.servers.iter_mut().filter(|(it, _)| *it != target) {
+                (other.probed, other.backoff) = (None, None);
+            }
         }
     }
 
@@ -273,6 +329,12 @@ impl Survey {
     }
 
     fn objection(&self, position: &Position) -> String {
+        if let Some(rival) = self.rival(position) {
+            return format!(
+                "this server and {rival} have both responded as primaries, and no timeline shows \
+                 which is newer; stop the old one, and restart this client if the error remains"
+            );
+        }
         match self.known.filter(|known| position.is_older(known)) {
             Some(known) if known.timeline == position.timeline => {
                 "this primary has been superseded by one that this client has used before; if it \
@@ -296,6 +358,116 @@ impl Survey {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Identity;
+
+    fn target(name: &str) -> Target {
+        Target {
+            server: name.into(),
+            address: None,
+        }
+    }
+
+    fn primary(timeline: Option<i64>, epoch: i64) -> Report {
+        Report::Primary(Position {
+            identity: Identity(1),
+            system: 1,
+            database: 1,
+            timeline: timeline.unwrap_or(0),
+            hides_timeline: timeline.is_none(),
+            epoch,
+            revision: epoch,
+        })
+    }
+
+    fn hidden(epoch: i64) -> Report {
+        primary(None, epoch)
+    }
+
+    fn down() -> Report {
+        Report::Failed(Refusal::Unreachable("down".to_owned()))
+    }
+
+    /// Each step is an address, the result of its probe, and the addresses that are then admitted.
+    fn check<const N: usize>(steps: [(&str, Report, &str); N]) -> Survey {
+        let (mut survey, mut now) = (Survey::default(), Instant::now());
+        survey.set_targets(steps.iter().map(|step| target(step.0)).collect());
+        for (step, (name, report, expected)) in steps.into_iter().enumerate() {
+            now += Duration::from_millis(1);
+            survey.servers.get_mut(&target(name)).unwrap().probing = Some(now);
+            survey.probed(&target(name), [now, now], None, report, 0.0);
+            survey.choose(now);
+            let admitted: String = survey
+                .servers
+                .iter()
+                .filter(|(_, it)| it.position().is_some_and(|it| survey.admits(&it)))
+                .map(|(it, _)| &*it.server)
+                .collect();
+            assert_eq!(admitted, expected, "step {step}");
+        }
+        survey
+    }
+
+    #[test]
+    fn two_primaries_without_timelines_are_refused_until_one_stops() {
+        let survey = check([("a", hidden(3), ""), ("b", hidden(2), "")]);
+        let why = survey.refusal().to_string();
+        assert!(why.contains("a: this server and b "), "{why}");
+        check([
+            ("a", down(), ""),
+            ("b", hidden(2), "b"),
+            ("a", hidden(3), ""),
+            ("a", down(), "b"),
+        ]);
+    }
+
+    #[test]
+    fn the_primary_that_was_last_seen_promoted_wins() {
+        check([
+            ("b", Report::Standby, ""),
+            ("a", hidden(1), "a"),
+            ("b", hidden(2), "b"),
+            ("a", hidden(3), "b"),
+            ("b", hidden(2), "b"),
+            ("b", down(), ""),
+            ("b", hidden(2), "b"),
+            // A failback.
+            ("a", Report::Standby, "b"),
+            ("a", hidden(4), "a"),
+            ("b", hidden(5), "a"),
+        ]);
+    }
+
+    #[test]
+    fn a_new_epoch_without_a_timeline_waits_for_new_probes_of_the_other_servers() {
+        let survey = check([
+            ("b", Report::Standby, ""),
+            ("a", hidden(1), "a"),
+            ("a", hidden(3), "a"),
+        ]);
+        assert_eq!(survey.known.unwrap().epoch, 1);
+        assert!(!survey.servers[&target("b")].is_surveyed(Instant::now()));
+    }
+
+    #[test]
+    fn a_server_is_not_its_own_rival_after_a_restart() {
+        check([("a", hidden(1), "a"), ("a", hidden(2), "a")]);
+        check([
+            ("a", hidden(1), ""),
+            ("b", hidden(1), "ab"),
+            ("a", hidden(2), ""),
+            ("b", hidden(2), "ab"),
+        ]);
+    }
+
+    #[test]
+    fn visible_timelines_alone_decide() {
+        check([
+            ("a", Report::Standby, ""),
+            ("a", primary(Some(1), 3), ""),
+            ("b", primary(Some(2), 2), "b"),
+            ("b", down(), ""),
+        ]);
+    }
 
     /// The seconds at which a client connects to a server that refuses it for a minute.
     fn attempts(random: f64) -> Vec<f64> {

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use registry::Registry;
 
-use super::{Database, client};
-use crate::steps::{op, put, written};
+use super::{Database, assert_refused, client};
+use crate::fixture::until_ready;
+use crate::steps::{op, put, read, text, written};
 
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
 
@@ -120,15 +121,27 @@ async fn a_postgres_promotion_is_detected_without_the_wal_and_control_functions(
     assert_eq!(pause(stranded, "g").await, None);
     files.replicate("replica", old).expect("a replica");
     let _replica = database.serve("replica", new);
+    let witness = &*client(&[old, new]);
+    until_ready(witness).await;
     files.sql(new, "SELECT pg_promote()").expect("a promotion");
     let lost = written(stranded, vec![put("key", "lost")]).await;
 
-    // Neither client knows of the lost write.
-    assert!(pause(&*client(&[new]), "g").await.is_some());
-    let both = &*client(&[old, new]);
-    assert!(pause(both, "g").await.is_some());
+    // This client does not know of the lost write.
+    let moved = &*client(&[new]);
+    assert!(pause(moved, "g").await.is_some());
     files
         .sql(new, "UPDATE clock SET now = now + interval '11 s'")
         .expect("a step");
-    assert!(written(both, vec![put("key", "new")]).await.0 > lost.0 + 1_000_000_000);
+    assert!(written(moved, vec![put("key", "new")]).await.0 > lost.0 + 1_000_000_000);
+
+    // The old primary returns, and starts the latest epoch.
+    database.step(60);
+    database.restart();
+    let late = &*client(&[old, new]);
+    assert_refused(late, "stop the old one").await;
+    until_ready(witness).await;
+    assert_eq!(text(&read(witness, "key").await.1[0]), "new");
+    database.stop();
+    until_ready(late).await;
+    assert_eq!(text(&read(late, "key").await.1[0]), "new");
 }
