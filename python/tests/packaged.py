@@ -35,4 +35,4 @@ def test_the_wheel_alone_runs_the_first_example_of_the_manual(sandbox: Sandbox) 
 
     subprocess.run([venv / "bin/python", "-m", "rebalanser", "--version"], env={"PATH": ""}, cwd=venv, check=True)
     licences = venv.glob("lib/*/site-packages/rebalanser-*.dist-info/licenses/*")
-    assert {file.name for file in licences} == {"LICENSE-APACHE", "LICENSE-MIT"}
+    assert {file.name for file in licences} == {"LICENSE-APACHE", "LICENSE-MIT", "THIRD-PARTY-NOTICES.txt"}

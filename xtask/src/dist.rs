@@ -6,6 +6,7 @@
 mod archive;
 mod container;
 mod debian;
+mod notices;
 mod product;
 pub(crate) mod publish;
 mod trial;
@@ -77,9 +78,13 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
             put(given, &program, 0o755)?;
         }
         if program.exists() {
-            debian::pack(product, &program, &version, &dist)?;
-            let archive = archive::pack(product, &program, &version, &dist)?;
-            let image = container::pack(product, &program, &version, &dist)?;
+            let notices = notices::generate(product)?;
+            let debian = debian::pack(product, &program, &notices, &version, &dist)?;
+            let archive = archive::pack(product, &program, &notices, &version, &dist)?;
+            let image = container::pack(product, &program, &notices, &version, &dist)?;
+            for package in debian.iter().chain([&archive, &image]) {
+                trial::has_notices(product, package, &notices)?;
+            }
             results.push(trial(&program, &image)?);
             if product.name == ROUNDSMAN.name {
                 archive::pack_chart(&version, &dist)?;
@@ -90,7 +95,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     let rebalanser = dist.join(REBALANSER.name);
     if rebalanser.exists() {
         if wheel::install_tools() {
-            wheel::pack(&rebalanser, &version, &dist)?;
+            pack_wheel(&rebalanser, &version, &dist)?;
         } else {
             results.push(format!("skipped the wheel, which {}", python::MISSING));
         }
@@ -115,9 +120,16 @@ pub(crate) fn only_wheel(program: Option<PathBuf>) -> Result<()> {
     };
     let folder = root().join("target/wheel");
     remove(&folder)?;
-    let wheel = wheel::pack(&program, &Version::current()?, &folder)?;
+    let wheel = pack_wheel(&program, &Version::current()?, &folder)?;
     println!("{}", wheel.display());
     Ok(())
+}
+
+fn pack_wheel(program: &Path, version: &Version, folder: &Path) -> Result<PathBuf> {
+    let notices = notices::generate(&REBALANSER)?;
+    let wheel = wheel::pack(program, &notices, version, folder)?;
+    trial::has_notices(&REBALANSER, &wheel, &notices)?;
+    Ok(wheel)
 }
 
 /// The version information in the packages.
@@ -162,15 +174,12 @@ fn build_products(products: &[Product]) -> Result<PathBuf> {
     if !tools::install_protoc() {
         bail!("the etcd client needs protoc: apt-get install protobuf-compiler libprotobuf-dev");
     }
-    let rustc = std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into());
-    let about = read(Command::new(rustc).arg("-vV"))?;
-    let host = about.lines().find_map(|line| line.strip_prefix("host: "));
-    let host = host.context("the output of `rustc -vV` contains no host")?;
+    let host = host()?;
     // With an explicit target, the flags do not apply to build scripts and procedural macros.
     let flags = format!("target.{host}.rustflags=[{}]", FLAGS.join(", "));
     // Panic messages include the file and line even without symbols.
     let strip = "profile.release.strip=\"symbols\"";
-    let mut build = cargo(&["build", "--release", "--locked", "--target", host]);
+    let mut build = cargo(&["build", "--release", "--locked", "--target", &host]);
     build.args(["--config", &flags, "--config", strip]);
     build.args(["--features", FEATURES]);
     for Product { package, .. } in products {
@@ -179,6 +188,14 @@ fn build_products(products: &[Product]) -> Result<PathBuf> {
     // Releases always contain the vendored OpenSSL.
     run(build.env_remove("OPENSSL_NO_VENDOR"))?;
     Ok(target_directory()?.join(host).join("release"))
+}
+
+fn rustc() -> Command {
+    Command::new(std::env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()))
+}
+
+fn host() -> Result<String> {
+    Ok(read(rustc().arg("--print=host-tuple"))?.trim().to_owned())
 }
 
 fn target_directory() -> Result<PathBuf> {

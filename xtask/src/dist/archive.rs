@@ -6,13 +6,14 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::{Product, Version, put, put_all};
+use super::{Product, Version, notices, put, put_all, write};
 use crate::process::{root, run};
 
 /// Returns the archive, which unpacks to one directory of the same name.
 pub(super) fn pack(
     product: &Product,
     program: &Path,
+    notices: &str,
     version: &Version,
     dist: &Path,
 ) -> Result<PathBuf> {
@@ -21,6 +22,7 @@ pub(super) fn pack(
     let tree = scratch.path().join(&name);
     put(program, &tree.join(product.name), 0o755)?;
     put_all(product, product.archive_files, &tree)?;
+    write(&tree.join(notices::FILE), notices)?;
     for file in [
         "ARCHITECTURE.md",
         "CHANGELOG.md",

@@ -18,12 +18,14 @@ const NOBODY: &str = "65534:65534";
 pub(super) fn pack(
     product: &Product,
     program: &Path,
+    notices: &str,
     version: &Version,
     dist: &Path,
 ) -> Result<PathBuf> {
     let (name, place) = (product.name, dist.join(product.image_context));
     put(program, &place.join("root").join(name), 0o755)?;
     put_all(product, product.image_files, &place.join("root"))?;
+    write(&place.join("root").join(product.notices_path()), notices)?;
     fs::create_dir_all(place.join("data"))?;
     let recipe = fs::read_to_string(product.source("container/Containerfile"))?;
     write(&place.join("Containerfile"), &recipe)?;

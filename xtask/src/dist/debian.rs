@@ -4,7 +4,7 @@
 //! the manual, the completions and the changelog.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -15,19 +15,21 @@ use crate::process::{read, run, works};
 /// Debian requires an address, and the project has none.
 const MAINTAINER: &str = "The roundsman authors <root@localhost>";
 
-/// Packs `program` with its packaging files into `dist`.
+/// Packs `program` with its packaging files into `dist`. Returns the package, unless it is skipped.
 pub(super) fn pack(
     product: &Product,
     program: &Path,
+    notices: &str,
     version: &Version,
     dist: &Path,
-) -> Result<()> {
+) -> Result<Option<PathBuf>> {
     if !works(Command::new("dpkg-deb").arg("--version")) {
         println!("skipping the Debian package: dpkg-deb is not installed (apt-get install dpkg)");
-        return Ok(());
+        return Ok(None);
     }
     let tree = dist.join("debian");
     fill(&tree, product, program, version)?;
+    write(&tree.join(product.notices_path()), notices)?;
     describe(&tree, product, version)?;
     let architecture = architecture()?;
     let name = format!("{}_{}_{architecture}.deb", product.name, number(version));
@@ -35,8 +37,10 @@ pub(super) fn pack(
     build.args(["--root-owner-group", "-Zxz", "--build"]);
     // Makes the package reproducible.
     build.env("SOURCE_DATE_EPOCH", version.committed.to_string());
-    run(build.arg(&tree).arg(dist.join(name)))?;
-    remove(&tree)
+    let package = dist.join(name);
+    run(build.arg(&tree).arg(&package))?;
+    remove(&tree)?;
+    Ok(Some(package))
 }
 
 /// Includes the commit time, so that dpkg treats later commits of one version as upgrades.
@@ -135,13 +139,13 @@ mod tests {
             number: "1.2.3".to_owned(),
             committed,
         };
-        pack(product, &place.join("roundsman"), &version, place).unwrap();
+        pack(product, &place.join("roundsman"), "", &version, place).unwrap();
         let (name, architecture) = (product.name, architecture().unwrap());
         let name = format!("{name}_1.2.3+git{committed}_{architecture}.deb");
         place.join(name).display().to_string()
     }
 
-    fn empty_machine(place: &Path) -> std::path::PathBuf {
+    fn empty_machine(place: &Path) -> PathBuf {
         let machine = place.join("machine");
         write(&machine.join("var/lib/dpkg/status"), "").unwrap();
         fs::create_dir_all(machine.join("var/lib/dpkg/info")).unwrap();

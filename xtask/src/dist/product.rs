@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use super::notices;
 use crate::process::root;
 
 /// A program, and the files that are packed with it.
@@ -29,6 +30,11 @@ impl Product {
     /// The path of one of its packaging files.
     pub(super) fn source(&self, file: &str) -> PathBuf {
         root().join(self.packaging).join(file)
+    }
+
+    /// Where its Debian package and its image have the third-party notices.
+    pub(super) fn notices_path(&self) -> String {
+        format!("usr/share/doc/{}/{}", self.name, notices::FILE)
     }
 }
 

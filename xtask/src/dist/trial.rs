@@ -12,7 +12,9 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use super::{Product, notices};
 use crate::process::{read, run, works};
+use crate::python;
 
 /// The time that Docker allows between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(10);
@@ -104,6 +106,31 @@ pub(super) fn rebalanser(program: &Path, archive: &Path) -> Result<String> {
     Ok(format!(
         "{version}: its image serves a log, runs a command, and stops within {took} ms"
     ))
+}
+
+/// Fails unless this Debian package, image, wheel or archive contains the third-party notices.
+pub(super) fn has_notices(product: &Product, package: &Path, expected: &str) -> Result<()> {
+    let (installed, file) = (product.notices_path(), notices::FILE);
+    let folder = tempfile::tempdir()?;
+    let print = match package.extension().and_then(|it| it.to_str()) {
+        Some("deb") => format!(r#"dpkg-deb --fsys-tarfile "$0" | tar -xOf - ./{installed}"#),
+        Some("tar") => format!(r#"tar -xOf "$0" ./layer.tar | tar -xOf - ./{installed}"#),
+        Some("whl") => {
+            run(python::module("zipfile")
+                .arg("-e")
+                .args([package, folder.path()]))?;
+            format!("cat *.dist-info/licenses/{file}")
+        }
+        _ => format!(r#"tar -xOf "$0" --wildcards '*/{file}'"#),
+    };
+    let mut shell = Command::new("sh");
+    let found = read(shell.args(["-c", &print]).arg(package).current_dir(&folder))?;
+    ensure!(
+        found == expected,
+        "{file} in {} differs from the generated file",
+        package.display()
+    );
+    Ok(())
 }
 
 /// Fails unless this `rebalanser` was built with PostgreSQL, etcd and ZooKeeper.
@@ -273,4 +300,29 @@ fn signal(unshare: &Child, name: &str) -> Result<()> {
     let sent = Command::new("kill").args(["-s", name, node]).status()?;
     ensure!(sent.success(), "cannot send SIG{name} to {node}");
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dist::{PRODUCTS, Version, archive, container, debian};
+
+    #[test]
+    fn archives_images_and_debian_packages_contain_the_notices() {
+        let version = Version {
+            number: "1.2.3".to_owned(),
+            committed: 1_000,
+        };
+        for product in &PRODUCTS {
+            let folder = tempfile::tempdir().unwrap();
+            let (program, dist) = (Path::new("/bin/echo"), folder.path());
+            let debian = debian::pack(product, program, "notices", &version, dist).unwrap();
+            let others = [archive::pack, container::pack]
+                .map(|pack| pack(product, program, "notices", &version, dist).unwrap());
+            for package in debian.iter().chain(&others) {
+                has_notices(product, package, "notices").unwrap();
+                assert!(has_notices(product, package, "others").is_err());
+            }
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{Version, files, put};
+use super::{Version, files, notices, put, write};
 use crate::process::{read, run};
 use crate::python;
 
@@ -18,7 +18,12 @@ pub(super) fn install_tools() -> bool {
 }
 
 /// Packs `program` with the Python package into `folder`, and returns the wheel's path.
-pub(super) fn pack(program: &Path, version: &Version, folder: &Path) -> Result<PathBuf> {
+pub(super) fn pack(
+    program: &Path,
+    notices: &str,
+    version: &Version,
+    folder: &Path,
+) -> Result<PathBuf> {
     let scratch = tempfile::tempdir()?;
     let scratch = scratch.path();
     let tool = |module, arguments: &[&str]| {
@@ -36,6 +41,8 @@ pub(super) fn pack(program: &Path, version: &Version, folder: &Path) -> Result<P
     // Installers put this directory's files on the PATH, so no interpreter wraps the program.
     let script = tree.join(format!("{name}.data/scripts/rebalanser"));
     put(program, &script, 0o755)?;
+    let licences = tree.join(format!("{name}.dist-info/licenses"));
+    write(&licences.join(notices::FILE), notices)?;
     let platforms = check(&script, version)
         .and_then(|()| platforms(&script))
         .with_context(|| format!("cannot put {} into a wheel", program.display()))?;
