@@ -142,13 +142,21 @@ pub(crate) const TOOLS: [Tool; 20] = [
     },
 ];
 
-/// The tools that only the campaign needs.
-pub(crate) const CAMPAIGN_TOOLS: [Tool; 1] = [Tool {
+/// Only an ignored test needs this, so only the campaign installs it. It depends on `borgbackup`.
+pub(crate) const BORGMATIC: Tool = Tool {
+    name: "borgmatic",
+    programs: &["borgmatic"],
+    package: "borgmatic",
+    variable: "ROUNDSMAN_TEST_BORGMATIC",
+};
+
+/// Only the campaign's `rabbitmq` suite needs this.
+pub(crate) const RABBITMQ: Tool = Tool {
     name: "rabbitmq",
     programs: &["/usr/lib/rabbitmq/bin/rabbitmq-server"],
     package: "rabbitmq-server",
     variable: "ROUNDSMAN_TEST_RABBITMQ",
-}];
+};
 
 const NPM: Tool = Tool {
     name: "npm",

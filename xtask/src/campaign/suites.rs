@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::rotation::{Outcome, Turn};
 use crate::process::{self, cargo, read, root, works};
 use crate::test_counts::TestCounts;
-use crate::tools::{self, CAMPAIGN_TOOLS, TOOLS, on_workspace};
+use crate::tools::{self, BORGMATIC, RABBITMQ, TOOLS, on_workspace};
 use crate::{check, dist, fuzz, kubernetes, packaged, python, simulations, specs};
 
 const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
@@ -214,7 +214,7 @@ impl Tests {
 }
 
 fn development(verb: &str) -> Command {
-    tools::install(&TOOLS);
+    tools::install(TOOLS.iter().chain(&[BORGMATIC]));
     on_workspace(&["nextest", verb, "--tests", "--profile", "long"])
 }
 
@@ -296,8 +296,8 @@ fn soak() -> Result<Outcome> {
 
 /// Lints and tests the RabbitMQ example, which no other command builds.
 fn rabbitmq() -> Result<Outcome> {
-    tools::install(&CAMPAIGN_TOOLS);
-    if CAMPAIGN_TOOLS.iter().any(|tool| tool.path().is_none()) {
+    tools::install(&[RABBITMQ]);
+    if RABBITMQ.path().is_none() {
         return Ok(Outcome::NotRun("needs rabbitmq-server".to_owned()));
     }
     let example = ["--package", "rebalanser-rabbitmq", "--features", "amqp"];
