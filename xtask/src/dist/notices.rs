@@ -37,12 +37,15 @@ pub(super) fn generate(product: &Product) -> Result<String> {
             notices.add_folder(&root().join("crates/web/src/ui/static/vendor"))?;
         }
     }
-    notices
-        .add_glibc()
-        .context("cannot find the licence of glibc; build the packages on Debian or Ubuntu")?;
-    notices
-        .add_standard_library()
-        .context("cannot find the licence of the standard library; install Rust with rustup")?;
+    // Packages for one's own use can be built on any system.
+    for result in [notices.add_glibc(), notices.add_standard_library()] {
+        if let Err(error) = result {
+            println!(
+                "warning: {FILE} is incomplete ({error:#}); to distribute the packages, build \
+                 them on Debian or Ubuntu with rustup"
+            );
+        }
+    }
     let mut whole = format!(
         "{} contains the following third-party software.\n\
          Numbers in brackets refer to the texts after the list.\n{}",
