@@ -202,7 +202,7 @@ impl Scheduler {
         active.was_checked = true;
         active.has_result = active.has_recent_result(now);
         active.last_start = now;
-        active.was_late = now.since(due) > TOO_LATE;
+        active.was_late = now.since(due) > TOO_LATE + self.pace.grouping();
         self.pace.started(now);
         self.totals.started += 1;
         let ticket = active.ticket;
@@ -239,7 +239,7 @@ impl Scheduler {
         let (name, interval) = (cx.targets.rows().get(slot)?.name(), active.interval);
         let next = next_due(cx.clock.node(now), interval, phase(name, interval));
         let due = cx.clock.time(next) - interval;
-        if now.since(due) > TOO_LATE {
+        if now.since(due) > TOO_LATE + self.pace.grouping() {
             // The owed check is too late to start now, so queue it. Drop it instead if the previous check was
             // recent, or started late: the node is then overloaded, and an extra check would add load.
             if !active.was_late && due.since(active.last_start) >= RECHECK {

@@ -81,21 +81,25 @@ fn by_interval(targets: impl IntoIterator<Item = Timing>) -> BTreeMap<u64, Vec<E
 }
 
 impl Schedule {
-    /// Adds targets; O(log n) for each.
+    /// Adds targets; O(log n) for each. Also deletes the rings that [`Self::remove`] has left empty.
     pub(super) fn add(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
             self.change(interval, now, |ring| ring.add(now, entries));
         }
+        if self.rings.len() > self.order.len() {
+            self.rings.retain(|_, ring| ring.len > 0);
+        }
     }
 
-    /// Removes targets; O(log n) for each.
+    /// Removes targets; O(log n) for each. An empty ring stays, so that a target which is added again keeps
+    /// a due time that was waiting for its group.
     pub(super) fn remove(&mut self, now: NodeTime, targets: impl IntoIterator<Item = Timing>) {
         for (interval, entries) in by_interval(targets) {
             self.change(interval, now, |ring| ring.remove(&entries));
         }
     }
 
-    /// Changes one ring, creating or deleting it as needed, and updates `order`.
+    /// Changes one ring, creating it if needed, and updates `order`.
     fn change(&mut self, interval: u64, now: NodeTime, change: impl FnOnce(&mut Ring)) {
         let ring = self
             .rings
@@ -109,9 +113,6 @@ impl Schedule {
         if before != after {
             before.map(|due| self.order.remove(&(due, interval)));
             after.map(|due| self.order.insert((due, interval)));
-        }
-        if after.is_none() {
-            self.rings.remove(&interval);
         }
     }
 
@@ -178,12 +179,12 @@ impl Ring {
     }
 
     fn add(&mut self, now: NodeTime, mut entries: Vec<Entry>) {
+        // Advance `done`, so that the earlier due times of the new entries do not count as missed.
+        let recent = now.0.saturating_sub(micros(TOO_LATE));
+        let unhandled = self.due().map_or(recent, |due| due.0.saturating_sub(1));
+        self.done = self.done.max(recent.min(unhandled));
         if self.blocks.is_empty() {
-            self.done = now.0;
             self.blocks.push(Vec::new());
-        } else if self.due().is_some_and(|due| due > now) {
-            // Advance `done`, so that the earlier due times of the new entries do not count as missed.
-            self.done = self.done.max(now.0.saturating_sub(micros(TOO_LATE)));
         }
         self.len += entries.len();
         entries.sort_unstable();
@@ -316,6 +317,19 @@ mod tests {
             ],
         );
         schedule
+    }
+
+    #[test]
+    fn a_reload_while_a_check_waits_for_its_group_loses_none_and_misses_none() {
+        let waiting = (Slot(1), SECOND, 900_000);
+        let earlier = (Slot(2), SECOND, 300_000);
+        for (removed, added) in [(Some(waiting), waiting), (None, earlier)] {
+            let mut schedule = Schedule::default();
+            schedule.add(at(0), [waiting]);
+            schedule.remove(at(930), removed);
+            schedule.add(at(930), [added]);
+            assert_eq!(drain(&mut schedule, at(950)), (vec![1], 0));
+        }
     }
 
     #[test]
