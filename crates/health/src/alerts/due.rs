@@ -406,11 +406,12 @@ fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range
 }
 
 /// When a sink with this delay is first warned of an expiry. The true start of the warning is not stored, so
-/// the delay counts from the first of the [`STEPS`]. It ends with the last, so that the warning is in time.
+/// the delay counts from the first of the [`STEPS`]. It ends three days before the expiry, so that the warning
+/// is in time even if the sink's hours exclude a weekend.
 fn delayed_warning(expiry: Wall, delay: Duration) -> Wall {
-    let [first, .., last] =
+    let [first, _, latest, _] =
         STEPS.map(|days| Wall(expiry.0.saturating_sub_unsigned(days * 86_400_000)));
-    after(first, delay).min(last)
+    after(first, delay).min(latest)
 }
 
 const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> bool {

@@ -552,7 +552,7 @@ fn a_sink_with_any_delay_is_warned_before_a_certificate_expires() {
         harness.run_minutes(5);
         !harness.received.is_empty()
     };
-    for (delay_days, days_left) in [(1, 13), (7, 7), (10, 4), (30, 1)] {
+    for (delay_days, days_left) in [(1, 13), (7, 7), (10, 4), (30, 3)] {
         assert!(!is_warned(delay_days, 24 * days_left + 1), "{delay_days}");
         for days in 0..=days_left {
             assert!(is_warned(delay_days, 24 * days), "{delay_days}, {days}");
