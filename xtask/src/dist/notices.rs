@@ -37,9 +37,11 @@ pub(super) fn generate(product: &Product) -> Result<String> {
             notices.add_folder(&root().join("crates/web/src/ui/static/vendor"))?;
         }
     }
-    // Packages for one's own use can be built on any system.
+    // Packages for one's own use can be built on any system, but the release workflow must fail.
     for result in [notices.add_glibc(), notices.add_standard_library()] {
-        if let Err(error) = result {
+        if std::env::var_os("CI").is_some() {
+            result?;
+        } else if let Err(error) = result {
             println!(
                 "warning: {FILE} is incomplete ({error:#}); to distribute the packages, build \
                  them on Debian or Ubuntu with rustup"
