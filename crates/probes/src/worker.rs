@@ -36,7 +36,9 @@ const BATCH: usize = 64;
 /// together.
 const RECYCLED_MAX: usize = 1_024;
 /// This many checks go to one worker, because waking another costs more CPU time than a check.
-const GROUP: usize = 16;
+const GROUP: usize = 64;
+/// The same if any of them uses TLS. Handshakes that wait for each other inflate the measured latencies.
+const TLS_GROUP: usize = 16;
 
 /// A probe to run now.
 #[derive(Clone, Debug)]
@@ -151,12 +153,14 @@ impl Workers {
             return;
         }
         let mut parts: Vec<Vec<Job>> = self.orders.iter().map(|_| Vec::new()).collect();
-        let groups = jobs.len().div_ceil(GROUP);
+        let has_tls = jobs.iter().any(|job| job.prepared.options.starts_secure);
+        let group = if has_tls { TLS_GROUP } else { GROUP };
+        let groups = jobs.len().div_ceil(group);
         let first = self.next.fetch_add(groups, Relaxed);
         for (nth, job) in jobs.into_iter().enumerate() {
             let worker = match &job.prepared.kind {
                 PreparedKind::Http(http) if http.keeps_alive() => self.worker_of(job.check.slot),
-                _ => first.wrapping_add(nth / GROUP) % parts.len(),
+                _ => first.wrapping_add(nth / group) % parts.len(),
             };
             parts[worker].push(job);
         }
