@@ -54,7 +54,7 @@ pub(super) struct Accumulator {
     is_excused: bool,
     /// What this node last saved and shared with peers: (period number, observed milliseconds). A save does
     /// not update this field if the last check result had already expired.
-    shared: Option<(u32, u64)>,
+    shared: Option<(u32, u32)>,
     /// When the state inherited from the previous owner expires. Time in that state is not counted yet. If
     /// the target's history has recent data, `trust` moves this value to `until`, which starts the count.
     inherited: Option<Wall>,
@@ -216,7 +216,7 @@ impl Accumulator {
     /// How many observed milliseconds of a period this node has sent to peers; `None` before any save.
     pub(super) fn shared(&self, period: u32) -> Option<u64> {
         let (last, seen_ms) = self.shared.filter(|(last, _)| *last <= period)?;
-        Some(if last == period { seen_ms } else { 0 })
+        Some(if last == period { seen_ms.into() } else { 0 })
     }
 
     fn enter(&mut self, state: State) {
@@ -314,7 +314,7 @@ impl Accumulator {
     /// Records that `cell` was stored for `period` at `now`.
     pub(super) fn saved(&mut self, now: Wall, period: u32, cell: Cell) {
         if now <= self.until {
-            self.shared = Some((period, cell.seen_ms()));
+            self.shared = Some((period, cell.up_ms.saturating_add(cell.down_ms)));
         }
         (self.saved, self.saved_at) = (self.durations(), Some(self.at));
     }

@@ -14,7 +14,7 @@ use crate::view::Placement;
 use crate::{Row, View};
 
 /// What each target adds to the time between two comparisons, which keeps them below 5 % CPU.
-const COMPARE_EACH: Duration = Duration::from_micros(20);
+const COMPARE_EACH: Duration = Duration::from_micros(40);
 /// How often the targets are compared although no change is apparent. This is also the least time between two
 /// lists that overrule another node's, in case two nodes take themselves for the first.
 const COMPARE_EVERY: Duration = Duration::from_mins(1);
@@ -102,11 +102,16 @@ impl Catalog {
         }
         self.token = (view.placement().clone(), counts.paused, counts.unknown);
         self.compared_at = now;
-        let mut list = Vec::from_iter(view.rows(None).map(hashes));
-        list.sort_unstable();
-        let sum = list.iter().fold(0, |sum, it| it.1.wrapping_add(sum));
         let before = self.list.take().filter(|_| is_mine);
         let before = before.map(|(_, list)| list).unwrap_or_default();
+        let (mut list, mut changed) = (Vec::with_capacity(view.len()), Vec::new());
+        for row in view.rows(None) {
+            let hashes = hashes(row);
+            changed.extend(before.binary_search(&hashes).is_err().then_some(row));
+            list.push(hashes);
+        }
+        list.sort_unstable();
+        let sum = list.iter().fold(0, |sum, it| it.1.wrapping_add(sum));
         let is_gone = |name: &u64| list.binary_search_by_key(name, |it| it.0).is_err();
         let deleted = Vec::from_iter(before.iter().map(|it| it.0).filter(is_gone));
         self.list = Some((sum, list));
@@ -124,8 +129,7 @@ impl Catalog {
         if !is_mine {
             self.agreed_at = foreign;
         }
-        let rows = view.rows(None);
-        let changed = rows.filter(move |row| before.binary_search(&hashes(row)).is_err());
+        let changed = changed.into_iter();
         let first = [Record::Checksum(at, sum)].into_iter();
         let records = first
             .chain((latest.is_none() && previous == Some(sum)).then_some(Record::Repeat(at)))
