@@ -217,10 +217,17 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         watched: options.auto_reload.then(Inputs::default),
         secrets: SecretFiles::default(),
     };
-    let reading = tokio::task::spawn_blocking(move || {
+    let (sender, reading) = tokio::sync::oneshot::channel();
+    let read = move || {
         let loaded = inputs.record(|| config::load_at_startup(path.as_deref()));
-        loaded.map(|(config, rest)| (config, rest, inputs))
-    });
+        let _ = sender.send(loaded.map(|(config, rest)| (config, rest, inputs)));
+    };
+    // Not on the blocking pool: while the thread that allocated the file's text lives on idly, the
+    // allocator cannot release that memory.
+    let thread = std::thread::Builder::new().name("config".into());
+    thread
+        .spawn(read)
+        .map_err(cannot_start("the config reader"))?;
     let (config, rest, inputs) = tokio::select! {
         read = reading => read
             .map_err(|_| RunError::Machine("internal error while reading the config; please report this".into()))?
