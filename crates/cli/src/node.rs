@@ -217,7 +217,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         watched: options.auto_reload.then(Inputs::default),
         secrets: SecretFiles::default(),
     };
-    let (sender, reading) = tokio::sync::oneshot::channel();
+    let (sender, reading) = oneshot::channel();
     let read = move || {
         let loaded = inputs.record(|| config::load_at_startup(path.as_deref()));
         let _ = sender.send(loaded.map(|(config, rest)| (config, rest, inputs)));
