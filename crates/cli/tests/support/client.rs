@@ -65,6 +65,8 @@ impl Client {
     pub(crate) fn new(name: &str, address: SocketAddr, timeout: Duration) -> Self {
         let config = Agent::config_builder()
             .http_status_as_error(false)
+            // A node closes an idle connection after 10 s, and a request at that moment would fail.
+            .max_idle_age(Duration::from_secs(5))
             .proxy(None);
         Self {
             name: name.to_owned(),
