@@ -37,7 +37,7 @@ const BATCH: usize = 64;
 const RECYCLED_MAX: usize = 1_024;
 /// This many checks go to one worker, because waking another costs more CPU time than a check.
 const GROUP: usize = 64;
-/// The same if any of them uses TLS. Handshakes that wait for each other inflate the measured latencies.
+/// The same if any is likely to use TLS. Handshakes that wait for each other inflate the measured latencies.
 const TLS_GROUP: usize = 16;
 
 /// A probe to run now.
@@ -153,7 +153,10 @@ impl Workers {
             return;
         }
         let mut parts: Vec<Vec<Job>> = self.orders.iter().map(|_| Vec::new()).collect();
-        let has_tls = jobs.iter().any(|job| job.prepared.options.starts_secure);
+        let has_tls = jobs.iter().any(|job| {
+            job.prepared.options.starts_secure
+                || matches!(job.prepared.kind, PreparedKind::HttpSteps(_))
+        });
         let group = if has_tls { TLS_GROUP } else { GROUP };
         let groups = jobs.len().div_ceil(group);
         let first = self.next.fetch_add(groups, Relaxed);
