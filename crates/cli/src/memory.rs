@@ -1,5 +1,7 @@
 //! The allocator, and the return of free memory to the system.
 
+use std::ops::Deref;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
 
@@ -25,4 +27,56 @@ pub(crate) fn release_periodically() {
         }
     };
     let _ = thread::Builder::new().name("memory".into()).spawn(release);
+}
+
+/// A value that is freed by the thread that called [`lend`].
+pub(crate) struct Loan<T> {
+    // Fields are dropped in this order, so the lender's reference is the last one.
+    value: Arc<T>,
+    _wakes_lender: mpsc::Sender<()>,
+}
+
+impl<T> Deref for Loan<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.value
+    }
+}
+
+/// Passes `value` to another thread with `send`, and blocks until that thread has dropped it.
+///
+/// With mimalloc, a large block can stay resident unless the thread that allocated it also frees it.
+pub(crate) fn lend<T>(value: T, send: impl FnOnce(Loan<T>)) {
+    let (value, (sender, dropped)) = (Arc::new(value), mpsc::channel());
+    send(Loan {
+        value: Arc::clone(&value),
+        _wakes_lender: sender,
+    });
+    let _ = dropped.recv();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct ReportsDrop(mpsc::Sender<thread::ThreadId>);
+
+    impl Drop for ReportsDrop {
+        fn drop(&mut self) {
+            self.0.send(thread::current().id()).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_lent_value_is_freed_by_the_lender() {
+        let (sender, freed_by) = mpsc::channel();
+        lend(ReportsDrop(sender), |loan| {
+            thread::spawn(move || {
+                thread::sleep(Duration::from_millis(50));
+                drop(loan);
+            });
+        });
+        assert_eq!(freed_by.recv().unwrap(), thread::current().id());
+    }
 }

@@ -220,10 +220,14 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     let (sender, reading) = oneshot::channel();
     let read = move || {
         let loaded = inputs.record(|| config::load_at_startup(path.as_deref()));
-        let _ = sender.send(loaded.map(|(config, rest)| (config, rest, inputs)));
+        let send = |result| drop(sender.send(result));
+        match loaded {
+            Ok((config, Some(rest))) => {
+                crate::memory::lend(rest, |rest| send(Ok((config, Some(rest), inputs))))
+            }
+            other => send(other.map(|(config, _)| (config, None, inputs))),
+        }
     };
-    // Not on the blocking pool: while the thread that allocated the file's text lives on idly, the
-    // allocator cannot release that memory.
     let thread = std::thread::Builder::new().name("config".into());
     thread
         .spawn(read)

@@ -23,12 +23,13 @@ use super::limits::Limits;
 use super::{
     ConfigFiles, RunError, RunOptions, address, cannot_start, join, join_failures, loader,
 };
+use crate::memory::Loan;
 
 /// The inputs of startup, once the API is listening.
 pub(super) struct Boot {
     pub(super) config: Config,
     /// The part of the config that has not been read yet.
-    pub(super) rest: Option<DeferredTargets>,
+    pub(super) rest: Option<Loan<DeferredTargets>>,
     pub(super) inputs: ConfigFiles,
     pub(super) options: RunOptions,
     pub(super) limits: Limits,
