@@ -27,25 +27,33 @@ const MEMBERS_FIRST: [[Step; 3]; 2] = [[Member; 3], [Server(2), Server(1), Serve
 #[test]
 #[ignore = "builds the released program"]
 fn a_rolling_upgrade_from_bc4e453_with_servers_first_keeps_exclusion_and_service() {
-    upgrade("bc4e453", SERVERS_FIRST.as_flattened()).unwrap();
+    upgrade("bc4e453", SERVERS_FIRST.as_flattened(), &[]).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
 fn a_rolling_upgrade_from_bc4e453_with_members_first_keeps_exclusion_and_service() {
-    upgrade("bc4e453", MEMBERS_FIRST.as_flattened()).unwrap();
+    upgrade("bc4e453", MEMBERS_FIRST.as_flattened(), &[]).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
 fn a_rolling_upgrade_from_f063056_with_servers_first_keeps_exclusion_and_service() {
-    upgrade("f063056", SERVERS_FIRST.as_flattened()).unwrap();
+    upgrade("f063056", SERVERS_FIRST.as_flattened(), &[]).unwrap();
 }
 
 #[test]
 #[ignore = "builds the released program"]
 fn a_rolling_upgrade_from_f063056_with_members_first_keeps_exclusion_and_service() {
-    upgrade("f063056", MEMBERS_FIRST.as_flattened()).unwrap();
+    upgrade("f063056", MEMBERS_FIRST.as_flattened(), &[]).unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn a_rolling_upgrade_from_ce347832_and_a_rollback_keep_exclusion_and_service() {
+    // The same order in both directions lets each version's members use the other's servers.
+    let steps = SERVERS_FIRST.as_flattened();
+    upgrade("ce347832", steps, steps).unwrap();
 }
 
 #[test]
@@ -73,7 +81,7 @@ fn members_of_ce347832_work_through_a_postgres_migration_failovers_and_a_rollbac
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
-fn upgrade(release: &str, steps: &[Step]) -> Result<()> {
+fn upgrade(release: &str, forward: &[Step], back: &[Step]) -> Result<()> {
     // The build may need the network, so it comes first.
     let cache = env!("CARGO_TARGET_TMPDIR");
     let old = testkit::released(cache, release, "rebalanser-cli", "rebalanser");
@@ -83,17 +91,20 @@ fn upgrade(release: &str, steps: &[Step]) -> Result<()> {
         return Ok(());
     }
     let mut cluster = Cluster::start(Kind::Log, 7, &old)?;
-    new.clone_into(&mut cluster.program);
-    for (round, &step) in steps.iter().enumerate() {
-        cluster.note(&format!("upgrade: {step:?}"));
+    let forward = forward.iter().map(|&step| (step, new));
+    let steps = Vec::from_iter(forward.chain(back.iter().map(|&step| (step, &*old))));
+    for (round, &(step, program)) in steps.iter().enumerate() {
+        let change = format!("the replacement of {step:?} with {}", program.display());
+        cluster.note(&change);
+        program.clone_into(&mut cluster.program);
         match step {
-            Server(at) => cluster.ensemble.replace(at, new)?,
+            Server(at) => cluster.ensemble.replace(at, program)?,
             Member => {
                 let name = cluster.stop_member(0);
                 cluster.start_member_as(&name);
             }
         }
-        cluster.recover(&format!("the upgrade of {step:?}"), Instant::now());
+        cluster.recover(&change, Instant::now());
         churn(&mut cluster, round, [&old, new]);
         // The two remaining servers must form a majority, whichever versions they run.
         cluster.inject(Fault::KillLeader)?;
