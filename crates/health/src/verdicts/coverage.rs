@@ -20,10 +20,12 @@ impl Verdicts {
         for name in owners {
             self.late_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
+        // Every watermark is overdue after this node has slept, which is not the owners' fault.
+        let woke = cx.continuity.woke();
         let lasting = self
             .late_since
             .iter()
-            .filter(|it| cx.now.since(*it.1) >= RESTART);
+            .filter(|it| cx.now.since(woke.max(*it.1)) >= RESTART);
         let owners = Vec::from_iter(lasting.map(|it| Arc::clone(it.0)));
         let (late, reviewed) = &mut self.late;
         let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
@@ -54,8 +56,12 @@ impl Verdicts {
     /// delivers some packets but no results. Waiting for the failure detector would take too long: on an
     /// isolated node, the detector needs about ten seconds to declare each member dead.
     pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
-        let is_silent =
-            cx.cluster.living_in(None) > 1 && cx.now.since(cx.members().last_packet) > PEER_TIMEOUT;
+        // This node's own sleep neither counts as silence nor ends one.
+        let silent_since = match self.is_cut_off {
+            true => cx.members().last_packet,
+            false => cx.members().last_packet.max(cx.continuity.woke()),
+        };
+        let is_silent = cx.cluster.living_in(None) > 1 && cx.now.since(silent_since) > PEER_TIMEOUT;
         let mut members = cx.members().membership.members();
         let is_cut_off = is_silent
             || self.uplink.is_disconnected()

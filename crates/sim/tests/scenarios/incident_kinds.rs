@@ -265,3 +265,21 @@ fn every_alert_about_a_target_node_or_zone_has_an_incident_that_lists_its_sink()
         );
     }
 }
+
+#[test]
+fn a_node_that_wakes_briefly_between_two_sleeps_reports_no_gap() {
+    for (nodes, rule) in [(2, "interval=5s"), (3, "interval=30s fall=1")] {
+        for asleep_again in [217.4, 218.4, 220.9] {
+            let run = holds(&format!(
+                "end 350s\nnode n count={nodes}\ntarget web count=3 {rule}\nsink mail
+                103s..216.851s stall n1\n{asleep_again}s..307.3s stall n1"
+            ));
+            assert_eq!(received(&run.record, "web").count(), 0);
+            let incidents = listed(&run);
+            assert!(
+                incidents.iter().all(|it| it.kind == "node"),
+                "{incidents:#?}"
+            );
+        }
+    }
+}
