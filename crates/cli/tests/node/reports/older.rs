@@ -66,7 +66,9 @@ fn downtime_survives_an_upgrade_a_rollback_and_another_upgrade() {
 
         boot_program_at(&mut node, old.as_ref(), &faketime, "2025-10-15 12:00:00");
         let kept = millis(&node, "t0", "down_ms");
-        assert!(kept >= first - 300, "{commit}: {kept} of {first} ms");
+        // 0.1.0 cannot read the later format of the history.
+        let readable = first + if commit == "bc4e453" { 0 } else { second };
+        assert!(kept >= readable - 300, "{commit}: {kept} of {readable} ms");
         let all = first + second + new_outage(&node);
         node.stop();
 
