@@ -44,7 +44,7 @@ impl<T> Deref for Loan<T> {
     }
 }
 
-/// Passes `value` to another thread with `send`, and blocks until that thread has dropped it.
+/// Passes `value` to another thread with `send`, blocks until that thread drops the loan, and then frees it.
 ///
 /// With mimalloc, a large block can stay resident unless the thread that allocated it also frees it.
 pub(crate) fn lend<T>(value: T, send: impl FnOnce(Loan<T>)) {

@@ -228,6 +228,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
             other => send(other.map(|(config, _)| (config, None, inputs))),
         }
     };
+    // Not on the blocking pool, because the allocator releases a thread's free memory when it exits.
     let thread = std::thread::Builder::new().name("config".into());
     thread
         .spawn(read)
