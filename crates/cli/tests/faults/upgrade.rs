@@ -1,10 +1,12 @@
-//! Rolling upgrades from the real binary of each release, on the same data directories.
+//! Rolling upgrades from the real binary of each release, and a rollback to 0.2.0, on the same
+//! data directories.
 //!
 //! The tests follow the procedure in the cluster guide, and observe only the targets, a webhook and
 //! the API. [`Scenario`] checks that no healthy target is reported as down, and that the targets that
 //! it creates through the API before and during the upgrade survive.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use serde_json::{Value, json};
@@ -14,18 +16,23 @@ use crate::fleet::{DETECTION, Fleet, INTERVAL, always_fails};
 use crate::loopback::GAP_MAX;
 use crate::network::{NODES, Network};
 use crate::scenario::{Outage, SHORT, Scenario};
-use crate::support::process::released;
+use crate::support::client::{list, request};
+use crate::support::process::{released, run};
 use crate::support::targets::Mode;
 
 /// The target that is silenced, and down during the whole upgrade.
 const SILENCED: usize = SHORT.targets - 1;
+/// The same for the rollback, with a silence from the new version.
+const SILENCED_LATER: usize = SHORT.targets - 2;
+/// The target whose outage is notified before the rollback, and ends after it.
+const OPEN: usize = SHORT.targets - 3;
 
 #[test]
 #[ignore = "builds the released program"]
 fn from_7853938_which_has_no_alerts() {
     let mut upgrade = Upgrade::start("7853938", false);
     let recorded = upgrade.record_an_outage();
-    upgrade.replace_all();
+    upgrade.replace_all(testkit::roundsman!(), "upgraded");
     // New config keys can be used only after all nodes are upgraded.
     for node in &upgrade.scenario.fleet.nodes {
         node.replace_config(&(node.read_config() + &upgrade.sink));
@@ -33,40 +40,77 @@ fn from_7853938_which_has_no_alerts() {
     }
     upgrade.expect_alerts();
     upgrade.record_an_outage();
-    upgrade.end(&recorded);
+    upgrade.expect_history(&recorded);
+    upgrade.end();
 }
 
 #[test]
 #[ignore = "builds the released program"]
 fn from_bc4e453() {
-    upgrade_with_alerts("bc4e453");
+    let (upgrade, _) = upgrade_with_alerts("bc4e453");
+    upgrade.end();
 }
 
 #[test]
 #[ignore = "builds the released program"]
 fn from_f063056() {
-    upgrade_with_alerts("f063056");
+    let (upgrade, _) = upgrade_with_alerts("f063056");
+    upgrade.end();
 }
 
 #[test]
 #[ignore = "builds the released program"]
 fn from_ce347832() {
-    upgrade_with_alerts("ce347832");
+    let (mut upgrade, recorded_by_old) = upgrade_with_alerts("ce347832");
+    let api_sink = Webhook::default();
+    let token = upgrade.create_items(&api_sink);
+    upgrade.silence(SILENCED_LATER);
+    upgrade.scenario.fail(SILENCED_LATER);
+    upgrade.scenario.fail(OPEN);
+    upgrade.notified(OPEN, "down");
+    // No node is replaced during this delivery, so a repeat is an error.
+    upgrade.notifications.latest.remove(&OPEN);
+    let recorded_by_new = upgrade.record_an_outage();
+    let outages = [recorded_by_old.target, recorded_by_new.target, OPEN];
+    let items = upgrade.read_items(outages);
+
+    upgrade.roll_back();
+
+    for (path, pointer, before) in &items {
+        let lost = upgrade.on_each_node(path, |after| after.pointer(pointer) == Some(before));
+        upgrade
+            .scenario
+            .report
+            .none(&format!("changes of {path}#{pointer}"), &lost);
+    }
+    let bearer = format!("Bearer {token}");
+    for node in &upgrade.scenario.fleet.nodes {
+        let response = request(
+            "GET",
+            &node.url("/v1/tokens"),
+            &[("Authorization", bearer.as_str())],
+            "",
+        );
+        assert_eq!(response.status, 200, "{}: {response:?}", node.name);
+    }
+    upgrade.expect_silences();
+    upgrade.expect_history(&recorded_by_old);
+    upgrade.expect_history(&recorded_by_new);
+    upgrade.restore(OPEN);
+    upgrade.end();
+    assert_eq!(api_sink.outages(&format!("t{OPEN}")), (1, 1));
 }
 
-fn upgrade_with_alerts(commit: &str) {
+fn upgrade_with_alerts(commit: &str) -> (Upgrade, RecordedOutage) {
     let mut upgrade = Upgrade::start(commit, true);
     upgrade.expect_alerts();
-    let silence = upgrade.silence();
+    upgrade.silence(SILENCED);
     let recorded = upgrade.record_an_outage();
     upgrade.scenario.fail(SILENCED);
-    upgrade.replace_all();
-    let lost = upgrade.on_each_node("/api/v2/silences", |silences| {
-        let mut silences = silences.as_array().into_iter().flatten();
-        silences.any(|it| it["id"] == silence && it["status"]["state"] == "active")
-    });
-    upgrade.scenario.report.none("lost silences", &lost);
-    upgrade.end(&recorded);
+    upgrade.replace_all(testkit::roundsman!(), "upgraded");
+    upgrade.expect_silences();
+    upgrade.expect_history(&recorded);
+    (upgrade, recorded)
 }
 
 /// What the API reported about a finished outage.
@@ -114,6 +158,9 @@ struct Upgrade {
     sink: String,
     /// Whether all nodes have the sink.
     has_alerts: bool,
+    /// The released program.
+    old: String,
+    silence_ids: Vec<Value>,
 }
 
 impl Upgrade {
@@ -130,6 +177,8 @@ impl Upgrade {
             notifications,
             sink,
             has_alerts: false,
+            old: old.to_owned(),
+            silence_ids: Vec::new(),
         }
     }
 
@@ -160,21 +209,25 @@ impl Upgrade {
     /// Requires the notification of an outage, ends the outage, and requires its recovery.
     fn recover(&mut self, outage: Outage) {
         self.notified(outage.target, "down");
-        self.scenario.fleet.targets.set(outage.target, Mode::Up);
-        self.notified(outage.target, "up");
+        self.restore(outage.target);
+    }
+
+    fn restore(&mut self, target: usize) {
+        self.scenario.fleet.targets.set(target, Mode::Up);
+        self.notified(target, "up");
         for node in &self.scenario.fleet.nodes {
-            let path = format!("/v1/targets/t{}", outage.target);
+            let path = format!("/v1/targets/t{target}");
             node.wait("the target is up again", || {
                 node.get_or_null(&path)["state"] == "up"
             });
         }
     }
 
-    fn silence(&self) -> Value {
+    fn silence(&mut self, target: usize) {
         let time = |offset| SystemTime::now() + Duration::from_secs(offset);
         let time = |offset| humantime::format_rfc3339_seconds(time(offset)).to_string();
         let body = json!({
-            "matchers": [{ "name": "target", "value": format!("t{SILENCED}"), "isRegex": false }],
+            "matchers": [{ "name": "target", "value": format!("t{target}"), "isRegex": false }],
             "startsAt": time(0),
             "endsAt": time(3_600),
             "createdBy": "test",
@@ -183,7 +236,78 @@ impl Upgrade {
         let node = &self.scenario.fleet.nodes[0];
         let created = node.post_json("/api/v2/silences", &body).expect("it runs");
         assert_eq!(created.status, 200, "{created:?}");
-        created.json()["silenceID"].clone()
+        self.silence_ids.push(created.json()["silenceID"].clone());
+    }
+
+    fn expect_silences(&mut self) {
+        let lost = self.on_each_node("/api/v2/silences", |silences| {
+            let mut active = list(silences);
+            active.retain(|it| it["status"]["state"] == "active");
+            let is_active = |id: &Value| active.iter().any(|it| it["id"] == *id);
+            self.silence_ids.iter().all(is_active)
+        });
+        self.scenario.report.none("lost silences", &lost);
+    }
+
+    /// Creates a paused target, a sink, a notice and a token, and returns the token's value.
+    fn create_items(&self, sink: &Webhook) -> String {
+        let send = |method: &str, path: &str, body: Value| {
+            let response = self.scenario.fleet.nodes[0].send(method, path, &body.to_string());
+            assert!(matches!(response.status, 200 | 201), "{path}: {response:?}");
+            response.json()
+        };
+        let url = self.scenario.fleet.targets.url(SHORT.targets);
+        send("PUT", "/v1/targets/kept", json!({ "http": url }));
+        send("POST", "/v1/pauses", json!({ "targets": ["kept"] }));
+        let url = format!("http://{}/", sink.listen([127, 0, 0, 1].into()));
+        send("PUT", "/v1/sinks/kept", json!({ "webhook": url }));
+        let notice = json!({ "title": "kept", "text": "Looking" });
+        send("POST", "/v1/notices", notice);
+        let token = json!({ "name": "kept", "role": "admin" });
+        let created = send("POST", "/v1/tokens", token);
+        created["token"].as_str().expect("a value").to_owned()
+    }
+
+    /// Returns the path, JSON pointer and value of fields of those items and of these targets'
+    /// outages. Whole responses would differ, because 0.2.0 has fewer fields.
+    fn read_items(&self, outages: [usize; 3]) -> Vec<(String, String, Value)> {
+        let mut items = Vec::new();
+        let mut read = |path: &str, parent: &str, keys: &[&str]| {
+            let response = self.scenario.fleet.nodes[0].get(path);
+            for key in keys {
+                let pointer = format!("{parent}/{key}");
+                let Some(value) = response.pointer(&pointer) else {
+                    panic!("{path} lacks {pointer}: {response}");
+                };
+                items.push((path.to_owned(), pointer, value.clone()));
+            }
+        };
+        read("/v1/targets/kept", "", &["address", "state"]);
+        read("/v1/pauses", "/items/0", &["target", "since", "until"]);
+        read("/v1/sinks/kept", "", &["settings"]);
+        read("/v1/notices", "/items/0", &["title", "updates/0/text"]);
+        for target in outages {
+            let path = format!("/v1/incidents?target=t{target}");
+            read(&path, "/items/0", &["began_at", "ended_at", "reason"]);
+        }
+        items
+    }
+
+    /// Follows the downgrade steps in `docs/reference/compatibility.md`.
+    fn roll_back(&mut self) {
+        let old = self.old.clone();
+        let validate = |file: String| {
+            let mut command = Command::new(&old);
+            run(command.arg("validate").arg(file).env("NODE_NAME", "n0")).success();
+        };
+        let nodes = &self.scenario.fleet.nodes;
+        nodes[0].backup();
+        validate(nodes[0].write("export.yaml", nodes[0].cli(&["export"]).success()));
+        for node in nodes {
+            validate(node.config());
+            node.cli(&["reload"]).success();
+        }
+        self.replace_all(&old, "rolled back");
     }
 
     fn record_an_outage(&mut self) -> RecordedOutage {
@@ -211,11 +335,11 @@ impl Upgrade {
         recorded
     }
 
-    /// Replaces each node with today's program, just after one of its targets has started to fail.
-    fn replace_all(&mut self) {
-        self.scenario.fleet.program = testkit::roundsman!().to_owned();
+    /// Replaces each node with `program`, just after one of its targets has started to fail.
+    fn replace_all(&mut self, program: &str, change: &str) {
+        program.clone_into(&mut self.scenario.fleet.program);
         for nth in 0..NODES {
-            let what = format!("n{nth} upgraded");
+            let what = format!("n{nth} {change}");
             let others: Vec<usize> = (0..NODES).filter(|other| *other != nth).collect();
             let from = Instant::now();
             let outage = self.scenario.outage(Some(nth));
@@ -240,7 +364,7 @@ impl Upgrade {
             .collect()
     }
 
-    fn end(mut self, recorded: &RecordedOutage) {
+    fn expect_history(&mut self, recorded: &RecordedOutage) {
         let target = format!("/v1/targets/t{}", recorded.target);
         let lost = self.on_each_node(&format!("{target}/history"), |history| {
             transitions(history) == recorded.transitions
@@ -266,6 +390,9 @@ impl Upgrade {
                 .report
                 .none(&format!("reported {what}"), &lost);
         }
+    }
+
+    fn end(mut self) {
         // A notification can be held back for this long, to be grouped with others.
         self.scenario.sleep(Duration::from_secs(15));
         self.notifications.receive();

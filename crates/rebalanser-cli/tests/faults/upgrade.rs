@@ -1,14 +1,20 @@
-//! A rolling upgrade from each released program, on the same data directories.
+//! A rolling upgrade from each released program, and a rollback to 0.2.0, on the same data
+//! directories. With a rollback, each version's servers start from the other's snapshots.
 //!
 //! After every replaced process, both versions remove and add resources. The names are reused, so
 //! the checker also compares the tokens from before a removal with those after it.
 
 use std::fs;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use registry::{Change, Op};
 use rustix::process::Signal;
+use testkit::Wait;
+use testkit::fixtures::block_on;
+use tokio::task::{JoinSet, LocalSet};
 
 use self::Step::{Member, Server};
 use crate::cluster::{Cluster, Kind};
@@ -91,34 +97,68 @@ fn upgrade(release: &str, forward: &[Step], back: &[Step]) -> Result<()> {
         return Ok(());
     }
     let mut cluster = Cluster::start(Kind::Log, 7, &old)?;
-    let forward = forward.iter().map(|&step| (step, new));
-    let steps = Vec::from_iter(forward.chain(back.iter().map(|&step| (step, &*old))));
-    for (round, &(step, program)) in steps.iter().enumerate() {
-        let change = format!("the replacement of {step:?} with {}", program.display());
-        cluster.note(&change);
-        program.clone_into(&mut cluster.program);
-        match step {
-            Server(at) => cluster.ensemble.replace(at, program)?,
-            Member => {
-                let name = cluster.stop_member(0);
-                cluster.start_member_as(&name);
-            }
+    let mut round = 0;
+    for (steps, program) in [(forward, new), (back, &*old)] {
+        if steps.is_empty() {
+            continue;
         }
-        cluster.recover(&change, Instant::now());
-        churn(&mut cluster, round, [&old, new]);
-        // The two remaining servers must form a majority, whichever versions they run.
-        cluster.inject(Fault::KillLeader)?;
-        churn(&mut cluster, round + steps.len(), [new, &old]);
+        if !back.is_empty() {
+            block_on(LocalSet::new().run_until(cause_snapshot(&cluster.ensemble.url)))?;
+        }
+        for &step in steps {
+            let change = format!("the replacement of {step:?} with {}", program.display());
+            cluster.note(&change);
+            program.clone_into(&mut cluster.program);
+            match step {
+                Server(at) => cluster.ensemble.replace(at, program)?,
+                Member => {
+                    let name = cluster.stop_member(0);
+                    cluster.start_member_as(&name);
+                }
+            }
+            cluster.recover(&change, Instant::now());
+            churn(&mut cluster, round, [&old, new]);
+            // The two remaining servers must form a majority, whichever versions they run.
+            cluster.inject(Fault::KillLeader)?;
+            churn(&mut cluster, round + 1, [new, &old]);
+            round += 2;
+        }
+        // Only the data directories can preserve the resources and the tokens through this.
+        for at in 0..3 {
+            cluster.ensemble.end(at, Signal::KILL);
+        }
+        for at in 0..3 {
+            cluster.ensemble.start(at)?;
+        }
+        churn(&mut cluster, round, [program, program]);
+        round += 1;
     }
-    // Only the data directories can preserve the resources and the tokens through this.
-    for at in 0..3 {
-        cluster.ensemble.end(at, Signal::KILL);
-    }
-    for at in 0..3 {
-        cluster.ensemble.start(at)?;
-    }
-    churn(&mut cluster, 2 * steps.len(), [new, new]);
     eprintln!("{}", cluster.finish());
+    Ok(())
+}
+
+/// Writes 6,000 entries, because a server takes a snapshot after every 5,000.
+async fn cause_snapshot(url: &str) -> Result<()> {
+    let log = registry::open(url)?;
+    // Concurrent writes share an fsync.
+    let mut writers = JoinSet::new();
+    for _ in 0..30 {
+        let log = Arc::clone(&log);
+        writers.spawn_local(async move {
+            let write = Op::Write {
+                compares: Vec::new(),
+                changes: vec![Change::Put("filler".into(), b"x"[..].into())],
+            };
+            for _ in 0..200 {
+                let submit = || log.submit(write.clone());
+                Wait::secs(30).poll_async(submit).await?;
+            }
+            anyhow::Ok(())
+        });
+    }
+    while let Some(result) = writers.join_next().await {
+        result??;
+    }
     Ok(())
 }
 
