@@ -3,7 +3,7 @@
 use base::{Duration, Time};
 use sim::{Run, State};
 
-use crate::script::holds;
+use crate::script::{holds, received};
 
 /// Finds the targets that a running node showed as stale or not up, at second `from` or later. Returns (node,
 /// target, first such second).
@@ -92,5 +92,20 @@ fn uptime_is_partial_after_the_only_node_of_a_zone_was_away_even_if_its_disk_is_
             "end 180s\n{nodes}\ntarget db from=a\n70s..100s {step}"
         ));
         assert!(is_any_partial(&run), "{step}");
+    }
+}
+
+#[test]
+fn a_node_whose_network_returns_just_after_a_sleep_reports_no_healthy_peer_or_target() {
+    for (nodes, seed, targets) in [(2, 1, 6), (3, 0, 3), (3, 2, 9), (5, 0, 3)] {
+        for connected in [613, 616] {
+            let run = holds(&format!(
+                "seed {seed}\nend 720s\nnode n count={nodes}\nsink mail
+                target web count={targets} interval=60s fall=1
+                103s..612s stall n1\n103s..{connected}s partition n1"
+            ));
+            let names = Vec::from_iter(received(&run.record, "").map(|it| &*it.name));
+            assert_eq!(names, ["n1"; 2], "{nodes} nodes, seed {seed}");
+        }
     }
 }

@@ -147,9 +147,12 @@ impl Watermarks {
         let key = (watermark.owner, watermark.interval, watermark.basis);
         let at = Dated::ago(now, watermark.age);
         let known = self.newest.get(&key);
-        let has_newer_version = |known: &Received| {
+        // At equal versions, the order is unknown. A pending watermark gives way, because its checksum may
+        // be from an assignment that this node has missed, and would never match.
+        let wins_tie = |known: &Received| {
             let (old, new) = (known.version, watermark.version);
             old.origin == new.origin && old.seq < new.seq
+                || old == new && self.pending.contains(&key)
         };
         let is_newer =
             |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
@@ -160,7 +163,7 @@ impl Watermarks {
                 }
                 // The owner's targets can change while the watermark's time stays the same. Network jitter
                 // can then make the newer watermark look slightly older, so also compare the store versions.
-                false => at >= known.at || at.plus(SLACK) >= known.at && has_newer_version(known),
+                false => at >= known.at || at.plus(SLACK) >= known.at && wins_tie(known),
             };
         if !known.is_none_or(is_newer) {
             return false;
