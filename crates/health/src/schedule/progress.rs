@@ -14,9 +14,13 @@ use super::scan::Scan;
 use crate::cluster::{Basis, Dated, EXCEPTIONS_MAX, OwnWatermark, Rounds};
 use crate::context::Context;
 use crate::targets::ActiveCheck;
+use crate::timing::RESTART;
 
-/// How many times per interval a progress watermark is renewed, at most.
-const RENEWALS: u32 = 4;
+/// The time between two progress watermarks. Peers notify about an owner that is late for [`RESTART`], so one
+/// that has caught up must show it sooner, however long the interval is.
+fn renewal(interval: Duration) -> Duration {
+    (interval / 4).min(RESTART / 2)
+}
 
 /// The timers and the running scan for progress watermarks, which are sent while a regular watermark lags.
 #[derive(Debug, Default)]
@@ -47,7 +51,7 @@ impl Progress {
             .map(|(interval, _)| interval);
         let due = lagging.filter(|interval| !renewals.contains_key(interval));
         let due: BTreeMap<_, _> = due.map(|interval| (interval, Oldest::new())).collect();
-        renewals.extend(due.keys().map(|it| (*it, now + *it / RENEWALS)));
+        renewals.extend(due.keys().map(|it| (*it, now + renewal(*it))));
         self.scan.begin(due);
     }
 
