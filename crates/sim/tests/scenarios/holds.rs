@@ -137,6 +137,19 @@ fn a_target_that_cannot_be_checked_after_the_end_is_notified() {
 }
 
 #[test]
+fn a_failure_is_notified_after_checks_that_were_inconclusive_only_for_a_while() {
+    // The seed decides which checks lack a descriptor.
+    for seed in 0..20 {
+        let (services, window) = (services(HOURLY), &covers(100)[0]);
+        let run = simulate(&format!(
+            "seed {seed}\nend 180s\nnode n count=3\nsink hook\n{services}\n{window}
+            90s.. no-descriptors *"
+        ));
+        assert_paged(&run, "broken", 4, 100..160);
+    }
+}
+
+#[test]
 fn a_target_with_checks_from_each_zone_waits_for_its_zones() {
     let nodes = "node a zone=a\nnode b zone=b\nnode c zone=c";
     for down_if in ["any", "all"] {

@@ -25,6 +25,8 @@ pub(super) struct Hold {
     wait: Wait,
     /// False once the alert is released. The hold is then kept only to write or to compare `resumed`.
     pub(super) is_active: bool,
+    /// This node has seen the target fail since the end.
+    is_confirmed: bool,
     /// The cover was a maintenance window.
     pub(super) is_excused: bool,
     /// This wait for a run replaces an earlier one, whose end the status may still have.
@@ -57,6 +59,7 @@ impl Hold {
             since: cx.now,
             wait: Wait::Check { until, accepted },
             is_active: true,
+            is_confirmed: false,
             is_excused,
             is_renewal: false,
         }
@@ -73,6 +76,7 @@ impl Hold {
             since: cx.now,
             wait: Wait::Run(deadline),
             is_active: true,
+            is_confirmed: false,
             is_excused,
             is_renewal: false,
         }
@@ -104,8 +108,11 @@ impl Holds {
 
     fn confirm(&mut self, cx: &Context<'_>, slot: Slot) {
         self.set_active(slot, false);
-        if let Some(hold) = self.all.get(&slot).filter(|_| cx.owns(slot)) {
-            self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
+        if let Some(hold) = self.all.get_mut(&slot) {
+            hold.is_confirmed = true;
+            if cx.owns(slot) {
+                self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
+            }
         }
     }
 
@@ -145,7 +152,7 @@ impl Holds {
         };
         match hold.wait {
             Wait::Check { until, .. } if until <= cx.now => self.end_hold(slot),
-            Wait::Check { .. } if !hold.is_active => self.confirm(cx, slot),
+            Wait::Check { .. } if hold.is_confirmed => self.confirm(cx, slot),
             Wait::Check { .. } => self.await_check(cx, sources, slot, hold.since),
             Wait::Run(deadline) => self.await_run(cx, sources, slot, hold, deadline),
         }
@@ -153,10 +160,14 @@ impl Holds {
 
     fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
         let (verdicts, active) = (sources.verdicts, &cx.active[slot.index()]);
-        if cx.now.since(since) >= RETRY_AFTER + cx.row(slot).pace().1
-            && (!cx.row(slot).is_outage() || verdicts.gap_cause(cx, slot).is_some())
-        {
-            return self.end_hold(slot);
+        if cx.now.since(since) >= RETRY_AFTER + cx.row(slot).pace().1 {
+            if !cx.row(slot).is_outage() {
+                return self.end_hold(slot);
+            }
+            if verdicts.gap_cause(cx, slot).is_some() {
+                // Other nodes may see no gap and keep waiting, so a later failure must still be reported.
+                return self.set_active(slot, false);
+            }
         }
         let zones = verdicts.overalls().zone_checks(slot);
         if !zones.is_empty() {
