@@ -23,9 +23,9 @@ pub(super) struct Hold {
     /// When this node learned of the end.
     since: Time,
     wait: Wait,
-    /// False once the alert is released. The hold is then kept only to write or to compare `resumed`.
+    /// False once the alert is released. The hold is then kept to obtain, write or compare `resumed`.
     pub(super) is_active: bool,
-    /// This node has seen the target fail since the end.
+    /// This node has confirmed the outage, so it writes `resumed` if it is the owner.
     is_confirmed: bool,
     /// The cover was a maintenance window.
     pub(super) is_excused: bool,
@@ -171,7 +171,7 @@ impl Holds {
         }
         let zones = verdicts.overalls().zone_checks(slot);
         if !zones.is_empty() {
-            // The overall state is current once it reflects a new result from each failing zone.
+            // The overall state is current once each failing zone has a new result, or has had a gap.
             let is_settled = !self.is_busy() && !verdicts.overalls().is_due();
             if cx.owns(slot)
                 && is_settled
