@@ -20,6 +20,7 @@ use crate::{check, dist, fuzz, kubernetes, packaged, python, simulations, specs}
 
 const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
 const UPGRADE_REBALANSER: &str = "binary_id(=rebalanser-cli::faults) & test(/^upgrade::/)";
+const UPGRADE_REPORTS: &str = "binary_id(=roundsman::node) & test(/^reports::older::/)";
 const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
 /// Ignored tests that have a row of their own, or that only take screenshots.
 const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^(upgrade|soak)::/)) \
@@ -40,12 +41,14 @@ fn table() -> Vec<(&'static str, Row)> {
     let simulated = |ignored| Row::PerModule(tests(Build::Simulation, ignored, "all()"));
     let ignored = |filter| Row::One(Job::Tests(tests(Build::Development, true, filter)));
     let task = |task| Row::One(Job::Task(task));
-    let others = format!("not ({ELSEWHERE} | {})", simulations::filter());
+    let simulations = simulations::filter();
+    let others = format!("not ({ELSEWHERE} | ({UPGRADE_REPORTS}) | {simulations})");
     let others = Row::PerModule(tests(Build::Development, true, &others));
     vec![
         ("simulation", simulated(false)),
         ("upgrade/roundsman", ignored(UPGRADE)),
         ("upgrade/rebalanser", ignored(UPGRADE_REBALANSER)),
+        ("upgrade/reports", task(upgrade_reports)),
         ("advisories", task(advisories)),
         ("vendored-tls", task(vendored_tls)),
         ("labs", task(labs)),
@@ -254,6 +257,13 @@ fn is_installed(program: &str) -> bool {
     works(Command::new(program).arg("--version"))
 }
 
+/// Uses the development build, because the packaged program is static and cannot load libfaketime.
+fn upgrade_reports() -> Result<Outcome> {
+    let mut command = development("run");
+    command.args(["-E", UPGRADE_REPORTS, "--run-ignored", "only"]);
+    run_tests(command)
+}
+
 fn advisories() -> Result<Outcome> {
     let has_database = tools::from_conda("cargo-deny")
         .is_some_and(|deny| works(Command::new(deny).args(["fetch", "db"]).current_dir(root())));
@@ -289,7 +299,7 @@ fn churn() -> Result<Outcome> {
 /// This takes longer than nextest's profile allows.
 fn soak() -> Result<Outcome> {
     let mut command = on_workspace(&["test", "--test", "faults"]);
-    command.args(["--", "--ignored", "soak::"]);
+    command.args(["--", "--ignored", "--nocapture", "soak::"]);
     packaged::use_programs(&mut command, &dist::build()?);
     run_tests(command)
 }
@@ -361,7 +371,7 @@ mod tests {
     #[test]
     fn only_selects_whole_names_and_groups() {
         let found = |name: &str| find(&[name.to_owned()]).map(|suites| suites.len());
-        assert_eq!(found("upgrade").unwrap(), 2);
+        assert_eq!(found("upgrade").unwrap(), 3);
         assert_eq!(found("upgrade/roundsman").unwrap(), 1);
         assert!(found("upgr").is_err());
     }

@@ -18,13 +18,7 @@ use crate::support::targets::{Mode, Targets};
 
 /// Starts the node with its wall clock at this time in UTC.
 fn boot_at(node: &mut Node, faketime: &Path, time: &str) {
-    // Not the packaged program, which is static and so cannot load libfaketime.
-    boot_program_at(
-        node,
-        env!("CARGO_BIN_EXE_roundsman").as_ref(),
-        faketime,
-        time,
-    );
+    boot_program_at(node, testkit::roundsman!().as_ref(), faketime, time);
 }
 
 fn boot_program_at(node: &mut Node, program: &OsStr, faketime: &Path, time: &str) {
