@@ -156,6 +156,10 @@ impl Store {
                 self.send(peer, Way::Datagram, &Message::Pull(hash));
             }
         }
+        if self.push_queue.waiting.is_empty() {
+            // Falling back without entries would renew `pull_rounds` for ever.
+            return;
+        }
         let gc_state = self.gc_state();
         let (closings, floors) = (gc_state.closings, &gc_state.floors);
         if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {

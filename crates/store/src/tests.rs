@@ -306,3 +306,29 @@ fn too_long_keys_and_values_are_refused_and_counted() {
     assert_eq!(cluster.store(1).counters().refused, 3);
     assert!(cluster.store(1).is_empty());
 }
+
+/// With this many origins, the progress of garbage collection does not fit into a push.
+#[test]
+fn a_large_cluster_spreads_a_write_and_is_then_as_quiet_as_before() {
+    const SIZE: u64 = 50;
+    let mut cluster = TestCluster::new(SIZE, 1);
+    let idle_bytes = |cluster: &mut TestCluster| {
+        let total = |cluster: &TestCluster| (1..=SIZE).map(|id| cluster.sent(id)).sum::<u64>();
+        cluster.run(Duration::from_secs(3));
+        let before = total(cluster);
+        cluster.run(Duration::from_secs(3));
+        total(cluster) - before
+    };
+    let before = idle_bytes(&mut cluster);
+    for id in 1..=SIZE {
+        cluster.put(id, &format!("k{id}"), "old");
+        cluster.delete(id, &format!("k{id}"));
+    }
+    cluster.run(Duration::from_secs(2 * SIZE));
+
+    cluster.put(1, "k", "new");
+    cluster.run(Duration::from_secs(1));
+    assert!((1..=SIZE).all(|id| cluster.get(id, "k").is_some()));
+    let after = idle_bytes(&mut cluster);
+    assert!(after <= 2 * before, "{before} bytes, and then {after}");
+}
