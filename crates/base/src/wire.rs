@@ -86,7 +86,10 @@ impl Writer {
 
     /// Appends a field (tag, length and content) that holds a number.
     pub fn field_number(&mut self, tag: u64, n: u64) {
-        self.field(tag, |w| w.number(n));
+        self.number(tag);
+        // Computing the length saves the allocation that `field` needs.
+        self.number(u64::from((n | 1).ilog2() / 7 + 1));
+        self.number(n);
     }
 
     /// Appends a field (tag, length and content) that holds text or bytes.
@@ -127,7 +130,17 @@ impl<'a> Reader<'a> {
     }
 
     /// A number as [`Writer::number`] wrote it.
+    #[inline]
     pub fn number(&mut self) -> Result<u64, DecodeError> {
+        // Most tags and lengths take one byte, and a pass over all targets reads millions of them.
+        if let [byte @ 0..0x80, rest @ ..] = self.0 {
+            self.0 = rest;
+            return Ok(u64::from(*byte));
+        }
+        self.long_number()
+    }
+
+    fn long_number(&mut self) -> Result<u64, DecodeError> {
         let mut n = 0_u64;
         for shift in (0..70).step_by(7) {
             let (&b, rest) = self
@@ -160,6 +173,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next `count` bytes, without a length prefix.
+    #[inline]
     pub fn raw(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         if count > self.0.len() {
             return Err(DecodeError::Truncated {
@@ -179,6 +193,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads length-prefixed bytes. The result is borrowed, so a forged length cannot cause an allocation.
+    #[inline]
     pub fn bytes(&mut self) -> Result<&'a [u8], DecodeError> {
         let need = usize::try_from(self.number()?).map_err(|_| DecodeError::TooLong)?;
         self.raw(need)
@@ -195,6 +210,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The next field of a record: its tag and a reader over its content. `None` at the end.
+    #[inline]
     pub fn field(&mut self) -> Result<Option<(u64, Self)>, DecodeError> {
         if self.is_empty() {
             return Ok(None);
@@ -267,6 +283,16 @@ mod tests {
                 let _ = content.text();
                 let _ = content.signed();
             }
+        }
+    }
+
+    #[test]
+    fn a_number_field_has_the_same_bytes_as_a_field_that_holds_the_number() {
+        for n in (0..64).flat_map(|bits| [(1 << bits) - 1, 1 << bits, u64::MAX]) {
+            let (mut short, mut long) = (Writer::new(), Writer::new());
+            short.field_number(200, n);
+            long.field(200, |w| w.number(n));
+            assert_eq!(short.finish(), long.finish(), "{n}");
         }
     }
 }
