@@ -46,6 +46,9 @@ struct Encoded {
     ends: Box<[usize]>,
     by_name: Box<[usize]>,
     by_schedule: Box<[usize]>,
+    /// The hash of each name with the target's position, sorted. A search of `by_name` would miss the CPU
+    /// cache three times per step.
+    by_hash: Box<[(u32, u32)]>,
     sum: u64,
 }
 
@@ -80,11 +83,15 @@ impl Targets {
             let Definition { name, interval, .. } = &*definitions[at];
             (*interval, phase(name, *interval))
         });
+        let hashes = definitions.iter().map(|it| short_hash(&it.name));
+        let mut by_hash = Box::from_iter(hashes.zip(0..));
+        by_hash.sort_unstable();
         let encoded = Arc::new(Encoded {
             bytes: bytes.into(),
             ends: ends.into(),
             by_name,
             by_schedule,
+            by_hash,
             sum,
         });
         Self { encoded, written }
@@ -124,15 +131,20 @@ impl Targets {
 
     /// Whether a target has this name.
     pub fn contains(&self, name: &str) -> bool {
-        let name_at = |&at: &usize| definition::name_in(self.entry(at));
-        let by_name = &self.encoded.by_name;
-        by_name.binary_search_by_key(&name, name_at).is_ok()
+        let (all, hash) = (&self.encoded.by_hash, short_hash(name));
+        let rest = all[all.partition_point(|it| it.0 < hash)..].iter();
+        rest.take_while(|it| it.0 == hash)
+            .any(|it| definition::name_in(self.entry(it.1 as usize)) == name)
     }
 
     fn entry(&self, at: usize) -> &[u8] {
         let Encoded { bytes, ends, .. } = &*self.encoded;
         &bytes[at.checked_sub(1).map_or(0, |before| ends[before])..ends[at]]
     }
+}
+
+fn short_hash(name: &str) -> u32 {
+    (hash64(name.as_bytes()) >> 32) as u32
 }
 
 impl fmt::Debug for Targets {
@@ -171,6 +183,37 @@ impl From<Vec<Arc<Definition>>> for File {
         Self {
             targets: Some(targets),
             ..Self::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::ProbeSpec;
+
+    #[test]
+    fn names_with_the_same_hash_are_distinct_targets() {
+        let mut seen = BTreeMap::new();
+        let mut names = (0..1_000_000).map(|it| format!("t{it}"));
+        let pair = names.find_map(|it| Some((seen.insert(short_hash(&it), it.clone())?, it)));
+        let (first, second) = pair.expect("32 bits collide");
+        let all = [&*first, &*second, "web"];
+        for listed in [&all[..0], &all[..1], &all[1..], &all[..]] {
+            let probe = || ProbeSpec::http_get("http://127.0.0.1/");
+            let definitions = listed
+                .iter()
+                .map(|it| Arc::new(Definition::new(it, probe())));
+            let targets = Targets::new(&Vec::from_iter(definitions), 0);
+            for name in all {
+                assert_eq!(
+                    targets.contains(name),
+                    listed.contains(&name),
+                    "{name} in {listed:?}"
+                );
+            }
         }
     }
 }
