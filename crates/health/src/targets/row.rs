@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Slot, Wall, hash64};
-use model::alerting::Subject;
+use model::alerting::{FLAPS, Subject};
 use model::{Definition, Locations, ProbeKinds, Reason, Source, State, Status, definition};
 
 use super::encoding;
@@ -34,8 +34,10 @@ pub struct Row {
 const SHADOWED: u16 = 1 << 15;
 /// Flag: an operator has paused the target.
 const SUSPENDED: u16 = 1 << 14;
+/// Flag: the status has had enough transitions to be flapping.
+const MAY_FLAP: u16 = 1 << 13;
 /// The flag bits of `Row::at`. The offset never uses these bits, because a store key has at most 801 bytes.
-const FLAGS: u16 = SHADOWED | SUSPENDED;
+const FLAGS: u16 = SHADOWED | SUSPENDED | MAY_FLAP;
 
 /// A decoded row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,6 +101,10 @@ fn encoded(status: &Status, votes: &Option<Arc<Votes>>) -> Arc<[u8]> {
     entry.encode().into()
 }
 
+fn flap_flag(status: &[u8]) -> u16 {
+    MAY_FLAP * u16::from(encoding::transition_in(status) as usize >= FLAPS)
+}
+
 impl Row {
     pub(crate) fn new(
         slot: Slot,
@@ -107,11 +113,13 @@ impl Row {
         status: &Status,
         votes: &Option<Arc<Votes>>,
     ) -> Self {
+        let entry = encoded(status, votes);
+        let at = flap_flag(&entry) | if shadowed { SHADOWED } else { 0 };
         Self {
             definition,
-            status: encoded(status, votes),
+            status: entry,
             slot,
-            at: if shadowed { SHADOWED } else { 0 },
+            at,
             source,
             state: status.state,
         }
@@ -124,10 +132,11 @@ impl Row {
 
     /// Returns a copy of the row with another status, whose encoding begins at offset `from` of `entry`.
     pub(crate) fn with_entry(&self, (entry, from): (Arc<[u8]>, usize), state: State) -> Self {
+        let flags = self.at & FLAGS & !MAY_FLAP | flap_flag(&entry[from..]);
         let from = u16::try_from(from).expect("a key has at most 801 bytes");
         Self {
             status: entry,
-            at: self.at & FLAGS | from,
+            at: flags | from,
             state,
             ..self.clone()
         }
@@ -241,6 +250,13 @@ impl Row {
     #[must_use]
     pub fn transition(&self) -> u32 {
         encoding::transition_in(self.status_bytes())
+    }
+
+    /// Whether the target has changed its state often enough to be flapping. This does not read the status,
+    /// which would miss the CPU cache in a pass over all targets.
+    #[must_use]
+    pub const fn may_flap(&self) -> bool {
+        self.at & MAY_FLAP != 0
     }
 
     /// The target's group in the web UI and in the summary.

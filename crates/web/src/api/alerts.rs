@@ -188,9 +188,9 @@ pub(crate) fn has_warning(handle: &NodeHandle, row: &health::Row) -> bool {
 }
 
 pub(crate) fn is_flapping(handle: &NodeHandle, row: &health::Row) -> bool {
-    use health::alerting::{FLAPS, FLAPS_FOR, flaps};
+    use health::alerting::{FLAPS_FOR, flaps};
     // Only a target that has changed its state often and lately is decoded.
-    if (row.transition() as usize) < FLAPS || row.state() == health::State::Paused {
+    if !row.may_flap() || row.state() == health::State::Paused {
         return false;
     }
     let now = handle.clock.wall();
