@@ -51,9 +51,9 @@ impl Profile {
 }
 
 /// The hashes of a target's name and of its whole profile.
-fn hashes(row: &Row) -> (u64, u64) {
+fn hashes(row: &Row, activity: Activity) -> (u64, u64) {
     let mut w = Writer::new();
-    w.number(activity(row) as u64);
+    w.number(activity as u64);
     w.number(pace_ms(row).into());
     let texts = [Some(row.name()), row.own_title(), row.group()].map(Option::unwrap_or_default);
     let labels = row.labels().flat_map(<[&str; 2]>::from);
@@ -68,6 +68,9 @@ pub(super) struct Catalog {
     list: Option<(u64, Vec<(u64, u64)>)>,
     /// That list's placement and its numbers of paused and unknown targets, one of which most changes alter.
     token: (Placement, usize, usize),
+    /// Whether that list has a target without a result. If not, the number of unknown targets does not matter.
+    /// It changes all the time in an overloaded cluster, which has no CPU time to spare.
+    has_new: bool,
     compared_at: Time,
     overruled_at: Option<Time>,
     /// The time of the latest list of another node that this node has overruled, or that equalled its own.
@@ -89,7 +92,8 @@ impl Catalog {
         let is_mixed = foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
         let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum) && !is_mixed;
         let is_same = self.token.0.is_same(view.placement())
-            && (self.token.1, self.token.2) == (counts.paused, counts.unknown);
+            && self.token.1 == counts.paused
+            && (self.token.2 == counts.unknown || !self.has_new);
         let overrules = own.is_some() && latest.is_some() && !is_mine;
         let is_early = own.is_some() && waited < COMPARE_EACH * view.len() as u32
             || is_mine && is_same && waited < COMPARE_EVERY
@@ -101,12 +105,14 @@ impl Catalog {
             return None;
         }
         self.token = (view.placement().clone(), counts.paused, counts.unknown);
-        self.compared_at = now;
+        (self.compared_at, self.has_new) = (now, false);
         let before = self.list.take().filter(|_| is_mine);
         let before = before.map(|(_, list)| list).unwrap_or_default();
         let (mut list, mut changed) = (Vec::with_capacity(view.len()), Vec::new());
         for row in view.rows(None) {
-            let hashes = hashes(row);
+            let activity = activity(row);
+            self.has_new |= activity == Activity::New;
+            let hashes = hashes(row, activity);
             changed.extend(before.binary_search(&hashes).is_err().then_some(row));
             list.push(hashes);
         }
