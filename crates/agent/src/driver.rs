@@ -62,6 +62,8 @@ pub(crate) const TICK: Duration = Duration::from_millis(8);
 /// The most messages that are handled between two turns, and the time after which no more are taken.
 const BATCH: usize = 256;
 const BATCH_TIME: Duration = Duration::from_millis(10);
+/// The limit of that time after a long turn.
+const BATCH_TIME_MAX: Duration = Duration::from_millis(500);
 /// The node applies writes when they are on disk, so a turn confirms only about this many.
 const CONFIRMED_MAX: usize = 1_000;
 const WALL_CLOCK_EVERY: Duration = Duration::from_secs(1);
@@ -339,11 +341,13 @@ impl Driver {
 
     /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
     pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
-        let mut stopping = false;
+        let (mut stopping, mut turn_time) = (false, Duration::ZERO);
         while !stopping {
             self.urgent.idle();
             let first = messages.recv_timeout(self.until_wake());
-            let end = self.handle.clock.now() + BATCH_TIME;
+            // A node that is short of CPU time has long turns. Messages get as much time, or bulk work would
+            // crowd out the check results and votes.
+            let end = self.handle.clock.now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
             stopping = match first {
                 Ok(message) => self.take(message),
                 Err(RecvTimeoutError::Timeout) => false,
@@ -352,6 +356,9 @@ impl Driver {
             let mut taken = 1;
             // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
             while taken < BATCH && !stopping && self.handle.clock.now() < end {
+                if turn_time > BATCH_TIME {
+                    self.submit_probes();
+                }
                 let Ok(message) = messages.try_recv() else {
                     break;
                 };
@@ -360,7 +367,9 @@ impl Driver {
             }
             // The channel has no length, so report how many were drained: a lower bound.
             self.handle.meters.queue_driver.set(taken as u64 - 1);
+            let began = self.handle.clock.now();
             self.turn();
+            turn_time = self.handle.clock.now().since(began);
             if let Some(by) = self.cluster.as_ref().and_then(Transport::rejected_by) {
                 self.exit_reason = Some(ExitReason::AddressTaken { by });
             }
@@ -414,12 +423,16 @@ impl Driver {
             let finished = std::mem::take(&mut self.completed_locally);
             self.finished(finished);
         }
-        if !self.jobs.is_empty() {
-            self.workers.submit(std::mem::take(&mut self.jobs));
-        }
+        self.submit_probes();
         self.check_disk();
         self.measure();
         self.hand_over();
+    }
+
+    fn submit_probes(&mut self) {
+        if !self.jobs.is_empty() {
+            self.workers.submit(std::mem::take(&mut self.jobs));
+        }
     }
 
     fn update_wall_clock(&mut self) {

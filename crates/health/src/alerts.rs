@@ -14,6 +14,7 @@
 mod able;
 mod batching;
 pub mod bulletins;
+mod cursor;
 mod delivery;
 mod dispatch;
 mod doubt;
@@ -426,6 +427,12 @@ impl Alerts {
         .into_iter()
         .flatten()
         .min()
+    }
+
+    /// When a search for due alerts, or the matching of silences, continues.
+    fn next_slice(&self) -> Option<Time> {
+        let silences = self.next_dispatch.filter(|_| self.silences.has_backlog());
+        self.next_slice.into_iter().chain(silences).min()
     }
 
     fn next_evaluation(&self) -> Option<Time> {

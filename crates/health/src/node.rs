@@ -142,12 +142,13 @@ impl Node {
             _ => self.config.slice.max(1),
         };
         self.shared.cluster.slice.renew(size);
+        let is_tick = matches!(input, Input::Tick);
         // Ignore API requests during a shutdown, because their writes would not reach the disk.
         if !(self.scheduler.is_stopping() && input.is_request()) {
             self.route(input);
         }
         if self.lifecycle.is_restored() {
-            self.turn();
+            self.turn(is_tick);
         }
     }
 

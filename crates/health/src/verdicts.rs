@@ -105,6 +105,8 @@ pub(crate) struct Verdicts {
     is_cut_off: bool,
     /// The names of the peers whose watermarks are long overdue, and the time of the last review for gaps.
     late: (Vec<Arc<str>>, Time),
+    /// Whether that review is still running.
+    is_reviewing_late: bool,
     /// Maps each peer whose watermarks are overdue, even briefly, to the time at which they became overdue.
     late_since: BTreeMap<Arc<str>, Time>,
     /// Maps each failing target that a peer owns to (when the owner's report arrived, failure duration then).

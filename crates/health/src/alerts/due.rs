@@ -3,14 +3,13 @@
 //! Start reading at [`Evaluation::compare`]. The choice of sender and the batching are outside this
 //! module.
 
-use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 use model::{Reason, State};
 
+use super::cursor::{Cursor, following};
 use super::delivery::{Alert, Delivery};
 use super::record::DeliveryRecord;
 use super::silences::{Coverage, Silences};
@@ -50,6 +49,8 @@ pub(super) struct Due {
     /// `Delivery::records`. The next slice of the search continues after these ids.
     subject: Option<Arc<str>>,
     record: Option<Arc<str>>,
+    /// The current slice's additions to `Delivery::held`.
+    held: Vec<(Arc<str>, Arc<str>)>,
     has_dependents: bool,
     has_all_problems: bool,
     /// The sink is outside its hours.
@@ -76,16 +77,20 @@ impl Evaluation<'_> {
     pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
         if !self.due.has_all_problems {
             let mut subjects = following(self.subjects, self.due.subject.as_deref());
+            let (mut records, mut last) = (Cursor::new(&delivery.records), None);
             for (id, subject) in subjects.by_ref().take(slice) {
+                let records = records.get(id).map_or(&[][..], Vec::as_slice);
                 for incident in &subject.incidents {
-                    if let Some(record) = self.problem(delivery, id, subject, incident) {
+                    if let Some(record) = self.problem(delivery, (id, records), subject, incident) {
                         self.push(id, Act::Begins, record);
                     }
                 }
                 self.due.has_dependents |= !subject.depends_on.is_empty();
                 self.due.awaits_checks |= subject.awaits_check;
-                self.due.subject = Some(Arc::clone(id));
+                last = Some(id);
             }
+            self.due.subject = last.cloned();
+            delivery.held.extend(self.due.held.drain(..));
             if subjects.next().is_some() {
                 return false;
             }
@@ -139,17 +144,14 @@ impl Evaluation<'_> {
     /// The delivery record for an alert about `incident`, if one is due and not silenced.
     fn problem(
         &mut self,
-        delivery: &mut Delivery,
-        id: &Arc<str>,
+        delivery: &Delivery,
+        (id, records): (&Arc<str>, &[DeliveryRecord]),
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
         // After a partition, one incident may have a record from each side. Prefer a delivered record, then
         // the most severe, then the latest.
-        let known = delivery
-            .records(id)
-            .iter()
-            .filter(|record| record.is(incident));
+        let known = records.iter().filter(|record| record.is(incident));
         let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
         if incident.level == PENDING || !self.is_for_sink(subject, incident) {
             let is_sent = known.is_some_and(|it| it.is_delivered);
@@ -179,7 +181,7 @@ impl Evaluation<'_> {
         match self.coverage(id, subject, incident.kind, None) {
             Coverage::Clear => Some(record),
             Coverage::Silenced(title) if !record.is_delivered => {
-                delivery.held.insert(Arc::clone(id), title);
+                self.due.held.push((Arc::clone(id), title));
                 None
             }
             Coverage::Silenced(_) | Coverage::Unknown => None,
@@ -351,11 +353,13 @@ impl Evaluation<'_> {
     fn recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
         let groups = &mut delivery.groups;
         let mut all = following(&delivery.records, self.due.record.as_deref());
+        let (mut subjects, mut last) = (Cursor::new(self.subjects), None);
         for (id, records) in all.by_ref().take(slice) {
-            self.due.record = Some(Arc::clone(id));
+            let subject = subjects.get(id).map(Arc::as_ref);
+            last = Some(id);
             for record in records {
                 let open: &mut Option<Kind> = groups.entry(record.group).or_default();
-                if !delivery.awaited.contains_key(id) && !self.lasts(id, record) {
+                if !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record) {
                     let mut record = record.clone();
                     if !record.is_ending {
                         record.reached.clear();
@@ -374,12 +378,13 @@ impl Evaluation<'_> {
                 }
             }
         }
+        self.due.record = last.cloned();
         all.next().is_none()
     }
 
     /// Whether the incident of a record is still open.
-    fn lasts(&self, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        let Some(subject) = self.subjects.get(id) else {
+    fn lasts(&self, id: &Arc<str>, subject: Option<&Subject>, record: &DeliveryRecord) -> bool {
+        let Some(subject) = subject else {
             // This process may have just started and not know the node or target yet. Keep the incident open
             // if `id` is a node, or if a pending config revision may define the target.
             return is_node(id) || self.awaits_targets;
@@ -398,11 +403,6 @@ impl Evaluation<'_> {
                 | Kind::Fault(_) => false,
             }
     }
-}
-
-/// The map's entries after the key `last`, or all entries if `last` is `None`.
-fn following<'a, T>(map: &'a BTreeMap<Arc<str>, T>, last: Option<&str>) -> Range<'a, Arc<str>, T> {
-    map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
 }
 
 /// When a sink with this delay is first warned of an expiry. The true start of the warning is not stored, so

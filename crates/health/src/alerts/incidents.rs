@@ -64,6 +64,8 @@ pub(crate) struct Incidents {
     /// How many changed targets one turn may examine. The remaining targets are examined at `backlog_at`.
     slice: usize,
     backlog_at: Option<Time>,
+    /// Whether `touched` still has targets from [`Self::touch_all`].
+    is_reviewing_all: bool,
     gaps: Gaps,
     findings: Findings,
     pub(crate) holds: Holds,
@@ -125,6 +127,15 @@ impl Incidents {
         self.touched.push(slot);
     }
 
+    pub(crate) fn touch_all(&mut self, slots: impl Iterator<Item = Slot>) {
+        self.touched.extend(slots);
+        self.is_reviewing_all = !self.touched.is_empty();
+    }
+
+    pub(crate) const fn is_reviewing_all(&self) -> bool {
+        self.is_reviewing_all
+    }
+
     /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
     pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
         if self.core.is_out(name) {
@@ -161,7 +172,7 @@ impl Incidents {
     /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
     /// take over as sender without sending a duplicate or a false notification.
     pub(crate) fn is_settled(&self) -> bool {
-        !self.is_sending() && self.unconfirmed.is_empty()
+        !self.is_sending() && !self.has_outputs() && self.unconfirmed.is_empty()
     }
 
     pub(crate) const fn warnings(&self) -> &Warnings {
@@ -174,6 +185,17 @@ impl Incidents {
 
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.backlog_at.or(self.core.deadline())
+    }
+
+    /// Whether the next turn would continue work that did not fit into one slice.
+    pub(crate) fn is_slice_due(&self, now: Time) -> bool {
+        let next = self.backlog_at.or(self.core.next_slice());
+        next.is_some_and(|at| at <= now)
+    }
+
+    /// Whether only the holds have kept the last turn from sending alerts.
+    pub(crate) fn awaits_holds(&self) -> bool {
+        self.touched.is_empty() && self.holds.is_busy()
     }
 
     pub(crate) fn is_due(&self, now: Time) -> bool {
@@ -245,7 +267,7 @@ impl Incidents {
         }
     }
 
-    /// Passes the changed targets to the alerts state machine, and executes its outputs. `fails` returns
+    /// Passes the changed targets to the alerts state machine, and runs it. `fails` returns
     /// whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
@@ -254,6 +276,7 @@ impl Incidents {
         fails: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
+        self.is_reviewing_all &= !self.touched.is_empty();
         // Run the alerts state machine only once it has received every changed target. It would mistake a
         // missing target for a recovery.
         let is_behind = !self.touched.is_empty() || self.holds.is_busy();
@@ -265,6 +288,16 @@ impl Incidents {
         self.core.await_targets(cx.cluster.revision.is_pending);
         self.core.needs_zones = cx.targets.has_zones();
         self.core.turn(cx.now, wall, &|| fails(cx));
+    }
+
+    /// Whether [`Self::execute_outputs`] has work.
+    pub(crate) fn has_outputs(&self) -> bool {
+        !self.core.outputs.is_empty()
+    }
+
+    /// Executes the outputs of the alerts state machine. They must not wait for a backlog, because a node
+    /// that exits meanwhile would lose its delivery records.
+    pub(crate) fn execute_outputs(&mut self, cx: &mut Context<'_>) {
         while let Some(output) = self.core.poll() {
             match output {
                 alerts::Output::Write(write, key, value) => {
@@ -410,6 +443,8 @@ impl Incidents {
                 let key = zone_loss(&cx.members().membership.me().meta.zone);
                 self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
             }
+            // A mass recovery deletes thousands of records at once, which concerns only `relocated`.
+            Key::Delivery(..) if live.is_empty() && self.relocated.is_empty() => {}
             // A node has notified a sink about this target. The next notification may be this node's job, so
             // pass the target's current state to the alerts state machine.
             Key::Delivery(_, subject) if !self.core.is_out(subject) => {

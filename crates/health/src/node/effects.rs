@@ -87,7 +87,7 @@ impl Node {
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
-                rows.for_each(|(slot, _)| self.incidents.touch(slot));
+                self.incidents.touch_all(rows.map(|(slot, _)| slot));
             }
             Effect::Warnings(slot, warnings) => {
                 self.incidents(|it, cx| it.store_warnings(cx, slot, &warnings, Duration::ZERO));

@@ -22,7 +22,7 @@ use crate::schedule::{self, Lapse, Scheduler, Start};
 use crate::verdicts::Verdicts;
 
 impl Node {
-    pub(super) fn turn(&mut self) {
+    pub(super) fn turn(&mut self, is_tick: bool) {
         let now = self.shared.now;
         let idle = now.since(self.shared.continuity.last_turn());
         let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
@@ -82,8 +82,16 @@ impl Node {
         // Run the uplink logic again, because the steps above may have requested a test of the uplink.
         self.verdicts(Verdicts::turn_uplink);
         (self.shared.continuity).set_reconnected(self.verdicts.uplink().restored());
-        self.update_holds(is_housekeeping_due);
-        self.update_incidents();
+        // On a node that is short of CPU time, the next slice is always due. Leave it to the tick, or every
+        // check result and packet would wait for a slice. No tick follows during a shutdown.
+        let may_slice = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
+        if may_slice || !self.incidents.is_slice_due(now) {
+            self.update_holds(is_housekeeping_due);
+            self.update_incidents();
+        }
+        if self.incidents.has_outputs() {
+            self.incidents(Incidents::execute_outputs);
+        }
         // The steps above write to the store, which produces further effects.
         self.apply_cluster_effects();
         while self.commits.has_open_flush() && self.shared.staging.open.writes.is_empty() {
@@ -471,6 +479,16 @@ impl Node {
             self.update_absences();
             self.incidents(Incidents::update_senders);
         }
+        self.turn_incidents();
+        // Every gap that opens or closes gives the holds work. If that waited for the next turn, one such
+        // change per turn would block all alerts.
+        if self.incidents.awaits_holds() {
+            self.update_holds(false);
+            self.turn_incidents();
+        }
+    }
+
+    fn turn_incidents(&mut self) {
         let fails = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
         self.incidents.turn(
             &mut self.shared.context(),
@@ -495,7 +513,8 @@ impl Node {
         if Defect::LostZoneIsSilent.is_in(self.shared.defect) {
             attendance.lost_zones.clear();
         }
-        self.verdicts(|it, cx| it.set_late(cx, &attendance.late));
+        let is_reviewing = self.incidents.is_reviewing_all();
+        self.verdicts(|it, cx| it.set_late(cx, &attendance.late, is_reviewing));
         self.incidents
             .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
         self.apply_effects();

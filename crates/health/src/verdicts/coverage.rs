@@ -15,7 +15,7 @@ use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET}
 
 impl Verdicts {
     /// Records the owners whose watermarks are overdue, and triggers a review of all gaps if one is due.
-    pub(crate) fn set_late(&mut self, cx: &Context<'_>, owners: &[Arc<str>]) {
+    pub(crate) fn set_late(&mut self, cx: &Context<'_>, owners: &[Arc<str>], is_reviewing: bool) {
         self.late_since.retain(|name, _| owners.contains(name));
         for name in owners {
             self.late_since.entry(Arc::clone(name)).or_insert(cx.now);
@@ -28,6 +28,12 @@ impl Verdicts {
             .filter(|it| cx.now.since(woke.max(*it.1)) >= RESTART);
         let owners = Vec::from_iter(lasting.map(|it| Arc::clone(it.0)));
         let (late, reviewed) = &mut self.late;
+        // No alert is sent during a review, so count the pause from its end. A slow node would otherwise
+        // begin the next review before it has finished this one.
+        self.is_reviewing_late &= is_reviewing;
+        if self.is_reviewing_late {
+            *reviewed = cx.now;
+        }
         let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
         let pause = match *late == owners {
             true if owners.is_empty() => return,
@@ -36,6 +42,7 @@ impl Verdicts {
         };
         if cx.now.since(*reviewed) >= pause + REVIEW_PER_TARGET * targets {
             (*late, *reviewed) = (owners, cx.now);
+            self.is_reviewing_late = true;
             self.effects.push_back(Effect::AllGapsChanged);
         }
     }

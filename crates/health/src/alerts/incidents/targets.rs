@@ -41,10 +41,15 @@ impl Incidents {
             let key = Key::Gaps(Arc::clone(&cx.members().name));
             self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
         }
+        // A backlog may still hold the targets of the last review. Adding them again could keep it from ending.
+        let has_backlog = self.backlog_at.is_some() && !self.touched.is_empty();
         let watches = self.watches.iter().map(|(slot, it)| (*slot, it.until));
         for (slot, until) in watches.filter(|(slot, _)| cx.targets.rows().get(*slot).is_some()) {
             if until.is_some_and(|until| needs_check(cx, slot, until - CONFIRM_MAX)) {
                 self.effects.push_back(Effect::CheckSoon(slot));
+            }
+            if has_backlog {
+                continue;
             }
             if until.is_some_and(|until| until <= cx.now)
                 || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))

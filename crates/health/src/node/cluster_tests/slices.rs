@@ -101,3 +101,24 @@ fn the_checks_of_a_new_zone_are_defined_a_slice_per_tick() {
     assert_eq!(defined, 40);
     assert!((1..=2).contains(&step), "{step}");
 }
+
+/// No alert is sent while all targets are reviewed for gaps, which here takes longer than the pause between
+/// two reviews.
+#[test]
+fn gaps_are_notified_although_a_review_of_all_targets_is_slow() {
+    let file = edited(numbered(6_000, 0), |it| {
+        it.interval = Duration::from_secs(10)
+    });
+    let mut cluster = TestCluster::with_agents(2, file, |_, agent| agent.slice = Some(1));
+    cluster.add_sink(0);
+    cluster.run(60);
+    // No probe ends, so the peer becomes a late owner.
+    cluster.probe_ms = 3_600_000;
+    cluster.run(300);
+    let items = cluster.hosts[0].alerts.iter().flat_map(|it| &it.items);
+    let notified = BTreeSet::from_iter(items.map(|it| &it.subject.name));
+    let names = cluster.file.iter().map(|it| &it.name);
+    let of_peer = Vec::from_iter(names.filter(|it| cluster.owner_host(it) == 1));
+    assert!(of_peer.len() > 2_000);
+    assert_eq!(of_peer.iter().find(|it| !notified.contains(*it)), None);
+}

@@ -1,0 +1,59 @@
+//! Reads maps in the order of their keys.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Range;
+use std::iter::Peekable;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::sync::Arc;
+
+/// The map's entries after the key `last`, or all entries if `last` is `None`.
+pub(super) fn following<'a, T>(
+    map: &'a BTreeMap<Arc<str>, T>,
+    last: Option<&str>,
+) -> Range<'a, Arc<str>, T> {
+    map.range::<str, _>((last.map_or(Unbounded, Excluded), Unbounded))
+}
+
+/// Looks up keys in ascending order. In a mass outage, the wanted entry is usually the next one, which
+/// saves a search of the map.
+pub(super) struct Cursor<'a, T> {
+    map: &'a BTreeMap<Arc<str>, T>,
+    rest: Peekable<Range<'a, Arc<str>, T>>,
+}
+
+impl<'a, T> Cursor<'a, T> {
+    pub(super) fn new(map: &'a BTreeMap<Arc<str>, T>) -> Self {
+        let rest = following(map, None).peekable();
+        Self { map, rest }
+    }
+
+    /// The value of `key`, which must be greater than the key of the previous call.
+    pub(super) fn get(&mut self, key: &str) -> Option<&'a T> {
+        if **self.rest.peek()?.0 < *key {
+            self.rest = self
+                .map
+                .range::<str, _>((Included(key), Unbounded))
+                .peekable();
+        }
+        Some(self.rest.next_if(|it| **it.0 == *key)?.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cursor_finds_the_same_values_as_a_search() {
+        let subset = |bits: u8| (0..6).filter(move |it| bits >> it & 1 == 1);
+        for stored in 0..64 {
+            let map = BTreeMap::from_iter(subset(stored).map(|it: u8| (it.to_string().into(), it)));
+            for wanted in 0..64 {
+                let mut cursor = Cursor::new(&map);
+                for key in subset(wanted).map(|it| it.to_string()) {
+                    assert_eq!(cursor.get(&key), map.get(&*key), "{stored:b}, {wanted:b}");
+                }
+            }
+        }
+    }
+}
