@@ -94,9 +94,10 @@ fn warn_fail_and_renew(outage: Duration) {
     let text = "domain warning the domain registration for shop expires in 40d";
     assert!(warning.starts_with(text), "{warning}");
     assert!(warning.contains("(shop.example)"), "{warning}");
+    // A status is visible only once it is on disk, which can be after the warning has arrived.
+    node.wait_state("shop", "up");
     assert!(node.shows("/targets/shop", " shop.example is registered"));
     assert!(node.shows("/v1/targets/shop/explain", "\"shop.example is registered"));
-    assert_eq!(node.state("shop"), "up");
     assert_eq!(node.metric(METRIC), expiry as f64);
     assert!(!node.shows("/metrics", "probe_ssl_earliest_cert_expiry{"));
     assert!(node.shows("/targets/shop", "<dt>Domain</dt>"));
