@@ -147,6 +147,10 @@ pub(crate) fn pair(files: &[(&str, &str)]) -> [Node; 2] {
         }
     }
     Node::boot_all(&mut nodes);
+    // A ready node of a new cluster may still publish its file, which would replace an earlier reload.
+    for node in &nodes {
+        node.wait_log("config_revision_applied");
+    }
     nodes
 }
 

@@ -206,6 +206,8 @@ fn an_incident_names_the_zones_that_saw_it() {
     wait_zones(["up", "up"]);
 
     is_down[1].store(true, Relaxed);
+    // The journal entry can arrive before the status that marks its incident as ongoing.
+    wait_zones(["up", "down"]);
     node.wait_shows("/incidents", "only from eu");
     assert_has(
         &node.cli(&["incidents"]).success(),

@@ -78,6 +78,7 @@ fn the_history_of_a_site_is_merged_and_outlives_its_only_node() {
     let mut hq = join("hq", (a, b), &[], &config);
     let mut office = join("office", (b, a), &[], &config);
     hq.wait_ready();
+    hq.wait("it has the target", || hq.targets().len() == 1);
     hq.wait_state("t", "up");
 
     // The office records an outage on its own.
