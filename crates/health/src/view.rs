@@ -347,7 +347,7 @@ impl View {
 
     /// The pauses that operators have set.
     #[must_use]
-    pub fn pauses(&self) -> &Pauses {
+    pub const fn pauses(&self) -> &Arc<Pauses> {
         &self.pauses
     }
 

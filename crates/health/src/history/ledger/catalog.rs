@@ -10,6 +10,7 @@ use base::{Duration, Time, Wall, hash64};
 
 use super::{Activity, Profile, Record};
 use crate::history::name_of;
+use crate::targets::Pauses;
 use crate::view::Placement;
 use crate::{Row, View};
 
@@ -68,6 +69,8 @@ pub(super) struct Catalog {
     list: Option<(u64, Vec<(u64, u64)>)>,
     /// That list's placement and its numbers of paused and unknown targets, one of which most changes alter.
     token: (Placement, usize, usize),
+    /// That list's pauses, because a pause and a resume together leave the numbers unchanged.
+    pauses: Arc<Pauses>,
     /// Whether that list has a target without a result. If not, the number of unknown targets does not matter.
     /// It changes all the time in an overloaded cluster, which has no CPU time to spare.
     has_new: bool,
@@ -92,6 +95,7 @@ impl Catalog {
         let is_mixed = foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
         let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum) && !is_mixed;
         let is_same = self.token.0.is_same(view.placement())
+            && Arc::ptr_eq(&self.pauses, view.pauses())
             && self.token.1 == counts.paused
             && (self.token.2 == counts.unknown || !self.has_new);
         let overrules = own.is_some() && latest.is_some() && !is_mine;
@@ -105,6 +109,7 @@ impl Catalog {
             return None;
         }
         self.token = (view.placement().clone(), counts.paused, counts.unknown);
+        self.pauses = Arc::clone(view.pauses());
         (self.compared_at, self.has_new) = (now, false);
         let before = self.list.take().filter(|_| is_mine);
         let before = before.map(|(_, list)| list).unwrap_or_default();
@@ -143,5 +148,48 @@ impl Catalog {
             .chain(deleted.into_iter().map(move |it| Record::Delete(it, at)))
             .chain(changed.map(move |row| Record::Define(at, Arc::new(Profile::of(row)))));
         Some(records)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::{Slot, Version};
+    use model::{Reason, Source, State, Status};
+
+    use super::*;
+    use crate::OpenRow;
+    use crate::targets::testing::definition;
+
+    fn with_one_paused(view: &View, paused: &str) -> View {
+        let rows = (0..).map(Slot).zip(["a", "b"]).map(|(slot, name)| {
+            let is_paused = name == paused;
+            let state = if is_paused { State::Paused } else { State::Up };
+            let status = Status::new(Wall(0)).changed(state, Wall(0), Reason::None, None, 1);
+            let row = OpenRow::new(slot, definition(name), (Source::File, false), status, None);
+            (slot, Some(row.row().clone().with_suspended(is_paused)))
+        });
+        let view = view.with(Version::default(), rows);
+        view.with_pauses(Some(Arc::default()))
+    }
+
+    #[test]
+    fn a_pause_and_a_resume_between_two_comparisons_are_recorded_at_once() {
+        let (mut catalog, mut view, mut latest) = (Catalog::default(), View::empty(), None);
+        for (second, paused) in [(1, "a"), (2, "b")] {
+            view = with_one_paused(&view, paused);
+            let now = (Time::ZERO + Duration::from_secs(second), Wall(0));
+            let records = catalog.update(now, &view, (latest, Wall(0), None));
+            let mut recorded = Vec::new();
+            for record in records.into_iter().flatten() {
+                match record {
+                    Record::Checksum(at, sum) => latest = Some((at, sum)),
+                    Record::Define(_, it) if it.activity == Activity::Paused => {
+                        recorded.push(it.name.to_string());
+                    }
+                    _ => {}
+                }
+            }
+            assert_eq!(recorded, [paused]);
+        }
     }
 }
