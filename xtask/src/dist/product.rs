@@ -39,6 +39,7 @@ impl Product {
 }
 
 const UNITS: &str = "lib/systemd/system";
+const ROUNDSMAN_DOCS: &str = "usr/share/doc/roundsman";
 
 pub(super) const ROUNDSMAN: Product = Product {
     name: "roundsman",
@@ -52,7 +53,7 @@ pub(super) const ROUNDSMAN: Product = Product {
             "usr/share/roundsman/examples",
         ),
         ("../examples/cluster.yaml", "usr/share/roundsman/examples"),
-        ("debian/copyright", "usr/share/doc/roundsman"),
+        ("debian/copyright", ROUNDSMAN_DOCS),
     ],
     generated: &[
         (&["man"], "usr/share/man/man1/roundsman.1"),
@@ -76,7 +77,11 @@ pub(super) const ROUNDSMAN: Product = Product {
         ("../examples/quickstart.yaml", "examples"),
         ("../examples/cluster.yaml", "examples"),
     ],
-    image_files: &[("container/roundsman.yaml", "etc/roundsman")],
+    image_files: &[
+        ("container/roundsman.yaml", "etc/roundsman"),
+        ("../LICENSE-APACHE", ROUNDSMAN_DOCS),
+        ("../LICENSE-MIT", ROUNDSMAN_DOCS),
+    ],
     image_context: "container",
 };
 
@@ -99,6 +104,9 @@ pub(super) const REBALANSER: Product = Product {
         ("../../crates/rebalanser-cli/README.md", ""),
         ("debian/copyright", ""),
     ],
-    image_files: &[],
+    image_files: &[
+        ("../../LICENSE-APACHE", REBALANSER_DOCS),
+        ("../../LICENSE-MIT", REBALANSER_DOCS),
+    ],
     image_context: "rebalanser-container",
 };

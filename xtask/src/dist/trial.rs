@@ -30,7 +30,7 @@ pub(super) fn roundsman(program: &Path, archive: &Path) -> Result<String> {
     if !works(&mut isolated(Path::new("/"), "/bin/true")) {
         return Ok(format!("{version} runs; {UNTESTED}"));
     }
-    let image = Image::unpack(archive)?;
+    let image = Image::unpack(archive, "roundsman")?;
     image.run_until_healthy()?;
     let mut openssl = Command::new("openssl");
     openssl.args("req -x509 -newkey ed25519 -nodes -subj /CN=trial -keyout -".split(' '));
@@ -83,7 +83,7 @@ pub(super) fn rebalanser(program: &Path, archive: &Path) -> Result<String> {
     if !works(&mut isolated(Path::new("/"), "/bin/true")) {
         return Ok(format!("{version} runs; {UNTESTED}"));
     }
-    let image = Image::unpack(archive)?;
+    let image = Image::unpack(archive, "rebalanser")?;
     let start = |arguments: String| -> Result<Container> {
         let mut command = isolated(&image.root(), "/rebalanser");
         command.args(["--log", "warn"]).args(arguments.split(' '));
@@ -155,7 +155,8 @@ struct Image {
 }
 
 impl Image {
-    fn unpack(archive: &Path) -> Result<Self> {
+    /// Fails if the image lacks the licences of `program`.
+    fn unpack(archive: &Path, program: &str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let extract = |tar: &Path, to: &Path| {
             fs::create_dir_all(to)?;
@@ -165,6 +166,11 @@ impl Image {
         let config = serde_json::from_slice(&fs::read(folder.path().join("config.json"))?)?;
         let image = Self { folder, config };
         extract(&image.folder.path().join("layer.tar"), &image.root())?;
+        for file in ["LICENSE-APACHE", "LICENSE-MIT"] {
+            let path = format!("usr/share/doc/{program}/{file}");
+            let is_packed = image.root().join(&path).is_file();
+            ensure!(is_packed, "{} lacks /{path}", archive.display());
+        }
         // Every container runtime provides these two. An empty file serves as the null device.
         let null = image.root().join("dev/null");
         super::write(&null, "")?;
