@@ -1,4 +1,4 @@
-# Required. Build the image with `cargo xtask dist` and push it to your registry.
+# Required. Load the image from a release, and push it to your registry.
 image: ""
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

@@ -47,7 +47,7 @@ spec:
       {{- end }}
       containers:
         - name: roundsman
-          image: {{ required "image is required; build it with `cargo xtask dist` and push it to your registry" .Values.image | quote }}
+          image: {{ required "image is required; load it from a release and push it to your registry" .Values.image | quote }}
           imagePullPolicy: {{ .Values.imagePullPolicy }}
           args:
             - run
