@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
-use std::{hint, io, thread};
+use std::{fs, hint, io, thread};
 
 use anyhow::{Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
@@ -130,7 +130,17 @@ impl Watched {
         let probes = self.threads.iter().filter(is_probe);
         if let Some(loop_ns) = event_loop.and_then(Thread::cpu_ns) {
             let probes_ns = probes.filter_map(Thread::cpu_ns).sum();
-            self.detector.add(Sample { loop_ns, probes_ns });
+            self.detector.add(Sample {
+                loop_ns,
+                probes_ns,
+                is_asleep: event_loop.is_some_and(|it| is_asleep(pid, it)),
+            });
         }
     }
+}
+
+/// Whether a thread waits for an event. One that waits for a core or a disk is not asleep.
+fn is_asleep(pid: u32, thread: &Thread) -> bool {
+    let stat = fs::read_to_string(format!("/proc/{pid}/task/{}/stat", thread.id));
+    stat.is_ok_and(|it| it.contains(") S "))
 }

@@ -1,8 +1,8 @@
 //! Finds stalls of a node's event loop in samples of its threads' CPU time.
 //!
-//! The event loop starts every probe, so a stall is CPU time of the loop during which no probe
-//! thread ran. Unlike wall time, it does not grow when other processes use the cores. A node must
-//! run more than about 50 checks per second, or the pauses between its checks count too.
+//! The event loop starts every probe, so a stall is CPU time of the loop during which it did not
+//! sleep and no probe thread ran. Unlike wall time, it does not grow when other processes use the
+//! cores.
 
 use std::mem;
 
@@ -13,11 +13,14 @@ const PROGRESS_NS: u64 = 300_000;
 /// Until its probe threads have used this much CPU time, a node has not begun to check.
 const STARTED_NS: u64 = 5_000_000;
 
-/// The CPU time that a node's threads have used so far.
+/// The CPU time that a node's threads have used so far, and whether its loop is asleep.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Sample {
     pub(crate) loop_ns: u64,
     pub(crate) probes_ns: u64,
+    /// The loop sleeps only once it has started the checks that are due. None may be due for
+    /// seconds, for example because the first checks were made ahead of the schedule.
+    pub(crate) is_asleep: bool,
 }
 
 /// The longest stalls in some period.
@@ -40,7 +43,7 @@ impl Stalls {
 /// Follows one node from its start.
 #[derive(Debug, Default)]
 pub(crate) struct Detector {
-    /// The last sample in which the probes had made progress.
+    /// The CPU times at the end of the last stall.
     progress: Sample,
     previous_loop_ns: u64,
     longest: Stalls,
@@ -48,9 +51,9 @@ pub(crate) struct Detector {
 
 impl Detector {
     pub(crate) fn add(&mut self, sample: Sample) {
-        let has_progress = sample.probes_ns.abs_diff(self.progress.probes_ns) >= PROGRESS_NS;
+        let has_probed = sample.probes_ns.abs_diff(self.progress.probes_ns) >= PROGRESS_NS;
         // A late sample may cover many turns of the loop, with probes between them.
-        let end_ns = match has_progress {
+        let end_ns = match has_probed {
             true => sample.loop_ns.min(self.previous_loop_ns + PERIOD_NS),
             false => sample.loop_ns,
         };
@@ -60,8 +63,10 @@ impl Detector {
         };
         *longest = (*longest).max(end_ns.saturating_sub(self.progress.loop_ns) / 1_000_000);
         self.previous_loop_ns = sample.loop_ns;
-        if has_progress {
+        if has_probed {
             self.progress = sample;
+        } else if sample.is_asleep && self.progress.probes_ns >= STARTED_NS {
+            self.progress.loop_ns = sample.loop_ns;
         }
     }
 
@@ -76,12 +81,14 @@ mod tests {
     use super::*;
 
     /// Each step is the loop's CPU time in ms and the probes' in µs since the previous sample.
-    /// Returns the longest stalls while starting and while checking.
+    /// The loop is asleep if it has used less than 3 ms. Returns the longest stalls while starting
+    /// and while checking.
     fn stalls(steps: &[&[(u64, u64)]]) -> (u64, u64) {
         let (mut detector, mut sample) = (Detector::default(), Sample::default());
         for (loop_ms, probes_us) in steps.concat() {
             sample.loop_ns += loop_ms * 1_000_000;
             sample.probes_ns += probes_us * 1_000;
+            sample.is_asleep = loop_ms < 3;
             detector.add(sample);
         }
         let longest = detector.take();
@@ -100,6 +107,13 @@ mod tests {
     fn a_stall_lasts_until_probes_run_again_despite_timers() {
         let steps = [STARTED, &[(10, 5); 30], &[(4, 2_000), (10, 0)]];
         assert_eq!(stalls(&steps), (0, 304));
+    }
+
+    #[test]
+    fn small_tasks_while_no_check_is_due_do_not_add_up_to_a_stall() {
+        let idle = &[(1, 0); 400];
+        assert_eq!(stalls(&[STARTED, idle, &[(10, 0); 8], idle]), (0, 81));
+        assert_eq!(stalls(&[idle, STARTED]), (400, 0));
     }
 
     #[test]
