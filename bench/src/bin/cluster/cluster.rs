@@ -149,6 +149,15 @@ impl<'a> Cluster<'a> {
     /// may cost a pass over all targets, so the pause between requests grows with their number.
     pub(crate) fn poll(&mut self, is_done: impl Fn(&Node, Instant) -> bool) -> Result<bool> {
         let pause = Duration::from_secs((self.scenario.targets / 30_000).clamp(1, 10).into());
+        self.poll_every(pause, is_done)
+    }
+
+    /// Like [`Self::poll`], for a request that is cheap.
+    pub(crate) fn poll_every(
+        &mut self,
+        pause: Duration,
+        is_done: impl Fn(&Node, Instant) -> bool,
+    ) -> Result<bool> {
         let mut done = 0;
         self.repeat(pause, |cluster| {
             let waiting = cluster.nodes[done..].iter();

@@ -124,7 +124,8 @@ fn reload(cluster: &mut Cluster, found: &mut Measurement) -> Result<bool> {
         // The node may still complete a reload whose request has timed out.
         found.note = format!("POST /-/reload: {error:#}; ");
     }
-    let is_applied = cluster.poll(|node, deadline| {
+    // The peers are a moment behind the first node, so a long pause would be most of the result.
+    let is_applied = cluster.poll_every(Duration::from_millis(50), |node, deadline| {
         let target = node.api.json(&path, deadline);
         target.is_ok_and(|target| target["labels"]["team"] == *label)
     })?;
