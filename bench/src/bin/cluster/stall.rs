@@ -18,8 +18,9 @@ const STARTED_NS: u64 = 5_000_000;
 pub(crate) struct Sample {
     pub(crate) loop_ns: u64,
     pub(crate) probes_ns: u64,
-    /// The loop sleeps only once it has started the checks that are due. None may be due for
-    /// seconds, for example because the first checks were made ahead of the schedule.
+    /// The loop sleeps between turns, and each turn starts the checks that are due. None may be due
+    /// for seconds, for example because the first checks were early. A wait for a lock looks the
+    /// same, so it splits a stall in two.
     pub(crate) is_asleep: bool,
 }
 
