@@ -1,4 +1,4 @@
-# All logic is in xtask. CONTRIBUTING.md has the checklist.
+# All logic is in .ci/run and xtask. CONTRIBUTING.md has the checklist.
 name: Release
 on:
   push:
@@ -6,8 +6,7 @@ on:
 permissions:
   contents: read
 jobs:
-  ci:
-    uses: ./.github/workflows/ci.yml
+  # One job builds, tests and uploads the packages, so the published files are the tested ones.
   dist:
     strategy:
       matrix:
@@ -15,24 +14,28 @@ jobs:
           - { architecture: x86_64, runner: ubuntu-24.04 }
           - { architecture: aarch64, runner: ubuntu-24.04-arm }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 150
     container:
       image: rust:1.95-bookworm
-      # The packages are tested in namespaces.
+      # The tests create namespaces, and need an init process that reaps orphans.
       options: --privileged --init
     steps:
       - uses: actions/checkout@v5
         with:
+          fetch-depth: 0
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
       - run: git config --global --add safe.directory "$PWD"
-      - run: cargo xtask dist
+      - run: .ci/run all
       - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.architecture }}
           path: target/dist
           if-no-files-found: error
   publish:
-    needs: [ci, dist]
+    needs: dist
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -1,7 +1,7 @@
 //! The suites of the campaign, and how each one runs.
 //!
-//! Most suites use builds that CI also makes: the optimized simulations, or the development build's
-//! test executables with the release build's programs.
+//! Most suites use builds that `.ci/run all` also makes: the optimized simulations, or the development
+//! build's test executables with the release build's programs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -60,6 +60,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("faults", ignored(FAULTS)),
         ("python", task(python)),
         ("ignored", others),
+        ("ci", task(ci)),
         ("specs", task(specs)),
         ("soak", task(soak)),
     ]
@@ -262,6 +263,13 @@ fn upgrade_reports() -> Result<Outcome> {
     let mut command = development("run");
     command.args(["-E", UPGRADE_REPORTS, "--run-ignored", "only"]);
     run_tests(command)
+}
+
+/// All stages of CI, including those that an ordinary run omits.
+fn ci() -> Result<Outcome> {
+    given(tools::is_root(), "root", || {
+        process::run(Command::new(root().join(".ci/run")).arg("all"))
+    })
 }
 
 fn advisories() -> Result<Outcome> {
