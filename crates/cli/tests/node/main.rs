@@ -28,6 +28,7 @@ mod kubernetes;
 mod lifecycle;
 mod lists;
 mod loading;
+mod main_job;
 mod maintenance;
 mod messages;
 mod names;
