@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 
-use crate::process::{cargo, root, run};
+use crate::process::{cargo, metadata, root, run};
 use crate::steps::Steps;
 use crate::tools::on_workspace;
 use crate::{python, tools};
@@ -84,7 +84,17 @@ fn workflows(strict: bool) -> Result<()> {
 
 /// Builds the API docs with warnings as errors.
 fn docs() -> Result<()> {
-    run(on_workspace(&["doc", "--no-deps"]).env("RUSTDOCFLAGS", "-Dwarnings"))
+    // With `--examples`, dev-dependencies count, so the dependencies have the features that clippy
+    // has just checked. `--bins` would include programs whose pages overwrite those of libraries.
+    let mut rustdoc = on_workspace(&["doc", "--no-deps", "--lib", "--examples"]);
+    for package in metadata()?.packages {
+        for target in package.targets {
+            if target.is_bin() && target.doc && target.required_features.is_empty() {
+                rustdoc.args(["--bin", &target.name]);
+            }
+        }
+    }
+    run(rustdoc.env("RUSTDOCFLAGS", "-Dwarnings"))
 }
 
 /// Runs these checks of cargo-deny.

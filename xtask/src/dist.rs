@@ -3,7 +3,7 @@
 //! They are written to `target/dist` with checksums. Each image is then unpacked and
 //! run. The other packaged files come from `packaging/`.
 
-mod archive;
+pub(crate) mod archive;
 mod container;
 mod debian;
 mod notices;
@@ -20,7 +20,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 
-use crate::process::{cargo, read, root, run};
+use crate::process::{cargo, metadata, read, root, run};
 use crate::{python, tools};
 use product::{Product, REBALANSER, ROUNDSMAN};
 
@@ -143,10 +143,7 @@ struct Version {
 
 impl Version {
     fn current() -> Result<Self> {
-        let metadata = cargo_metadata::MetadataCommand::new()
-            .current_dir(root())
-            .no_deps()
-            .exec()?;
+        let metadata = metadata()?;
         let mut packages = metadata.packages.iter();
         let ours = packages.find(|package| package.name.as_str() == "roundsman");
         let mut time = Command::new("git");
@@ -199,9 +196,7 @@ fn host() -> Result<String> {
 }
 
 fn target_directory() -> Result<PathBuf> {
-    let mut metadata = cargo_metadata::MetadataCommand::new();
-    let metadata = metadata.current_dir(root()).no_deps().exec()?;
-    Ok(metadata.target_directory.into())
+    Ok(metadata()?.target_directory.into())
 }
 
 /// Writes the checksums of all artifacts, for `sha256sum --check`.
@@ -212,6 +207,13 @@ fn write_checksums(dist: &Path) -> Result<()> {
     }
     let sums = read(sum.current_dir(dist))?;
     Ok(fs::write(dist.join("SHA256SUMS"), sums)?)
+}
+
+/// Fails if an artifact has changed since [`write_checksums`].
+fn verify_checksums(dist: &Path) -> Result<()> {
+    run(Command::new("sha256sum")
+        .args(["--check", "--quiet", "SHA256SUMS"])
+        .current_dir(dist))
 }
 
 fn files(folder: &Path) -> Result<Vec<PathBuf>> {

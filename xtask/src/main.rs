@@ -14,6 +14,7 @@ mod dist;
 mod fuzz;
 mod kubernetes;
 mod packaged;
+mod parallel;
 mod process;
 mod python;
 mod simulations;
@@ -52,19 +53,9 @@ enum Command {
     /// Check the layers of the crates and of `health`, and the dependencies of the pure crates
     #[command(visible_alias = "floors")]
     Layers,
-    /// Run all tests required before merging. Installs missing Debian packages if run as root
-    Test {
-        /// Run only the unit tests and a few seeds of each simulation (about a minute)
-        #[arg(long)]
-        quick: bool,
-        /// Fail if a test is skipped because a tool or a permission is missing
-        #[arg(long, conflicts_with = "quick")]
-        strict: bool,
-        /// Omit the tests that `cargo xtask simulations` runs with more seeds
-        #[arg(long, conflicts_with = "quick")]
-        no_simulations: bool,
-    },
-    /// Run a representative set of tests against the programs in target/dist
+    /// Run the basic tests of both products, which need no other program. --all runs every test
+    Test(test::Options),
+    /// Run a representative set of tests against the packages in target/dist
     Packaged,
     /// Run the seeded tests in an optimized build, with fixed seeds (about ten minutes)
     Simulations,
@@ -123,12 +114,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Check { strict, quick } => check::check(strict, quick),
         Command::Fix => check::fix(),
         Command::Layers => check::layers::run(),
-        Command::Test { quick: true, .. } => test::run_quick(),
-        Command::Test {
-            strict,
-            no_simulations,
-            ..
-        } => test::run_all(strict, !no_simulations),
+        Command::Test(options) => test::run(&options),
         Command::Packaged => packaged::run_selected(),
         Command::Simulations => simulations::run_all(),
         Command::Campaign(options) => campaign::run(&options),

@@ -1,14 +1,14 @@
-//! Runs a representative set of tests against the programs in `target/dist`.
+//! Runs a representative set of tests against the archives and the wheel that a release publishes.
 //!
-//! These differ from the development build: they are optimized, statically linked, contain the
-//! vendored OpenSSL, and have no injected defects.
+//! Their programs differ from the development build: they are optimized, statically linked, contain
+//! the vendored OpenSSL, and have no injected defects.
 
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::dist::wheel;
+use crate::dist::{archive, wheel};
 use crate::process::{root, run};
 use crate::python;
 use crate::steps::Steps;
@@ -30,14 +30,17 @@ const SELECTED: [(&str, &str); 4] = [
 pub(crate) fn run_selected() -> Result<()> {
     let dist = root().join("target/dist");
     ensure!(
-        dist.join("roundsman").is_file() && dist.join("rebalanser").is_file(),
-        "the programs are missing from target/dist; run `cargo xtask dist` first"
+        dist.join("SHA256SUMS").is_file(),
+        "the packages are missing from target/dist; run `cargo xtask dist` first"
     );
+    let programs = root().join("target/packaged");
+    archive::unpack_programs(&dist, &programs)?;
+    tools::install_nextest()?;
     tools::install(&TOOLS);
     let (mut steps, mut totals) = (Steps::default(), TestCounts::start()?);
-    if steps.run("build", || run(selected(&dist).arg("--no-run"))) {
+    if steps.run("build", || run(selected(&programs).arg("--no-run"))) {
         steps.run("control", || all_fail_without(&dist.join("missing")));
-        steps.run("tests", || totals.count(selected(&dist)));
+        steps.run("tests", || totals.count(selected(&programs)));
     }
     steps.run("wheel", || {
         python::test_wheel(&wheel::find(&dist)?, &mut totals)

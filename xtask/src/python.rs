@@ -79,7 +79,7 @@ pub(crate) fn test_wheel(wheel: &Path, totals: &mut TestCounts) -> Result<()> {
 /// The command for the fault tests, if their tools can be installed.
 pub(crate) fn faults() -> Option<Command> {
     let mut pytest = pytest_with_postgres("python/tests/faults.py")?;
-    // A concurrent `cargo xtask test` would replace an installed package.
+    // A concurrent `cargo xtask test --all` would replace an installed package.
     pytest.env("PYTHONPATH", root().join("python/src"));
     pytest.arg("--numprocesses=6");
     install(&TEST_TOOLS).then_some(pytest)

@@ -11,16 +11,13 @@ mod configuration;
 mod tlc;
 mod trace;
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
 
+use crate::parallel;
 use crate::process::{self, root};
 use crate::tools::on_workspace;
 use configuration::{Configuration, HEAD, Row, write_table};
@@ -87,8 +84,8 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
     if options.trace.is_empty() {
         println!("{HEAD}");
     }
-    let at_once = thread::available_parallelism().map_or(1, |cores| cores.get().min(AT_ONCE));
-    let ends = side_by_side(&tasks, at_once, |task| check(&tlc, task));
+    let at_once = parallel::cores().min(AT_ONCE);
+    let ends = parallel::map(tasks.iter().collect(), at_once, |task| check(&tlc, task));
     let (mut rows, mut wrong) = (Vec::new(), Vec::new());
     for end in ends {
         match end {
@@ -152,36 +149,6 @@ fn tasks(options: &Options) -> Result<Vec<Task>> {
     Ok(tasks)
 }
 
-/// Applies `what` to each item of `all`, `at_once` at a time. Items start in order, and the results
-/// have the same order.
-fn side_by_side<T: Sync, R: Send>(
-    all: &[T],
-    at_once: usize,
-    what: impl Fn(&T) -> R + Sync,
-) -> Vec<R> {
-    let next = AtomicUsize::new(0);
-    let done = Mutex::new(BTreeMap::new());
-    let work = || {
-        loop {
-            let at = next.fetch_add(1, Ordering::Relaxed);
-            let Some(one) = all.get(at) else {
-                return;
-            };
-            let actual = what(one);
-            done.lock()
-                .expect("the lock is not poisoned")
-                .insert(at, actual);
-        }
-    };
-    thread::scope(|scope| {
-        for _ in 0..at_once {
-            scope.spawn(work);
-        }
-    });
-    let done = done.into_inner().expect("the lock is not poisoned");
-    done.into_values().collect()
-}
-
 /// Runs the real state machines in the simulator with `seeds` seeds, and records their traces.
 fn record(seeds: u64) -> Result<PathBuf> {
     let folder = root().join("target").join("specs").join("recorded");
@@ -243,16 +210,4 @@ fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
         bail!("trace {name} was unexpectedly {verdict}; step {next}: {line}");
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parallel_results_keep_their_order() {
-        let all: Vec<u64> = (0..100).collect();
-        let actual = side_by_side(&all, 3, |n| n * n);
-        assert_eq!(actual, all.iter().map(|n| n * n).collect::<Vec<_>>());
-    }
 }

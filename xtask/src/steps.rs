@@ -25,6 +25,12 @@ impl Steps {
         result.is_ok()
     }
 
+    /// Adds the steps that another thread has run.
+    pub(crate) fn add(&mut self, other: Self) {
+        self.durations.extend(other.durations);
+        self.failed.extend(other.failed);
+    }
+
     /// Prints the durations, and fails if any step failed.
     pub(crate) fn finish(self) -> Result<()> {
         println!("time: {}", self.durations.join(", "));

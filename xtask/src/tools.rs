@@ -1,10 +1,11 @@
 //! Programs from Debian that some tests and benches need.
 
+use std::collections::BTreeSet;
 use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::process::{root, run, works};
+use crate::process::{cargo, root, run, works};
 
 /// A program that some tests or benches need.
 pub(crate) struct Tool {
@@ -19,7 +20,25 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 20] = [
+pub(crate) const TOOLS: [Tool; 23] = [
+    Tool {
+        name: "git",
+        programs: &["git"],
+        package: "git",
+        variable: "ROUNDSMAN_TEST_GIT",
+    },
+    Tool {
+        name: "openssl",
+        programs: &["openssl"],
+        package: "openssl",
+        variable: "ROUNDSMAN_TEST_OPENSSL",
+    },
+    Tool {
+        name: "pip3",
+        programs: &["pip3"],
+        package: "python3-pip",
+        variable: "ROUNDSMAN_TEST_PIP",
+    },
     Tool {
         name: "chromium",
         programs: &["chromium"],
@@ -158,6 +177,9 @@ pub(crate) const RABBITMQ: Tool = Tool {
     variable: "ROUNDSMAN_TEST_RABBITMQ",
 };
 
+/// A later version may need a newer Rust than this workspace has.
+const NEXTEST: &str = "cargo-nextest@0.9.143";
+
 const NPM: Tool = Tool {
     name: "npm",
     programs: &["npm"],
@@ -240,19 +262,29 @@ fn has(name: &str) -> bool {
     named.all(|tool| tool.path().is_some())
 }
 
-/// The Cargo features that enable every registry.
-const REGISTRIES: &str = "rebalanser-registry/log,rebalanser-registry/etcd,\
-    rebalanser-registry/postgres,rebalanser-registry/zookeeper,rebalanser-cli/etcd,\
-    rebalanser-cli/zookeeper";
+/// The Cargo features that add the remaining registries.
+const REGISTRIES: &str = "rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
-/// A cargo command for the whole workspace, with etcd and ZooKeeper where `protoc` is there to build
-/// them. All tests go through it, because each other set of features costs minutes of building.
+/// A cargo command for the whole workspace. See [`with_tools`].
 pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
-    let mut command = crate::process::cargo(arguments);
+    let mut command = with_tools(arguments);
     command.arg("--workspace");
+    command
+}
+
+/// A cargo command for the development build, with etcd and ZooKeeper if `protoc` is there to build
+/// them. All its users go through this, because each other set of features costs minutes of building.
+pub(crate) fn with_tools(arguments: &[&str]) -> Command {
+    let mut command = cargo(arguments);
     if has("protoc") {
         command.args(["--features", REGISTRIES]);
     }
+    provide(&mut command);
+    command
+}
+
+/// Tells the tests that `command` runs where the installed tools are.
+pub(crate) fn provide(command: &mut Command) {
     for tool in &TOOLS {
         match tool.path() {
             Some(path) => command.env(tool.variable, path),
@@ -262,7 +294,25 @@ pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
     for package in NPM_PACKAGES.iter().filter(|it| it.path().is_file()) {
         command.env(package.variable, package.path());
     }
-    command
+}
+
+/// Prints the command that installs the tools that are still missing.
+pub(crate) fn report_missing() {
+    let missing = TOOLS.iter().filter(|tool| tool.path().is_none());
+    let packages: BTreeSet<&str> = missing.map(|tool| tool.package).collect();
+    if !packages.is_empty() {
+        let packages = Vec::from_iter(packages).join(" ");
+        println!("programs are missing; on Debian, run as root: apt-get install {packages}");
+    }
+}
+
+/// Installs nextest for this user, unless it is present.
+pub(crate) fn install_nextest() -> anyhow::Result<()> {
+    if works(&mut cargo(&["nextest", "--version"])) {
+        return Ok(());
+    }
+    eprintln!("cargo-nextest is missing; installing it from crates.io");
+    run(&mut cargo(&["install", "--locked", NEXTEST]))
 }
 
 /// Installs missing tools if permitted. The caller reports those that are still missing.

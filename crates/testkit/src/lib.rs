@@ -86,9 +86,22 @@ pub fn skip(reason: &str) {
     write!(io::stderr(), "SKIPPED: {line}").expect("standard error is writable");
 }
 
+/// Whether this is a run of the basic tests, which use no other program and no namespace, even where
+/// these are available. Records a skip if so.
+fn skip_in_basic_run() -> bool {
+    let is_basic = env::var_os("ROUNDSMAN_TEST_BASIC").is_some();
+    if is_basic {
+        skip("needs --all");
+    }
+    is_basic
+}
+
 /// Returns the program that `variable` names, or `name` in `PATH`. Records a skip if neither exists.
 #[must_use]
 pub fn program(variable: &str, name: &str) -> Option<PathBuf> {
+    if skip_in_basic_run() {
+        return None;
+    }
     let found = env::var_os(variable).map(PathBuf::from).or_else(|| {
         env::split_paths(&env::var_os("PATH")?)
             .map(|folder| folder.join(name))
@@ -109,7 +122,9 @@ pub fn program(variable: &str, name: &str) -> Option<PathBuf> {
 /// If every port of the range is in use.
 #[must_use]
 pub fn free_address() -> SocketAddr {
-    let folder = env::temp_dir().join("roundsman-test-ports");
+    // Another user's lock files would not be writable.
+    let user = rustix::process::getuid().as_raw();
+    let folder = env::temp_dir().join(format!("roundsman-test-ports-{user}"));
     std::fs::create_dir_all(&folder).expect("the temporary directory is writable");
     // Processes start at different ports, so that a port is not reused right after a test ends.
     let ports = 20_000..22_000_u16;
@@ -144,6 +159,9 @@ pub fn enter_network() -> bool {
 fn enter(prepare: impl FnOnce(&mut Command)) -> bool {
     if env::var_os(INSIDE).is_some() {
         return true;
+    }
+    if skip_in_basic_run() {
+        return false;
     }
     let unshare = || {
         let mut command = Command::new("unshare");

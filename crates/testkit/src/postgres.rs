@@ -35,9 +35,10 @@ impl Postgres {
     /// Whether PostgreSQL and PgBouncer are installed. Records a skip otherwise.
     #[must_use]
     pub fn is_installed() -> bool {
-        programs()
-            .inspect_err(|why| crate::skip(&why.to_string()))
-            .is_ok()
+        !crate::skip_in_basic_run()
+            && programs()
+                .inspect_err(|why| crate::skip(&why.to_string()))
+                .is_ok()
     }
 
     /// Takes over an empty folder.

@@ -5,10 +5,10 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
-use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package};
+use anyhow::{Result, bail};
+use cargo_metadata::{DependencyKind, Metadata, Package};
 
-use crate::process::root;
+use crate::process::{metadata, root};
 
 /// The simulated world, which the tests of every crate above `base` may use.
 const WORLD: &str = "roundsman-world";
@@ -198,11 +198,7 @@ const PURE_FOLDERS: [&str; 10] = [
 
 /// Fails if a crate has a dependency that its layer does not allow.
 pub(crate) fn run() -> Result<()> {
-    let metadata = MetadataCommand::new()
-        .current_dir(root())
-        .no_deps()
-        .exec()
-        .context("cargo metadata")?;
+    let metadata = metadata()?;
     let mut errors: Vec<String> = imports(&metadata)
         .iter()
         .filter_map(Import::error)

@@ -1,12 +1,13 @@
-//! Packs the archive of each program, and the Helm chart.
+//! Packs and unpacks the archive of each program, and packs the Helm chart.
 
 use std::env::consts::ARCH;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
 
-use super::{Product, Version, notices, put, put_all, write};
+use super::{PRODUCTS, Product, Version, notices, put, put_all, remove, verify_checksums, write};
 use crate::process::{root, run};
 
 /// Returns the archive, which unpacks to one directory of the same name.
@@ -18,7 +19,7 @@ pub(super) fn pack(
     dist: &Path,
 ) -> Result<PathBuf> {
     let scratch = tempfile::tempdir()?;
-    let name = format!("{}-{}-linux-{ARCH}", product.name, version.number);
+    let name = name(product, version);
     let tree = scratch.path().join(&name);
     put(program, &tree.join(product.name), 0o755)?;
     put_all(product, product.archive_files, &tree)?;
@@ -42,6 +43,27 @@ pub(super) fn pack(
     Ok(archive)
 }
 
+fn name(product: &Product, version: &Version) -> String {
+    format!("{}-{}-linux-{ARCH}", product.name, version.number)
+}
+
+/// Verifies the files in `dist`, and replaces `folder` with the programs from its archives.
+pub(crate) fn unpack_programs(dist: &Path, folder: &Path) -> Result<()> {
+    verify_checksums(dist)?;
+    remove(folder)?;
+    fs::create_dir_all(folder)?;
+    let version = Version::current()?;
+    for product in &PRODUCTS {
+        let name = name(product, &version);
+        run(Command::new("tar")
+            .args(["--extract", "--strip-components=1", "--file"])
+            .arg(dist.join(format!("{name}.tar.gz")))
+            .arg(format!("{name}/{}", product.name))
+            .current_dir(folder))?;
+    }
+    Ok(())
+}
+
 /// A chart without dependencies is only an archive of its directory, so Helm is not needed.
 pub(super) fn pack_chart(version: &Version, dist: &Path) -> Result<()> {
     let chart = dist.join(format!("roundsman-{}.tgz", version.number));
@@ -60,4 +82,33 @@ fn compress(folder: &Path, entry: &str, version: &Version, archive: &Path) -> Re
         .arg("-C")
         .arg(folder)
         .arg(entry))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dist::write_checksums;
+
+    #[test]
+    fn the_programs_under_test_come_from_the_verified_archives() {
+        let dist = tempfile::tempdir().unwrap();
+        let dist = dist.path();
+        let version = Version::current().unwrap();
+        for product in &PRODUCTS {
+            let program = dist.join(product.name);
+            write(&program, "published").unwrap();
+            pack(product, &program, "", &version, dist).unwrap();
+            write(&program, "built later").unwrap();
+        }
+        write_checksums(dist).unwrap();
+
+        let folder = dist.join("programs");
+        unpack_programs(dist, &folder).unwrap();
+        for name in ["roundsman", "rebalanser"] {
+            assert_eq!(fs::read(folder.join(name)).unwrap(), b"published");
+        }
+
+        pack(&PRODUCTS[0], &dist.join("roundsman"), "", &version, dist).unwrap();
+        assert!(unpack_programs(dist, &folder).is_err());
+    }
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use super::{PRODUCTS, Version, files, put, remove, write, write_checksums};
+use super::{PRODUCTS, Version, files, put, remove, verify_checksums, write, write_checksums};
 use crate::process::{root, run};
 
 /// Options of `cargo xtask publish`.
@@ -65,9 +65,7 @@ fn notes(number: &str) -> Result<String> {
 
 /// Copies one build's packages under names that no other architecture has. All have the same chart.
 fn collect(build: &Path, number: &str, assets: &Path) -> Result<()> {
-    run(Command::new("sha256sum")
-        .args(["--check", "--quiet", "SHA256SUMS"])
-        .current_dir(build))?;
+    verify_checksums(build)?;
     let sums = fs::read_to_string(build.join("SHA256SUMS"))?;
     // `dist` skips a package whose tools are missing, but a release must be complete.
     let copy = |start: &str, end: &str| {

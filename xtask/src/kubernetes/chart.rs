@@ -45,7 +45,9 @@ pub(super) fn run(program: &Path) -> Result<()> {
         "-c",
         "ip link set lo up && exec \"$0\" \"$@\"",
     ]);
-    isolated.arg(std::env::current_exe()?).arg("isolated-chart");
+    // An earlier suite of the campaign may have replaced this program's file.
+    let xtask = format!("/proc/{}/exe", std::process::id());
+    isolated.arg(xtask).arg("isolated-chart");
     process::run(isolated.arg(program))
 }
 

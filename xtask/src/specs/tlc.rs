@@ -6,13 +6,12 @@ use std::env;
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use crate::process::{root, run, works};
+use crate::process::{root, run, wait, works};
 use crate::tools::{self, TOOLS};
 
 /// The checksum of the expected jar.
@@ -116,7 +115,9 @@ impl Tlc {
             .stdout(file)
             .spawn()
             .context("cannot start java")?;
-        let (code, is_timed_out) = wait(&mut java, limit)?;
+        let status = wait(&mut java, limit)?;
+        let code = status.and_then(|status| status.code());
+        let is_timed_out = status.is_none();
         let output = String::from_utf8_lossy(&fs::read(&log_path)?).into_owned();
         let _ = fs::remove_dir_all(&own);
         let mut ended = Run::read(&output, code);
@@ -159,22 +160,6 @@ fn time_limit(config: &str, long_seconds: Option<&str>) -> Result<Duration> {
     };
     let seconds = text.parse().map(Duration::from_secs);
     seconds.with_context(|| format!("{LONG_SECONDS} is {text:?}; expected a number of seconds"))
-}
-
-/// The exit code of `java`, and whether it was ended because it took too long.
-fn wait(java: &mut Child, limit: Duration) -> Result<(Option<i32>, bool)> {
-    let begun = Instant::now();
-    loop {
-        if let Some(status) = java.try_wait()? {
-            return Ok((status.code(), false));
-        }
-        if begun.elapsed() > limit {
-            java.kill()?;
-            java.wait()?;
-            return Ok((None, true));
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
 }
 
 impl Run {

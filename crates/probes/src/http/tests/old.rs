@@ -26,10 +26,7 @@ fn openssl(folder: &Path, arguments: &str) -> Command {
 
 /// Creates a self-signed certificate for a new `key`. Records a skip if `openssl` is missing.
 fn certificate(folder: &Path, key: &str) -> Option<()> {
-    if openssl(folder, "version").output().is_err() {
-        testkit::skip("needs openssl");
-        return None;
-    }
+    testkit::program("ROUNDSMAN_TEST_OPENSSL", "openssl")?;
     let subject = "-subj /CN=card -addext subjectAltName=IP:127.0.0.1";
     let request = format!("req -x509 -nodes -keyout key.pem -out cert.pem -days 30 {subject}");
     run(&mut openssl(folder, &format!("{request} -newkey {key}")));

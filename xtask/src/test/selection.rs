@@ -1,0 +1,148 @@
+//! The list of the basic tests.
+//!
+//! A basic test takes at most a few CPU seconds without optimization, and passes on a busy machine.
+//! Tests that need another program are not listed here, because `testkit` skips them.
+
+use anyhow::{Result, ensure};
+
+use super::executable::Executable;
+use super::targets::Target;
+
+/// Some tests of an executable, by parts of their names.
+#[derive(Clone, Copy, Debug)]
+enum Tests {
+    All,
+    Only(&'static [&'static str]),
+    Except(&'static [&'static str]),
+}
+
+/// The executables that have basic tests. Those that wait longest start first.
+const BASIC: &[(&str, Tests)] = &[
+    ("roundsman::node", Tests::Only(&["main_job::"])),
+    (
+        "rebalanser-cli::program",
+        Tests::Only(&["resources_move_after_a_crash", "operators_can_add"]),
+    ),
+    (
+        "roundsman-sim::scenarios",
+        Tests::Only(&["mixed_scenarios_have_no", "standalone_scenarios_have_no"]),
+    ),
+    (
+        "roundsman-sim-protocols::scenarios",
+        Tests::Only(&["every_invariant_holds"]),
+    ),
+    ("rebalanser::group", Tests::All),
+    ("roundsman::commands", Tests::Except(&["simulate::"])),
+    (
+        "roundsman-web::web",
+        Tests::Except(&["random::", "the_log_is_bounded"]),
+    ),
+    (
+        "rebalanser",
+        Tests::Except(&["tests::timing::", "stability::", "fails_on_every_member"]),
+    ),
+    ("rebalanser-cli::bin/rebalanser", Tests::All),
+    ("rebalanser-registry", Tests::All),
+    ("roundsman::bin/roundsman", Tests::All),
+    ("roundsman-agent", Tests::All),
+    ("roundsman-base", Tests::All),
+    (
+        "roundsman-config",
+        Tests::Except(&["hostile::", "startup::", "twenty_thousand"]),
+    ),
+    ("roundsman-config-reader", Tests::All),
+    ("roundsman-discovery", Tests::All),
+    (
+        "roundsman-health",
+        Tests::Except(&[
+            "cluster_tests::",
+            "ledger::tests::",
+            "a_full_journal",
+            "after_six_hours",
+            "times_a_day",
+        ]),
+    ),
+    (
+        "roundsman-import",
+        Tests::Except(&["sharing_defaults", "each_sink_and_window", "reference::"]),
+    ),
+    ("roundsman-membership", Tests::Except(&["cluster_tests::"])),
+    ("roundsman-membership::transcripts", Tests::All),
+    ("roundsman-model", Tests::All),
+    ("roundsman-net", Tests::All),
+    ("roundsman-notify", Tests::All),
+    ("roundsman-ownership", Tests::All),
+    ("roundsman-probes", Tests::All),
+    (
+        "roundsman-store",
+        Tests::Except(&[
+            "reset::",
+            "transfer::",
+            "replicas_converge",
+            "syncing_replicas",
+            "independent_crdt",
+        ]),
+    ),
+    ("roundsman-transport", Tests::All),
+    ("roundsman-web", Tests::All),
+];
+
+/// Returns those of `targets` that have basic tests, in the order in which they should start.
+pub(super) fn targets(targets: &[Target]) -> Vec<Target> {
+    BASIC
+        .iter()
+        .filter_map(|(id, _)| targets.iter().find(|target| target.id() == *id))
+        .cloned()
+        .collect()
+}
+
+/// Returns the names of an executable's basic tests.
+pub(super) fn tests(executable: &Executable) -> Result<Vec<String>> {
+    match BASIC.iter().find(|(id, _)| *id == executable.target.id()) {
+        Some((id, tests)) => tests.select(id, executable.tests()?),
+        None => Ok(Vec::new()),
+    }
+}
+
+impl Tests {
+    /// Fails if a part matches no name, so that renaming a test cannot change the list unnoticed.
+    fn select(self, id: &str, mut names: Vec<String>) -> Result<Vec<String>> {
+        let (parts, keeps_matches) = match self {
+            Self::All => return Ok(names),
+            Self::Only(parts) => (parts, true),
+            Self::Except(parts) => (parts, false),
+        };
+        for part in parts {
+            ensure!(
+                names.iter().any(|name| name.contains(part)),
+                "no test of {id} has '{part}' in its name; update {}",
+                file!()
+            );
+        }
+        names.retain(|name| parts.iter().any(|part| name.contains(part)) == keeps_matches);
+        Ok(names)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::test::targets::Workspace;
+
+    #[test]
+    fn every_listed_executable_exists() {
+        let workspace = Workspace::load().unwrap();
+        let found = Vec::from_iter(targets(workspace.targets()).iter().map(Target::id));
+        let listed = Vec::from_iter(BASIC.iter().map(|(id, _)| *id));
+        assert_eq!(found, listed);
+    }
+
+    #[test]
+    fn an_entry_selects_by_name_and_must_match_a_test() {
+        let select = |tests: Tests| tests.select("web", vec!["a::one".into(), "b::two".into()]);
+        assert_eq!(select(Tests::Only(&["a::"])).unwrap(), ["a::one"]);
+        assert_eq!(select(Tests::Except(&["a::"])).unwrap(), ["b::two"]);
+        let error = select(Tests::Only(&["a::", "three"])).unwrap_err();
+        assert!(error.to_string().contains("'three'"), "{error}");
+    }
+}
