@@ -1,4 +1,4 @@
-//! Runs the seeded tests in an optimized build, with more seeds than `cargo xtask test`.
+//! Runs the seeded tests in an optimized build, with more seeds than `cargo xtask test --all`.
 
 use std::process::Command;
 
@@ -7,11 +7,12 @@ use anyhow::Result;
 use crate::process::{cargo, run};
 use crate::steps::Steps;
 use crate::test_counts::TestCounts;
+use crate::tools;
 
 /// The packages with seeded tests, and the factor on each test's default number of seeds. Together
 /// they should take about five minutes on two cores. A slice of the campaign uses the same factors.
 pub(crate) const SCALES: [(&str, u64); 3] = [
-    ("roundsman-sim", 2),
+    ("roundsman-sim", 8),
     ("roundsman-sim-protocols", 10),
     ("roundsman-membership", 5),
 ];
@@ -24,6 +25,7 @@ pub(crate) fn filter() -> String {
 
 /// Runs the tests of every package, starting at seed 0.
 pub(crate) fn run_all() -> Result<()> {
+    tools::install_nextest()?;
     let (mut steps, mut totals) = (Steps::default(), TestCounts::start()?);
     if steps.run("build", || run(nextest("run").arg("--no-run"))) {
         for (package, _) in SCALES {
@@ -32,7 +34,15 @@ pub(crate) fn run_all() -> Result<()> {
             steps.run(package, || totals.count(tests));
         }
     }
+    steps.run("ledger", || totals.count(full_size_ledger()));
     totals.finish(steps, true)
+}
+
+/// Uses the development build, because optimizing the tests of `health` again would take longer.
+fn full_size_ledger() -> Command {
+    let mut command = tools::on_workspace(&["nextest", "run", "--lib", "--profile", "long"]);
+    command.args(["--run-ignored", "only", "history::ledger::tests::years::"]);
+    command
 }
 
 /// A nextest command for the optimized build. It always builds all packages, because another

@@ -16,32 +16,32 @@ fn has_no_new_failures(generator: Generator, seeds: u64) {
 
 #[test]
 fn mixed_scenarios_have_no_new_failure() {
-    has_no_new_failures(generators::mixed, 100);
+    has_no_new_failures(generators::mixed, 25);
 }
 
 #[test]
 fn disaster_scenarios_have_no_new_failure() {
-    has_no_new_failures(generators::disaster, 100);
+    has_no_new_failures(generators::disaster, 25);
 }
 
 #[test]
 fn scenarios_with_long_intervals_have_no_new_failure() {
-    has_no_new_failures(generators::slow, 40);
+    has_no_new_failures(generators::slow, 10);
 }
 
 #[test]
 fn churn_scenarios_have_no_new_failure() {
-    has_no_new_failures(generators::churn, 100);
+    has_no_new_failures(generators::churn, 25);
 }
 
 #[test]
 fn standalone_scenarios_have_no_new_failure() {
-    has_no_new_failures(generators::lone, 200);
+    has_no_new_failures(generators::lone, 50);
 }
 
 #[test]
 fn bulk_scenarios_have_no_new_failure() {
-    has_no_new_failures(generators::bulk, 3);
+    has_no_new_failures(generators::bulk, 1);
 }
 
 #[test]

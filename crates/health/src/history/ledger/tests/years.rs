@@ -1,4 +1,4 @@
-//! A scenario of 26 months, in which every closed month is requested every month.
+//! A scenario of up to 26 months, in which every closed month is requested every month.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -112,14 +112,14 @@ fn change_the_nodes(fleet: &mut Fleet, truth: &mut Truth) {
     fleet.settle();
 }
 
-#[test]
-fn every_closed_month_equals_the_truth_and_its_first_answer_for_26_months() {
+/// Runs the scenario from January 2026 on, and returns the oldest month that the ledger has kept.
+fn verify_every_closed_month(months: u32) -> Month {
     let mut fleet = Fleet::start(66, 3, 6);
     fleet.loss = 5;
     let mut truth = vec![(fleet.wall.0, fleet.targets.clone(), true)];
     let (first, mut answers) = (Month::parse("2026-01").unwrap(), BTreeMap::new());
     let mut gaps = 0;
-    for last in first.0..first.0 + 26 {
+    for last in first.0..first.0 + months {
         while fleet.wall.0 < Month(last).end().0 + 86_400_000 {
             let pause = 60_000 + fleet.rng.below(5 * 3_600_000);
             fleet.pass(Duration::from_millis(pause));
@@ -171,6 +171,18 @@ fn every_closed_month_equals_the_truth_and_its_first_answer_for_26_months() {
         gaps > 0 && fleet.live()[0] > 3,
         "the scenario has its faults"
     );
-    let oldest = fleet.ledger(fleet.live()[0]).status().months[0];
-    assert_eq!(oldest, first, "December 2025 has expired");
+    fleet.ledger(fleet.live()[0]).status().months[0]
+}
+
+#[test]
+fn every_closed_month_equals_the_truth_and_its_first_answer_for_4_months() {
+    let oldest = verify_every_closed_month(4);
+    assert_eq!(oldest.to_string(), "2025-12");
+}
+
+#[test]
+#[ignore = "several minutes; part of `cargo xtask simulations`"]
+fn every_closed_month_equals_the_truth_and_its_first_answer_for_26_months() {
+    let oldest = verify_every_closed_month(26);
+    assert_eq!(oldest.to_string(), "2026-01", "December 2025 has expired");
 }
