@@ -114,7 +114,6 @@ fn each_kind_of_broken_server_has_its_reason() {
             "closed",
         ),
         (endless, "disable", Reason::TooLarge, "256 KiB"),
-        // Last, so that none of the servers above is given this port.
         (closed_port(), "prefer", Reason::Refused, ""),
     ] {
         assert_failed(&check(&url(address, sslmode)), reason, detail);
