@@ -93,9 +93,9 @@ fn beside(targets: u32, is_rich: bool) -> f64 {
 fn a_target_takes_at_most_400_bytes_plus_its_definition_on_a_non_owner() {
     // All sizes are in one test, because parallel tests would add to each other's allocation counts. The
     // sizes differ because a node's tables double their capacity at some target counts. The number of seeds
-    // sets how many sizes run. CI uses one seed, and so runs only the first size.
+    // sets how many sizes run.
     let sizes = [(1_000, true), (1_000, false), (1_600, false)];
-    for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(1)) {
+    for ((targets, is_rich), _) in sizes.into_iter().zip(world::seeds(2)) {
         let beside = beside(targets, is_rich);
         assert!(beside <= GOAL, "{targets} targets: {beside:.0} bytes");
     }

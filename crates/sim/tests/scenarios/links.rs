@@ -16,7 +16,8 @@ fn sites(accesses: &str) -> String {
 /// Until then, the nodes must detect broken links from their ordinary traffic.
 #[track_caller]
 fn links_work(declarations: &str, steps: &str) {
-    for seed in world::seeds(3) {
+    // Six seeds include packet loss, and nine cover every combination of delay and loss.
+    for seed in world::seeds(6).take(9) {
         let delay = ["0.075s", "0.0005s", "0.0375s"][seed as usize % 3];
         let loss = seed / 3 % 3 * 5;
         let declarations = declarations.replace("LINK", &format!("delay={delay} loss={loss}"));
