@@ -10,6 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Result, ensure};
 
 use crate::process::root;
+use crate::tools;
 use rotation::{Outcome, Rotation, Turn};
 
 /// Options of `cargo xtask campaign`.
@@ -29,6 +30,7 @@ pub(crate) struct Options {
 /// Runs suites until the time is over, and prints a report. Fails if any suite failed.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let started = Instant::now();
+    tools::install_nextest()?;
     let suites = suites::find(&options.only)?;
     let names: Vec<&str> = suites.iter().map(|suite| suite.name.as_str()).collect();
     let mut rotation = Rotation::load(root().join("target/campaign.json"))?;

@@ -53,11 +53,11 @@ enum Command {
     /// Check the layers of the crates and of `health`, and the dependencies of the pure crates
     #[command(visible_alias = "floors")]
     Layers,
-    /// Run the basic tests of both products, which need no other program. --all runs every test
+    /// Run the basic tests of both products, which need no other program. --all runs those of CI
     Test(test::Options),
     /// Run a representative set of tests against the packages in target/dist
     Packaged,
-    /// Run the seeded tests in an optimized build, with fixed seeds (about ten minutes)
+    /// Run the seeded tests in an optimized build, with fixed seeds, and the ledger's longest scenario
     Simulations,
     /// Rotate through the long test suites with fresh seeds, resuming where the last run stopped
     Campaign(campaign::Options),

@@ -7,7 +7,7 @@ use anyhow::Result;
 use crate::process::{cargo, run};
 use crate::steps::Steps;
 use crate::test_counts::TestCounts;
-use crate::tools;
+use crate::{test, tools};
 
 /// The packages with seeded tests, and the factor on each test's default number of seeds. Together
 /// they should take about five minutes on two cores. A slice of the campaign uses the same factors.
@@ -34,15 +34,17 @@ pub(crate) fn run_all() -> Result<()> {
             steps.run(package, || totals.count(tests));
         }
     }
-    steps.run("ledger", || totals.count(full_size_ledger()));
+    steps.run("ledger", || totals.count(full_size_ledger()?));
     totals.finish(steps, true)
 }
 
-/// Uses the development build, because optimizing the tests of `health` again would take longer.
-fn full_size_ledger() -> Command {
-    let mut command = tools::on_workspace(&["nextest", "run", "--lib", "--profile", "long"]);
+/// The command for the ledger's longest scenario. It uses the development build, which the stage
+/// `test` has already made.
+fn full_size_ledger() -> Result<Command> {
+    let mut command = tools::with_tools(&["nextest", "run", "--profile", "long"]);
+    command.args(test::crate_arguments("health")?);
     command.args(["--run-ignored", "only", "history::ledger::tests::years::"]);
-    command
+    Ok(command)
 }
 
 /// A nextest command for the optimized build. It always builds all packages, because another

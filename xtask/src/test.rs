@@ -36,6 +36,12 @@ pub(crate) struct Options {
     no_simulations: bool,
 }
 
+/// The arguments that make Cargo build one crate's tests with the features of the whole workspace.
+pub(crate) fn crate_arguments(name: &str) -> Result<Vec<String>> {
+    let targets = Workspace::load()?.targets_of(name)?;
+    Ok(targets::arguments(&targets))
+}
+
 /// Builds and runs the selected tests, and prints their count.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let workspace = Workspace::load()?;

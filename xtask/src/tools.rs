@@ -273,18 +273,18 @@ pub(crate) fn on_workspace(arguments: &[&str]) -> Command {
 }
 
 /// A cargo command for the development build, with etcd and ZooKeeper if `protoc` is there to build
-/// them. All its users go through this, because each other set of features costs minutes of building.
+/// them. Use it for every such build, because each other set of features costs minutes of building.
 pub(crate) fn with_tools(arguments: &[&str]) -> Command {
     let mut command = cargo(arguments);
     if has("protoc") {
         command.args(["--features", REGISTRIES]);
     }
-    provide(&mut command);
+    set_paths(&mut command);
     command
 }
 
-/// Tells the tests that `command` runs where the installed tools are.
-pub(crate) fn provide(command: &mut Command) {
+/// Passes the paths of the installed tools to `command`.
+pub(crate) fn set_paths(command: &mut Command) {
     for tool in &TOOLS {
         match tool.path() {
             Some(path) => command.env(tool.variable, path),

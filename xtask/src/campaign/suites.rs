@@ -60,6 +60,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("faults", ignored(FAULTS)),
         ("python", task(python)),
         ("ignored", others),
+        ("basic", task(basic)),
         ("ci", task(ci)),
         ("specs", task(specs)),
         ("soak", task(soak)),
@@ -263,6 +264,12 @@ fn upgrade_reports() -> Result<Outcome> {
     let mut command = development("run");
     command.args(["-E", UPGRADE_REPORTS, "--run-ignored", "only"]);
     run_tests(command)
+}
+
+/// The README's first test command. CI runs the same tests, but in another build.
+fn basic() -> Result<Outcome> {
+    process::run(&mut cargo(&["xtask", "test"]))?;
+    Ok(Outcome::Passed)
 }
 
 /// All stages of CI, including those that an ordinary run omits.

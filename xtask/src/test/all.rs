@@ -14,8 +14,8 @@ use crate::test_counts::TestCounts;
 use crate::tools::{self, TOOLS, on_workspace, with_tools};
 use crate::{python, simulations, specs};
 
-/// The lowest scheduling priority.
-const NICEST: i32 = 19;
+/// The highest nice value.
+const LOWEST_PRIORITY: i32 = 19;
 
 /// Runs all tests of the workspace.
 pub(super) fn run(workspace: &Workspace, options: &Options) -> Result<()> {
@@ -98,7 +98,7 @@ fn while_installing_tools<T>(build: impl FnOnce() -> T) -> T {
 /// Runs the tests that have no real-time deadlines, in the CPU time that the others leave.
 fn run_in_idle_time(options: &Options) -> (Steps, TestCounts) {
     // On Linux, this affects only the current thread and the processes that it starts.
-    if let Err(error) = rustix::process::setpriority_process(None, NICEST) {
+    if let Err(error) = rustix::process::setpriority_process(None, LOWEST_PRIORITY) {
         eprintln!("cannot lower the priority of the simulations: {error}");
     }
     let mut totals = TestCounts::default();

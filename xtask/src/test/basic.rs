@@ -10,7 +10,7 @@ use super::executable::{self, Executable};
 use super::runner::{self, Outcome, Test};
 use super::selection;
 use super::targets::{self, Target};
-use crate::process::cargo;
+use crate::process::{cargo, shell_line};
 use crate::steps::Steps;
 use crate::test_counts::TestCounts;
 use crate::{parallel, tools};
@@ -31,11 +31,11 @@ const BASIC_VARIABLES: [(&str, &str); 3] = [
     ("PROPTEST_RNG_SEED", "1"),
 ];
 
-/// Many tests wait for timers and sockets, so several share a core.
+/// The number of tests that share a core. Many of them wait for timers and sockets.
 const TESTS_PER_CORE: usize = 3;
-/// More tests would mainly compete for the disk and for ports.
+/// The limit on concurrent tests. More would mainly compete for the disk and for ports.
 const MAX_AT_ONCE: usize = 16;
-/// Ends a test that hangs.
+/// The time after which a test counts as hanging, and is killed.
 const TIME_LIMIT: Duration = Duration::from_secs(15 * 60);
 
 const WHAT_ALL_ADDS: &str = "`cargo xtask test --all` adds slow tests, more seeds, faults, and the \
@@ -77,16 +77,13 @@ fn build(targets: &[Target]) -> Result<Vec<Executable>> {
 }
 
 fn basic_tests(targets: &[Target]) -> Result<Vec<Test>> {
+    let mut variables = BASIC_VARIABLES.to_vec();
+    variables.retain(|(name, _)| env::var_os(name).is_none());
+
     let mut tests = Vec::new();
     for executable in build(targets)? {
         for name in selection::tests(&executable)? {
-            let mut test = prepare(&executable, &name);
-            for (variable, value) in BASIC_VARIABLES {
-                if env::var_os(variable).is_none() {
-                    test.command.env(variable, value);
-                }
-            }
-            tests.push(test);
+            tests.push(prepare(&executable, &name, &variables));
         }
     }
     Ok(tests)
@@ -97,8 +94,8 @@ fn matching_tests(targets: &[Target], filter: &str) -> Result<Vec<Test>> {
     for executable in build(targets)? {
         for name in executable.tests()? {
             if name.contains(filter) {
-                let mut test = prepare(&executable, &name);
-                tools::provide(&mut test.command);
+                let mut test = prepare(&executable, &name, &[]);
+                tools::set_paths(&mut test.command);
                 tests.push(test);
             }
         }
@@ -110,12 +107,16 @@ fn matching_tests(targets: &[Target], filter: &str) -> Result<Vec<Test>> {
     Ok(tests)
 }
 
-fn prepare(executable: &Executable, name: &str) -> Test {
+fn prepare(executable: &Executable, name: &str, variables: &[(&str, &str)]) -> Test {
     let mut command = executable.command();
     command.args(["--exact", name, "--nocapture"]);
+    command.envs(variables.iter().copied());
     remove_settings(&mut command);
+
+    let mut replay = cargo(&["xtask", "test", &executable.target.crate_name(), name]);
+    replay.envs(variables.iter().copied());
     Test {
-        name: format!("{} {name}", executable.target.crate_name()),
+        replay: shell_line(&replay),
         command,
     }
 }
@@ -139,9 +140,9 @@ fn run_and_count(tests: Vec<Test>, totals: &mut TestCounts) -> Result<()> {
         match outcome {
             Outcome::Passed => totals.passed += 1,
             Outcome::Skipped(reason) => totals.skip(&reason)?,
-            Outcome::Failed(name) => {
+            Outcome::Failed(replay) => {
                 totals.failed += 1;
-                println!("failed: cargo xtask test {name}");
+                println!("failed: {replay}");
             }
         }
     }

@@ -18,8 +18,8 @@ const PROGRESS_EVERY: usize = 200;
 
 /// One test that is ready to run.
 pub(super) struct Test {
-    /// The crate and the test, as `cargo xtask test` accepts them.
-    pub(super) name: String,
+    /// The shell command that runs this test again.
+    pub(super) replay: String,
     pub(super) command: Command,
 }
 
@@ -29,7 +29,7 @@ pub(super) enum Outcome {
     Passed,
     /// The test called `testkit::skip` with this reason.
     Skipped(String),
-    /// The name of the failed test.
+    /// The test failed, and this command runs it again.
     Failed(String),
 }
 
@@ -39,8 +39,8 @@ pub(super) fn run(tests: Vec<Test>, at_once: usize, limit: Duration) -> Vec<Outc
     let finished = AtomicUsize::new(0);
     parallel::map(tests, at_once, |mut test| {
         let outcome = run_one(&mut test.command, limit).unwrap_or_else(|error| {
-            println!("FAILED {}: {error:#}", test.name);
-            Outcome::Failed(test.name)
+            println!("FAILED {}: {error:#}", test.replay);
+            Outcome::Failed(test.replay)
         });
         let finished = finished.fetch_add(1, Ordering::Relaxed) + 1;
         if finished.is_multiple_of(PROGRESS_EVERY) {
@@ -84,7 +84,7 @@ mod tests {
         let mut command = Command::new("sh");
         command.args(["-c", text]);
         Test {
-            name: name.to_owned(),
+            replay: name.to_owned(),
             command,
         }
     }

@@ -1,7 +1,7 @@
 //! The list of the basic tests.
 //!
 //! A basic test takes at most a few CPU seconds without optimization, and passes on a busy machine.
-//! Tests that need another program are not listed here, because `testkit` skips them.
+//! A test that needs another program requires no exception here, because `testkit` skips it.
 
 use anyhow::{Result, ensure};
 
@@ -31,11 +31,14 @@ const BASIC: &[(&str, Tests)] = &[
         "roundsman-sim-protocols::scenarios",
         Tests::Only(&["every_invariant_holds"]),
     ),
-    ("rebalanser::group", Tests::All),
+    (
+        "rebalanser::group",
+        Tests::Except(&["blocked::", "a_hanging_handler", "work_that_hangs"]),
+    ),
     ("roundsman::commands", Tests::Except(&["simulate::"])),
     (
         "roundsman-web::web",
-        Tests::Except(&["random::", "the_log_is_bounded"]),
+        Tests::Except(&["random::", "sockets::", "the_log_is_bounded"]),
     ),
     (
         "rebalanser",
@@ -72,7 +75,23 @@ const BASIC: &[(&str, Tests)] = &[
     ("roundsman-net", Tests::All),
     ("roundsman-notify", Tests::All),
     ("roundsman-ownership", Tests::All),
-    ("roundsman-probes", Tests::All),
+    (
+        "roundsman-probes",
+        Tests::Except(&[
+            // These need IPv6.
+            "a_relative_redirect_stays",
+            "the_other_family_is_tried",
+            // These have deadlines that a busy machine can miss.
+            "capacity::",
+            "silent::",
+            "a_loop_that_stood_still",
+            "a_reset_does_not_end",
+            "a_short_timeout_does_not_fail",
+            "a_stream_is_not_awaited",
+            "an_early_response",
+            "share_a_failure_and_a_timeout",
+        ]),
+    ),
     (
         "roundsman-store",
         Tests::Except(&[

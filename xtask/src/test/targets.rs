@@ -7,9 +7,11 @@ use anyhow::{Result, bail};
 
 use crate::process::metadata;
 
+/// The packages that every build selects, because together they enable the workspace's features.
+///
 /// Cargo derives the features of dependencies from the selected packages, so `--package` alone
-/// would compile many of them again for each crate. Together, these packages enable the features of
-/// the whole workspace. They have no library, so selecting them with `--lib` builds nothing more.
+/// would compile many of them again for each crate. These packages have no library, so selecting
+/// them with `--lib` builds nothing more.
 const ALWAYS_SELECTED: [&str; 3] = ["roundsman", "rebalanser-cli", "xtask"];
 
 /// The only feature that a target requires and that [`ALWAYS_SELECTED`] enables.

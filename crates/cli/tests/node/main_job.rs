@@ -15,10 +15,10 @@ fn config(targets: &Targets, hook: SocketAddr) -> String {
     format!("alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]\n{checks}")
 }
 
-/// Has `t0` fail and recover. Every node shows that, and the webhook hears of no other target.
+/// Makes `t0` fail and recover. Every node must show that, and only `t0` may cause notifications.
 fn assert_outage_is_reported(nodes: &[Node], targets: &Targets, webhook: &Webhook) {
     targets.set(0, Mode::Status503);
-    nodes[0].wait("the outage is notified", || webhook.outages("t0").0 > 0);
+    nodes[0].wait("the outage is notified", || webhook.outages("t0") == (1, 0));
     for node in nodes {
         node.wait_state("t0", "down");
         assert_eq!(node.get("/v1/targets/t0")["reason"], "status_503");
@@ -26,7 +26,9 @@ fn assert_outage_is_reported(nodes: &[Node], targets: &Targets, webhook: &Webhoo
     }
 
     targets.set(0, Mode::Up);
-    nodes[0].wait("the recovery is notified", || webhook.outages("t0").1 > 0);
+    nodes[0].wait("the recovery is notified", || {
+        webhook.outages("t0") == (1, 1)
+    });
     for node in nodes {
         node.wait_state("t0", "up");
     }
@@ -54,10 +56,10 @@ fn three_nodes_report_an_outage_although_the_targets_owner_is_killed() {
     let mut cluster = Cluster::converged(3, &config(&targets, hook));
 
     let target = cluster.nodes[0].get("/v1/targets/t0");
-    let owner = (0..3).find(|index| target["owner"] == format!("n{index}"));
+    let position = (0..3).find(|index| target["owner"] == format!("n{index}"));
     let mut owner = cluster
         .nodes
-        .remove(owner.expect("a member owns the target"));
+        .remove(position.expect("a member owns the target"));
     owner.kill();
 
     assert_outage_is_reported(&cluster.nodes, &targets, &webhook);

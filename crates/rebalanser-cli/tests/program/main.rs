@@ -25,10 +25,10 @@ use testkit::fixtures::block_on;
 use testkit::{Process, Wait, log, run};
 
 /// Locks a file for its resource, and records an overlap if the file is locked already. Its child
-/// process inherits the lock.
+/// process inherits the lock. Perl is a prerequisite of the build, unlike the program `flock`.
 const COMMAND: &str = r#"
 exec 9>"$TEST_DIR/$1.held"
-flock -n 9 || echo "$1" >> "$TEST_DIR/overlaps"
+perl -e 'use Fcntl ":flock"; exit !flock(STDOUT, LOCK_EX | LOCK_NB)' >&9 || echo "$1" >> "$TEST_DIR/overlaps"
 echo "$1 $REBALANSER_TOKEN $REBALANSER_MEMBER" >> "$TEST_DIR/starts"
 trap 'exit 0' TERM
 sleep 1000 & wait

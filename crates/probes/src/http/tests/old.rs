@@ -19,7 +19,8 @@ struct Server {
 
 /// A command that runs `openssl` in `folder`, with arguments that are separated by spaces.
 fn openssl(folder: &Path, arguments: &str) -> Command {
-    let mut command = Command::new("openssl");
+    let program = std::env::var_os("ROUNDSMAN_TEST_OPENSSL").unwrap_or_else(|| "openssl".into());
+    let mut command = Command::new(program);
     command.current_dir(folder).args(arguments.split(' '));
     command
 }
