@@ -180,7 +180,7 @@ fn every_closed_month_equals_the_truth_and_its_first_answer_for_4_months() {
 #[test]
 #[ignore = "several minutes; part of `cargo xtask simulations`"]
 fn every_closed_month_equals_the_truth_and_its_first_answer_for_26_months() {
-    let fleet = verify_every_closed_month(26);
+    let mut fleet = verify_every_closed_month(26);
     assert!(fleet.live()[0] > 3, "the scenario replaces every node");
     let oldest = fleet.ledger(fleet.live()[0]).status().months[0];
     assert_eq!(oldest.to_string(), "2026-01", "December 2025 has expired");
