@@ -194,8 +194,9 @@ async fn a_minority_serves_no_requests_and_a_member_without_its_disk_rejoins() {
     trio.begin(0, "0").await;
     written(&log, "k3").await;
     trio.begin(1, "new").await;
-    let has_rejoined = || trio.member(1).members().len() == 3;
-    until("a member again", has_rejoined).await;
+    // While it catches up, the new server also lists three members, but does not vote yet.
+    until_size(trio.member(1), 3, 0).await;
+    until_size(trio.member(0), 3, 0).await;
     trio.end(2).await;
     written(&log, "k4").await;
     let keys = keys(&log).await;
