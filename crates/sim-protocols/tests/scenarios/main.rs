@@ -21,3 +21,7 @@ mod membership_scenarios;
 mod store;
 mod store_defects;
 mod store_spread;
+
+/// The program's allocator, with which simulations take less time than with glibc's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -23,3 +23,7 @@ mod recency;
 mod scale;
 mod script;
 mod streaks;
+
+/// The program's allocator, with which simulations take less time than with glibc's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
