@@ -53,7 +53,9 @@ pub(super) fn run(tests: Vec<Test>, at_once: usize, limit: Duration) -> Vec<Outc
 fn run_one(command: &mut Command, limit: Duration) -> Result<Outcome> {
     // A pipe would stay open for as long as any process that the test leaves behind.
     let log = tempfile::NamedTempFile::new()?;
+    let skips = tempfile::NamedTempFile::new()?;
     let mut child = command
+        .env("ROUNDSMAN_TEST_SKIPS", skips.path())
         .stdin(Stdio::null())
         .stdout(log.as_file().try_clone()?)
         .stderr(log.as_file().try_clone()?)
@@ -67,8 +69,8 @@ fn run_one(command: &mut Command, limit: Duration) -> Result<Outcome> {
     // A test that ends its process early can also exit with 0.
     let has_passed = status.success() && output.contains("test result: ok. 1 passed;");
     ensure!(has_passed, "{status}\n{output}");
-    match output.lines().find_map(|line| line.split_once("SKIPPED: ")) {
-        Some((_, reason)) => Ok(Outcome::Skipped(reason.to_owned())),
+    match fs::read_to_string(&skips)?.lines().next() {
+        Some(reason) => Ok(Outcome::Skipped(reason.to_owned())),
         None => Ok(Outcome::Passed),
     }
 }
@@ -78,6 +80,7 @@ mod tests {
     use super::*;
 
     const PASS: &str = "echo 'test result: ok. 1 passed; 0 failed'";
+    const SKIP: &str = "echo 'needs etcd' >>\"$ROUNDSMAN_TEST_SKIPS\"";
     const LIMIT: Duration = Duration::from_secs(60);
 
     fn script(name: &str, text: &str) -> Test {
@@ -94,8 +97,8 @@ mod tests {
         let tests = vec![
             script("crashes", &format!("{PASS}; kill -9 $$")),
             script("exits early", "true"),
-            script("skips", &format!("echo 'SKIPPED: needs etcd' >&2; {PASS}")),
-            script("passes", PASS),
+            script("skips", &format!("{SKIP}; {PASS}")),
+            script("passes", &format!("echo 'SKIPPED: only text'; {PASS}")),
         ];
         let expected = [
             Outcome::Failed("crashes".to_owned()),
