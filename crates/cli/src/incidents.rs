@@ -155,7 +155,11 @@ fn headline(it: &Incident) -> String {
         "gap" => ("", "could not be checked", "has not been checked"),
         "node" => ("node ", "was lost", "has been lost"),
         "zone" => ("zone ", "was lost", "has been lost"),
-        "uplink" => ("node ", "had no uplink", "has had no uplink"),
+        "uplink" => (
+            "node ",
+            "lacked a network path",
+            "has lacked a network path",
+        ),
         _ => ("", "had an incident", "has had an incident"),
     };
     let predicate = if it.ended_at.is_some() { past } else { ongoing };

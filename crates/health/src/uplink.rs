@@ -3,9 +3,13 @@
 //! A check travels a *path*. Any other host that responds on the same path proves it. Timeouts are
 //! inconclusive only while several hosts on a path are silent and none responds. `uplink/path.rs` applies
 //! that rule to one path. This file finds the path that decides, and `uplink/servers.rs` places the sinks,
-//! peers and servers of `node.uplink` on their paths. `docs/internals/evidence.md` has the reasons.
+//! peers and servers of `node.uplink` on their paths. `uplink/indirect.rs` consults name servers and hosts
+//! beyond the link. `docs/internals/evidence.md` has the reasons.
 
 mod avoided;
+mod host;
+mod indirect;
+mod loss;
 mod path;
 mod servers;
 #[cfg(test)]
@@ -26,6 +30,8 @@ pub use witness::Finding;
 
 use crate::timing::PATH_USED_FOR;
 pub(crate) use avoided::Avoided;
+use host::{Host, Network};
+use witness::Witness;
 
 /// A target that responds this often in a row while its path seems silent does not depend on that path.
 const INDEPENDENT: u8 = 4;
@@ -35,16 +41,23 @@ const OUTVOTED_MAX: u8 = 5;
 
 /// Twice the distance beyond the link, plus 1 for IPv6; or [`NOWHERE`]; or a hash of a proxy's name.
 pub(crate) type PathId = u32;
+const PRIVATE: PathId = 2;
 const PUBLIC: PathId = 4;
 /// Holds the servers that have no usable address. No check travels it.
 const NOWHERE: PathId = 6;
-/// A hash of a host's address, or of its name if it is behind a proxy.
-type Host = u64;
 /// A path, and a host on it.
 pub(crate) type Route = (PathId, Host);
 
 /// The name of each path in use, and since when it is lost.
 pub(crate) type States = Vec<(Arc<str>, Option<Time>)>;
+
+const fn is_link(id: PathId) -> bool {
+    id < PRIVATE
+}
+
+const fn is_private(id: PathId) -> bool {
+    !is_link(id) && !is_outward(id)
+}
 
 pub(crate) const fn is_outward(id: PathId) -> bool {
     id >= PUBLIC
@@ -97,6 +110,9 @@ pub(crate) struct Uplink {
     configured: Vec<Arc<str>>,
     sinks: Vec<(Arc<str>, Server)>,
     peers: Vec<(NodeId, Arc<str>, IpAddr)>,
+    name_servers: BTreeMap<IpAddr, Witness>,
+    /// The network of each target whose last failure was on a private path.
+    networks: BTreeMap<Slot, Network>,
     /// The number of [`Input::Outvoted`] since any target has responded.
     outvoted: u8,
     isolated: Option<Time>,
@@ -114,7 +130,10 @@ impl Uplink {
             Input::Subnets(_) | Input::Configured(_) | Input::Sinks(_)
         ) || matches!(&input, Input::Peers(peers) if *peers != self.peers);
         match input {
-            Input::Subnets(subnets) => self.subnets = subnets,
+            Input::Subnets(subnets) => {
+                self.subnets = subnets;
+                self.place_name_servers();
+            }
             Input::Configured(servers) => self.configured = servers,
             Input::Sinks(servers) => self.sinks = servers,
             Input::Peers(peers) => {
@@ -143,8 +162,19 @@ impl Uplink {
         if moves {
             self.place_witnesses(now);
         }
+        self.run_paths(now);
+        while self.seek_indirect_proof(now) {
+            self.run_paths(now);
+        }
+        let is_newly_cut = |it: &Path| is_private(it.id) && it.outputs.contains(&Output::Cut(true));
+        if self.paths.values().any(is_newly_cut) {
+            // The alert must say whether one network is lost, or the whole uplink.
+            for path in self.paths.values_mut().filter(|it| is_outward(it.id)) {
+                path.request(false);
+                path.run(now);
+            }
+        }
         for path in self.paths.values_mut() {
-            path.run(now);
             self.outputs.extend(path.outputs.drain(..));
         }
         self.deadline = self.paths.values().filter_map(Path::deadline).min();
@@ -159,6 +189,10 @@ impl Uplink {
 
     pub(crate) const fn deadline(&self) -> Option<Time> {
         self.deadline
+    }
+
+    fn run_paths(&mut self, now: Time) {
+        self.paths.values_mut().for_each(|it| it.run(now));
     }
 
     fn report(&mut self, now: Time) {
@@ -191,7 +225,7 @@ impl Uplink {
     /// The path of a check, which is in use for `span` from now on; `None` if it stays on this machine.
     pub(crate) fn route(&mut self, now: Time, probed: &Probed, span: Duration) -> Option<Route> {
         let (id, host) = match &probed.transit.proxy {
-            Some((proxy, host)) => (self.through(proxy), *host),
+            Some((proxy, host)) => (self.through(proxy), Host::Name(*host)),
             None if probed.transit.is_forwarded => return None,
             None => self.locate(probed.address.filter(|_| !probed.local)?)?,
         };
@@ -205,10 +239,7 @@ impl Uplink {
     fn locate(&self, address: IpAddr) -> Option<Route> {
         let address = address.to_canonical();
         let id = (Distance::of(address, &self.subnets) as PathId).checked_sub(1)? * 2;
-        Some(match address {
-            IpAddr::V4(v4) => (id, v4.to_bits().into()),
-            IpAddr::V6(v6) => (id + 1, hash64(&v6.octets())),
-        })
+        Some((id + PathId::from(address.is_ipv6()), Host::Address(address)))
     }
 
     fn through(&mut self, proxy: &Arc<Proxy>) -> PathId {
@@ -244,8 +275,14 @@ impl Uplink {
     /// [seemed silent](Self::seems_silent).
     pub(crate) fn evaluate(&mut self, now: Time, attempt: &Attempt, responses: &mut u8) -> Proof {
         if let Some((id, host)) = attempt.route {
-            self.path(id).failed(now, host, attempt);
-            if !self.path(id).outputs.is_empty() {
+            match host.address().filter(|_| is_private(id)) {
+                Some(address) => self.networks.insert(attempt.slot, Network::of(address)),
+                None => self.networks.remove(&attempt.slot),
+            };
+            let path = self.path(id);
+            let was_in_doubt = path.is_in_doubt();
+            path.failed(now, host, attempt);
+            if !path.outputs.is_empty() || path.is_in_doubt() != was_in_doubt {
                 self.handle(now, Input::Tick);
             }
         }

@@ -49,13 +49,15 @@ pub fn host_id(server: &str) -> u64 {
     hash64(server.rsplit_once(':').map_or(server, |it| it.0).as_bytes())
 }
 
-/// The server of a sink or of `node.uplink`.
+/// The server of a sink or of `node.uplink`, or a name server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Server {
     /// The server's `HOST:PORT`.
     pub address: Arc<str>,
     /// The proxy through which the server is reached.
     pub proxy: Option<Arc<Proxy>>,
+    /// Whether it is one of the system's name servers, to which no address restriction applies.
+    pub is_name_server: bool,
 }
 
 impl From<&str> for Server {
@@ -63,6 +65,7 @@ impl From<&str> for Server {
         Self {
             address: address.into(),
             proxy: None,
+            is_name_server: false,
         }
     }
 }
@@ -76,6 +79,8 @@ pub struct Dial {
     pub is_ipv6: bool,
     /// The address that the previous connection of the same test used. It saves a lookup.
     pub address: Option<IpAddr>,
+    /// Whether to send a name server a query that no cache can answer, instead of connecting to it.
+    pub is_query: bool,
 }
 
 /// How a host responded to one connection, ping or probe.
@@ -94,7 +99,7 @@ pub enum Connection {
 }
 
 /// A range of addresses whose [`Distance`] the machine's interfaces reveal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subnet {
     /// An address in the range.
     pub address: IpAddr,
@@ -102,6 +107,8 @@ pub struct Subnet {
     pub length: u8,
     /// How far away the range is.
     pub distance: Distance,
+    /// The system's name servers that are reached through the interface of this range.
+    pub name_servers: Vec<IpAddr>,
 }
 
 impl Subnet {

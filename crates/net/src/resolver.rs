@@ -30,6 +30,8 @@ use control::Control;
 use servers::LookupError;
 use system::{Stamp, SystemConfig};
 
+pub(crate) use control::test_recursion;
+pub(crate) use lookup::name_servers;
 pub use lookup::{lookup_host, lookup_host_blocking};
 pub(super) use system::Files;
 

@@ -106,6 +106,8 @@ pub struct Site {
     pub kbits: u64,
     /// Whether the router resets connections to targets and sinks while the site is offline.
     pub resets: bool,
+    /// Whether the site's nodes use a name server on their link, instead of a stub resolver on loopback.
+    pub resolver: bool,
 }
 
 /// Which traffic between nodes a site's router lets through.
@@ -213,6 +215,8 @@ pub struct Target {
     pub api: bool,
     /// The name of the target's site.
     pub site: String,
+    /// The targets that name the same subnet have addresses in one /24.
+    pub subnet: String,
     /// If true, the target runs on the machine of whichever node checks it, like `localhost`.
     pub local: bool,
     /// Whether the target's address is a host name instead of an IP address.
@@ -291,6 +295,7 @@ impl Default for Target {
             edition: 0,
             api: false,
             site: String::new(),
+            subnet: String::new(),
             local: false,
             by_name: false,
             vpn: false,

@@ -6,8 +6,8 @@ use base::{Duration, Slot, Time};
 use model::{Connection, Proxy, State};
 
 use super::witness::Witness;
-use super::{Contact, Finding, Host, NOWHERE, Output, PUBLIC, PathId, Route, is_outward};
-use crate::timing::{RECHECK, SETTLE, TICK, UNSTEADY_FOR, URGENT_TEST_EVERY};
+use super::{Contact, Finding, Host, NOWHERE, Output, PUBLIC, PathId, Route, is_link, is_outward};
+use crate::timing::{RECHECK, RETRANSMISSION, SETTLE, TICK, UNSTEADY_FOR, URGENT_TEST_EVERY};
 
 /// How many responding targets are kept as witnesses, and how many silent ones.
 const TARGETS_MAX: usize = 16;
@@ -65,6 +65,13 @@ enum Level {
     Lost,
 }
 
+/// A search for [indirect proof](super::indirect) of a path.
+#[derive(Debug)]
+struct Inquiry {
+    began: Time,
+    last_round: Option<Time>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Path {
     pub(super) id: PathId,
@@ -74,6 +81,9 @@ pub(crate) struct Path {
     /// The servers and peers, and the targets that responded or fell silent last, oldest first.
     pub(crate) witnesses: Vec<Witness>,
     level: Level,
+    /// The level that `witnesses` alone suggest.
+    apparent: Level,
+    inquiry: Option<Inquiry>,
     pub(super) cut_at: Time,
     pub(super) restored: Option<Time>,
     /// Until when the sinks on this path get no notifications, and the length of that wait.
@@ -136,10 +146,10 @@ impl Path {
     fn prove_since(&self, since: Time, accepts_refusal: bool) -> Option<Proof> {
         let refusing = self.judges().filter(|it| accepts_refusal && it.refuses());
         let refused = refusing.filter_map(|it| it.tested).max();
-        match self.proven.max(refused) >= Some(since) {
-            true => Some(Proof::Given),
-            false => (refused.is_some() || self.may_respond()).then_some(Proof::Pending),
+        if self.proven.max(refused) >= Some(since) {
+            return Some(Proof::Given);
         }
+        (refused.is_some() || self.may_respond() || self.is_in_doubt()).then_some(Proof::Pending)
     }
 
     pub(super) fn responded(&mut self, slot: Slot, host: Host, started: Time) {
@@ -212,27 +222,105 @@ impl Path {
         has_begun_to_fail
     }
 
-    /// Raises the level by the hosts that have failed, unless some host may still prove the path.
-    fn update(&mut self, now: Time, is_reset: bool) {
+    /// The level that the failed hosts suggest, unless some witness may still prove the path.
+    fn apparent_level(&self, is_reset: bool) -> Level {
         let first = self.suspects().next().map(|it| it.host);
         let are_several = self.suspects().any(|it| Some(it.host) != first);
-        let is_doubtful = is_outward(self.id) && self.suspects().any(|it| !it.is_target());
-        let level = match () {
-            () if self.may_respond() || !is_reset && self.judges().any(Witness::refuses) => return,
-            () if is_reset || are_several || self.seems_silent() => Level::Lost,
-            () if is_doubtful => Level::Doubtful,
-            () => return,
-        };
-        if level > self.level {
+        if self.may_respond() || !is_reset && self.judges().any(Witness::refuses) {
+            Level::Works
+        } else if is_reset || are_several || self.seems_silent() {
+            Level::Lost
+        } else if is_outward(self.id) && self.suspects().any(|it| !it.is_target()) {
+            Level::Doubtful
+        } else {
+            Level::Works
+        }
+    }
+
+    /// Raises the level by the hosts that have failed, or leaves that to an [`Inquiry`].
+    fn update(&mut self, now: Time, is_reset: bool) {
+        let was_in_doubt = self.is_in_doubt();
+        self.apparent = self.apparent_level(is_reset);
+        if was_in_doubt && self.may_respond() {
+            // The hosts have returned before anything proved the path, so it may have been interrupted.
+            self.counts_from = now;
+        }
+        if is_reset || !self.accepts_indirect_proof(now) {
+            self.accept_loss(now);
+        }
+    }
+
+    /// Whether only the chance of indirect proof keeps the level from rising.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.apparent > self.level
+    }
+
+    /// Raises the level to what the path's own witnesses suggest.
+    pub(super) fn accept_loss(&mut self, now: Time) {
+        if self.is_in_doubt() {
             let first = self.suspects().filter_map(|it| it.failed).min();
             self.cut_at = first.unwrap_or(now);
-            (self.level, self.counts_from) = (level, now);
+            self.level = self.apparent;
+            self.counts_from = now;
             self.outputs.extend([Output::Cut(true), Output::Progress]);
         }
     }
 
+    /// `node.uplink` decides for its own path. On a lossy path, more tests would only pass by chance.
+    fn accepts_indirect_proof(&self, now: Time) -> bool {
+        self.id != NOWHERE && !self.is_lossy(now) && !self.witnesses.iter().any(Witness::overrides)
+    }
+
+    /// Opens or closes the inquiry, and returns its start. It runs while targets are probed, because waiting
+    /// for a rack of them to time out would delay the verdicts.
+    pub(super) fn update_inquiry(&mut self, now: Time) -> Option<Time> {
+        let is_needed = self.is_in_doubt()
+            || self.is_cut()
+            || self.is_round_open() && self.silent_hosts().next().is_some();
+        if !is_needed || !self.accepts_indirect_proof(now) {
+            self.inquiry = None;
+            return None;
+        }
+        let inquiry = self.inquiry.get_or_insert(Inquiry {
+            began: now,
+            last_round: None,
+        });
+        Some(inquiry.began)
+    }
+
+    /// Whether the inquiry's hosts must be tested now: with each round of this path, and while a loss waits.
+    pub(super) fn take_inquiry_round(&mut self, now: Time) -> bool {
+        let is_in_doubt = self.is_in_doubt();
+        let Some(inquiry) = &mut self.inquiry else {
+            return false;
+        };
+        let is_due = inquiry
+            .last_round
+            .is_none_or(|at| Some(at) < self.last_round || is_in_doubt && now >= at + TICK);
+        if is_due {
+            inquiry.last_round = Some(now);
+        }
+        is_due
+    }
+
+    /// Ends the inquiry with a passed test, whose last attempt started at `at`.
+    pub(super) fn prove_indirectly(&mut self, now: Time, at: Time) {
+        // A slow test may have outlasted a short loss. The checks are repeated only once in each silence,
+        // because every test is slow while the name servers are dead.
+        let is_slow = self
+            .inquiry
+            .take()
+            .is_some_and(|it| now.since(it.began) >= RETRANSMISSION);
+        self.is_doubted |=
+            is_slow && self.is_in_doubt() && self.responded >= Some(self.counts_from);
+        self.proven = Some(at);
+        self.restore(now);
+        self.outputs.push(Output::Progress);
+    }
+
     fn restore(&mut self, now: Time) {
         self.settle(now);
+        self.apparent = Level::Works;
         let was_cut = std::mem::take(&mut self.level) != Level::Works;
         // Hosts that failed with the path are witnesses again, or a loss that follows would lack them.
         let cut_at = Some(self.cut_at);
@@ -281,8 +369,7 @@ impl Path {
         let is_retest = self.is_cut() && is_old(self.last_round);
         let is_round = self.round_at.take_if(|at| *at <= now).is_some() || is_retest;
         self.last_round = if is_round { Some(now) } else { self.last_round };
-        let has_failed = self.judges().all(|it| it.is_target() || it.has_failed());
-        let is_open = has_failed && self.proven < self.last_round && !self.is_overridden();
+        let is_open = self.is_round_open();
         let most = PROBED.max(self.suspects().count());
         let (is_strict, all) = (self.is_lost() || self.is_lossy(now), &mut self.witnesses);
         // A node yields the targets of a lost path. Without servers or peers, only they can show its return.
@@ -306,6 +393,25 @@ impl Path {
             true => self.restore(now),
             false => self.update(now, false),
         }
+    }
+
+    /// Whether the servers and peers have failed to prove the path in the last round, so others must.
+    fn is_round_open(&self) -> bool {
+        self.proven < self.last_round
+            && !self.is_overridden()
+            && self.judges().all(|it| it.is_target() || it.has_failed())
+    }
+
+    pub(super) const fn proven(&self) -> Option<Time> {
+        self.proven
+    }
+
+    /// The hosts whose silence is still unexplained.
+    pub(super) fn silent_hosts(&self) -> impl Iterator<Item = Host> {
+        let failed = self.witnesses.iter().filter(|it| it.has_failed());
+        failed
+            .filter(|it| it.is_target() || it.failed > self.proven)
+            .map(|it| it.host)
     }
 
     pub(super) fn deadline(&self) -> Option<Time> {
@@ -362,13 +468,14 @@ impl Path {
 
     pub(super) fn has_hosts(&self) -> bool {
         let is_known = |it: &Witness| !it.is_target() || !it.has_failed();
-        self.id != NOWHERE && (self.is_cut() || self.witnesses.iter().any(is_known))
+        self.id != NOWHERE
+            && (self.is_cut() || self.is_in_doubt() || self.witnesses.iter().any(is_known))
     }
 
     /// Whether the path leaves the link, and no other host can speak for it. The uplink then does.
     pub(super) fn is_unknown(&self) -> bool {
         let is_witnessed = self.may_respond() || !self.suspects().all(Witness::is_target);
-        self.id > 1 && !self.is_cut() && !is_witnessed
+        !is_link(self.id) && !self.is_cut() && !self.is_in_doubt() && !is_witnessed
     }
 
     pub(crate) fn has_lost_server(&self) -> bool {

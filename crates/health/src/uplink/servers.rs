@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 
 use base::Time;
+use model::alerting::{NO_UPLINK, SILENT_NETWORK};
 use model::{Connection, Server, host_id};
 
 use super::witness::{LOSSES_MAX, Witness};
-use super::{Avoided, Contact, Finding, NOWHERE, PUBLIC, PathId, Uplink};
+use super::{Avoided, Contact, Finding, Host, NOWHERE, PUBLIC, PathId, Uplink, is_private};
 use crate::timing::{IDLE_TEST_EVERY, LOSSY_MAX};
 
 /// How many peers are tested on each path.
@@ -22,7 +23,12 @@ impl Uplink {
         for proxy in proxies.chain([None]) {
             for address in self.configured.iter().cloned() {
                 let proxy = proxy.clone();
-                servers.push((None, Server { address, proxy }));
+                let server = Server {
+                    address,
+                    proxy,
+                    is_name_server: false,
+                };
+                servers.push((None, server));
             }
         }
         servers.extend(self.sinks.iter().cloned().map(|it| (Some(it.0), it.1)));
@@ -40,7 +46,7 @@ impl Uplink {
             for id in through.unwrap_or_else(|| vec![PUBLIC, PUBLIC + 1]) {
                 let contact = Contact::Server(server.clone(), id == PUBLIC + 1);
                 if wanted.iter().all(|it| it.1.contact != contact) {
-                    let host = host_id(&server.address);
+                    let host = Host::Name(host_id(&server.address));
                     wanted.push((id, Witness::new(contact, name.clone(), host)));
                 }
             }
@@ -101,6 +107,9 @@ impl Uplink {
         address: Option<IpAddr>,
         result: &Connection,
     ) {
+        if matches!(who, Contact::Server(server, _) if server.is_name_server) {
+            return self.name_server_contacted(now, who, result);
+        }
         let mut all = self.paths.values();
         let Some((from, index)) = all.find_map(|it| Some((it.id, it.awaiting(who)?))) else {
             return;
@@ -109,7 +118,7 @@ impl Uplink {
         let (id, host) = match (address, who) {
             (_, Contact::Target(_)) if *result == Connection::Untestable => return,
             _ if *result == Connection::Untestable => (NOWHERE, witness.host),
-            (Some(address), _) => self.locate(address).unwrap_or((NOWHERE, 0)),
+            (Some(address), _) => self.locate(address).unwrap_or((NOWHERE, Host::Local)),
             // A server that has never responded over IPv6 may have no such address.
             (None, Contact::Server(_, true)) if !witness.has_passed => (NOWHERE, witness.host),
             (None, Contact::Server(server, _)) => {
@@ -140,7 +149,12 @@ impl Uplink {
             let is_certain = it.has_passed || server.proxy.is_none();
             let is_silent = is_certain && it.finding == Some(Finding::Silent);
             if is_silent || it.refuses() && path.is_lost() || now < path.hold.0 {
-                let error = it.error.clone().unwrap_or_else(|| "no uplink".into());
+                let loss = if is_private(path.id) {
+                    SILENT_NETWORK
+                } else {
+                    NO_UPLINK
+                };
+                let error = it.error.clone().unwrap_or_else(|| loss.into());
                 avoided.unreachable.insert(server.clone(), error);
             } else {
                 reachable.push(server);

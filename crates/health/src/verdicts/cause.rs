@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::Duration;
-use model::alerting::NO_UPLINK;
+use model::alerting::{NO_UPLINK, SILENT_NETWORK};
 use model::{InconclusiveReason, Reason};
 
 /// The maximum number of characters in a cause's detail.
@@ -58,8 +58,18 @@ impl Cause {
         Self::new(&Reason::Unchecked.description(), None)
     }
 
+    /// Whether a lost path is the cause: the whole uplink, or the way to one network.
     pub(crate) fn is_no_uplink(&self) -> bool {
-        *self.reason == *NO_UPLINK
+        [NO_UPLINK, SILENT_NETWORK].contains(&&*self.reason)
+    }
+
+    /// The reason under which gaps are timed together. A lost network may turn out to be a lost uplink.
+    pub(crate) fn class(&self) -> Arc<str> {
+        if *self.reason == *SILENT_NETWORK {
+            NO_UPLINK.into()
+        } else {
+            Arc::clone(&self.reason)
+        }
     }
 
     pub(crate) fn is_no_live_node(&self) -> bool {

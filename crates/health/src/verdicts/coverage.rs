@@ -99,6 +99,12 @@ impl Verdicts {
     /// The cause of a target's gap, or `None` if some node can check the target.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let mut cause = self.missing_results(cx, slot)?;
+        // The check or the peer's yield may have named one path before the whole uplink proved to be lost.
+        if cause.is_no_uplink() && cause.detail.is_some() && self.uplink.is_offline() {
+            let loss = self.uplink.describe_loss(slot, None);
+            cause.reason = loss.reason.into();
+            cause.detail = loss.detail;
+        }
         cause.delay = cause
             .delay
             .max(self.reported_failure(cx, slot).unwrap_or_default());
@@ -106,7 +112,7 @@ impl Verdicts {
     }
 
     /// Returns how long a target has been failing, according to the peer that owns the target.
-    fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
+    pub(super) fn reported_failure(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let &(at, lasted) = self.failing_elsewhere.get(&slot)?;
         // Ignore an old report. The target may have passed since then, and that update may have been lost.
         let is_current = cx.now.since(at) < cx.row(slot).pace().0 + PEER_TIMEOUT * 2;

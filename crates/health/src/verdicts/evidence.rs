@@ -315,10 +315,17 @@ impl Verdicts {
     /// The path of a target's last check, and the hosts that were tested on it.
     pub(crate) fn path_report(&self, cx: &Context<'_>, slot: Slot) -> Option<PathReport> {
         let path = self.deciding_path(cx, slot)?;
-        let hosts = path.witnesses.iter().filter_map(|it| {
+        let witnesses = path
+            .witnesses
+            .iter()
+            .chain(self.uplink.indirect_witnesses(path));
+        let hosts = witnesses.filter_map(|it| {
             let (finding, tested) = it.finding.zip(it.tested)?;
             // A sink's address may be secret, so the sink is named instead.
             let host = match (&it.contact, it.name.as_deref()) {
+                (Contact::Server(server, _), _) if server.is_name_server => {
+                    format!("name server {}", server.address)
+                }
                 (Contact::Server(server, _), None) => format!("node.uplink {}", server.address),
                 (Contact::Server(..), Some(name)) => format!("sink {name}"),
                 (Contact::Peer(_), name) => format!("node {}", name?),
@@ -348,22 +355,6 @@ impl Verdicts {
         paths.find(|it| it.is_cut())
     }
 
-    /// Why timeouts on a path are inconclusive.
-    pub(super) fn describe_loss(&self, id: Option<PathId>) -> Option<String> {
-        let own = self.uplink.get(id);
-        let path = self.lost_path(own).or(own)?;
-        Some(
-            match (self.uplink.is_contradicted(), path.is_overridden()) {
-                (true, _) => "only other nodes reach the targets".to_owned(),
-                (_, true) => format!(
-                    "no server of 'node.uplink' responds on the path '{}'",
-                    path.name
-                ),
-                (_, false) => format!("no host responds on the path '{}'", path.name),
-            },
-        )
-    }
-
     /// Runs the uplink's timers and executes its outputs.
     pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
         self.test_for_slow_checks(cx);
@@ -374,6 +365,7 @@ impl Verdicts {
             match output {
                 uplink::Output::Contact(Contact::Server(server, is_ipv6), address) => {
                     let dial = Box::new(Dial {
+                        is_query: self.uplink.needs_query(&server),
                         server,
                         is_ipv6,
                         address,

@@ -295,7 +295,9 @@ impl Verdicts {
         }
         if cause.is_no_uplink() {
             let path = cx.active[slot.index()].path;
-            cause.detail = self.describe_loss(path).map(Arc::from);
+            let loss = self.uplink.describe_loss(slot, path);
+            cause.reason = loss.reason.into();
+            cause.detail = loss.detail;
         }
         let active = &cx.active[slot.index()];
         if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY.as_secs()

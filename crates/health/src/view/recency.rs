@@ -4,6 +4,7 @@
 //! agent and the simulator share this rule. See `docs/internals/freshness.md`.
 
 use base::{Duration, Slot, Time, Wall};
+use model::alerting::after;
 use model::{InconclusiveReason, Locations, Reason, State, Status};
 
 use super::View;
@@ -108,11 +109,45 @@ impl<'a> Recency<'a> {
     pub fn status(&self, row: &Row) -> Status {
         let mut status = row.status();
         if self.state(row) != status.state {
-            (status.state, status.reason) = (State::Unknown, Reason::Unchecked);
+            status.state = State::Unknown;
+            status.reason = Reason::Unchecked;
+            status.since = self.unchecked_since(row);
         } else if status.obstacle() == Some(InconclusiveReason::Denied) {
             (status.reason, status.detail) = (Reason::Denied, None);
         }
         status
+    }
+
+    /// When the first check that did not confirm a stale `up` was due. The stored time is that of the last
+    /// recovery. A restart forgets the checks, so the end of the previous process then stands in.
+    fn unchecked_since(&self, row: &Row) -> Wall {
+        let wall = self.observer.wall();
+        let (interval, _) = row.pace();
+        let due = self.confirmed_ago(row).map(|age| {
+            let millis = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+            let due = after(Wall(wall.0.saturating_sub(millis)), interval);
+            // The two clocks are read at different moments, so the milliseconds would vary between requests.
+            Wall(due.0 / 1_000 * 1_000)
+        });
+        let since = due.or_else(|| Some(self.observer.last_run()?.until));
+        since.map_or(row.since(), |at| at.min(wall).max(row.since()))
+    }
+
+    /// The age of the latest evidence that `row` was up.
+    fn confirmed_ago(&self, row: &Row) -> Option<Duration> {
+        if row.is_overall() {
+            let zones = self.view.zone_rows(row).map(|(_, zone)| zone);
+            return zones
+                .filter(|zone| !zone.is_outage())
+                .filter_map(|zone| self.confirmed_ago(zone))
+                .min();
+        }
+        let own = self
+            .observer
+            .last_pass(row.slot)
+            .map(|at| self.now.since(at));
+        let reported = self.view.vouched(row).map(|at| at.age(self.now));
+        own.into_iter().chain(reported).min()
     }
 
     /// Whether all targets without an outage have recent results, so that their states can be trusted after a

@@ -1,4 +1,4 @@
-//! Tests whether a server can be reached, without sending it anything.
+//! Tests whether a server can be reached. Only a public name server is sent anything.
 
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
@@ -16,6 +16,7 @@ use url::Url;
 use super::{CONNECT, HttpClient, Proxy, Route, Stream, route};
 use crate::Guard;
 use crate::connect::source_towards;
+use crate::resolver::test_recursion;
 
 /// The delay before the next address is tried as well, as in RFC 8305.
 const STAGGER: Duration = Duration::from_millis(250);
@@ -30,6 +31,14 @@ impl HttpClient {
     /// address of the server's proxy.
     pub async fn test(&self, dial: &Dial, of_proxy: Option<Guard>) -> (Option<IpAddr>, Connection) {
         let server = &dial.server.address;
+        if dial.server.is_name_server {
+            let result = match server.parse() {
+                Ok(address) if dial.is_query => test_recursion(address, CONNECT).await,
+                Ok(address) => attempt(address).await,
+                Err(_) => Connection::Untestable,
+            };
+            return (None, result);
+        }
         let split = server.rsplit_once(':');
         let Some((host, port)) = split.and_then(|(host, port)| Some((host, port.parse().ok()?)))
         else {

@@ -108,7 +108,11 @@ impl Route {
             }))
         });
         let address = format!("{}:{}", url.host_str()?, url.port_or_known_default()?).into();
-        Some(model::Server { address, proxy })
+        Some(model::Server {
+            address,
+            proxy,
+            is_name_server: false,
+        })
     }
 
     /// The credentials that the proxy for `url` receives, which its error pages may repeat.

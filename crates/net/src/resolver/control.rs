@@ -1,13 +1,16 @@
 //! Blames a name for a failed lookup if its servers answer a control query, which no cache can hold.
 
 use std::hash::{BuildHasher, RandomState};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use hickory_proto::op::Query;
+use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
+use model::{Connection, PROMPT};
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{sleep_until, timeout};
 
+use super::exchange::exchange;
 use super::servers::{self, Answer, Found, LookupError, Trust, query_in_order};
 use super::system::SystemConfig;
 use crate::lock;
@@ -71,11 +74,30 @@ impl Control {
             Some((at, _)) => sleep_until((at + INTERVAL).into()).await,
             None => {}
         }
-        let (label, domain) = (RandomState::new().hash_one(asked), ["com", "net"]);
-        let name = format!("roundsman-{label:016x}.{}.", domain[usize::from(is_com)]);
-        let question = Query::query(Name::from_ascii(name).expect("a name"), RecordType::A);
+        let question = unique_question(if is_com { "net" } else { "com" });
         let (_, result) = last.insert((Instant::now(), None));
         let found = query_in_order(system, &question, Trust::FirstWorking, until).await;
         *result.insert(found.is_ok())
+    }
+}
+
+fn unique_question(domain: &str) -> Query {
+    let label = RandomState::new().hash_one(Instant::now());
+    let name = format!("roundsman-{label:016x}.{domain}.");
+    Query::query(Name::from_ascii(name).expect("a name"), RecordType::A)
+}
+
+/// Tests whether a control query to `server` reaches the internet. Only NXDOMAIN counts: an offline router
+/// that intercepts the query returns an error, or the address of its own error page.
+pub(crate) async fn test_recursion(server: SocketAddr, limit: Duration) -> Connection {
+    let started = Instant::now();
+    let question = unique_question("com");
+    let Ok(Ok(response)) = timeout(limit, exchange(server, &question, false)).await else {
+        return Connection::Failed(format!("{server}: no response").into());
+    };
+    match response.metadata.response_code {
+        ResponseCode::NXDomain if started.elapsed() > PROMPT => Connection::Slow,
+        ResponseCode::NXDomain => Connection::Prompt,
+        code => Connection::Failed(format!("{server}: {code}").into()),
     }
 }

@@ -29,6 +29,11 @@ const GETENT_TIMEOUT: Duration = Duration::from_secs(6);
 /// Shared, so that all lookups know which name servers are dead.
 static RESOLVER: LazyLock<Resolver> = LazyLock::new(Resolver::default);
 
+/// The system's name servers.
+pub(crate) fn name_servers() -> Vec<SocketAddr> {
+    RESOLVER.servers()
+}
+
 /// Returns all addresses of a name or IP address, IPv4 first, and at least one.
 ///
 /// # Errors

@@ -301,3 +301,17 @@ async fn an_unreadable_hosts_file_is_not_taken_for_an_empty_one() {
         CheckResult::Inconclusive(InconclusiveReason::NameServer)
     );
 }
+
+#[test]
+fn an_offline_router_that_answers_for_a_public_name_server_proves_nothing() {
+    let dns = FakeDns::new(1);
+    let fails = || {
+        let test = super::test_recursion(dns.server().parse().unwrap(), Duration::from_secs(30));
+        matches!(run(test), model::Connection::Failed(_))
+    };
+    assert!(!fails());
+    for behavior in [Behavior::Fail, give(&["192.168.1.1"])] {
+        dns.set(0, "*", behavior);
+        assert!(fails());
+    }
+}

@@ -67,35 +67,63 @@ impl Truth<'_> {
         hosts.into_values().collect()
     }
 
+    /// For each target on another host of a route, the times when it responds to `node` on a working network.
+    fn targets_on(&self, node: usize, route: Route, target: usize) -> Vec<Spans> {
+        let faults = [Action::Drop, Action::Refuse, Action::Hang];
+        let responds = |other: usize| {
+            let works = self.when(Some((Subject::Target, other)), |_, at| {
+                self.env.meets(&faults, other, node, at).is_none()
+            });
+            works - &self.is_dark(node, self.env.targets[other].site)
+        };
+        let hosts = self.other_hosts(node, route, target);
+        hosts.into_iter().flatten().map(responds).collect()
+    }
+
+    /// The times when some host on a route that `node` must know is reachable from a working network.
+    fn has_witness(&self, node: usize, route: Route, target: usize) -> Spans {
+        let mut known = self.servers_on(node, route);
+        // In a cluster, the targets that respond may all belong to other nodes.
+        if self.env.nodes.len() == 1 {
+            known.extend(self.targets_on(node, route, target));
+        }
+        known.into_iter().collect()
+    }
+
+    /// The times when the site's name server or a public host proves the link of `node`.
+    fn has_proven_link(&self, node: usize, target: usize) -> Spans {
+        let (_, site) = self.env.nodes[node];
+        let impaired = self.spans(Action::Offline, site) | &self.spans(Action::Congest, site);
+        let beyond = self.has_witness(node, Route::Ipv4, target) - &impaired;
+        if self.env.sites[site].resolver {
+            beyond | &self.spans(Action::NoDns, site).complement()
+        } else {
+            beyond
+        }
+    }
+
     /// Returns the times when a node that checks `target` may take its failure for the loss of a path:
-    /// another host on the path is silent too, and none that the node must know responds.
+    /// another host on the path is silent too, and none that the node must know proves the path.
     pub(super) fn looks_offline(&self, target: usize) -> Spans {
-        let (env, original) = (self.env, self.env.original(target));
+        let env = self.env;
+        let original = env.original(target);
         let of = |node: usize| {
-            let route = match original.plugin || original.is_job() {
-                true => Route::Ipv4,
-                false => env.route_to_target(node, target),
+            let route = if original.plugin || original.is_job() {
+                Route::Ipv4
+            } else {
+                env.route_to_target(node, target)
             };
-            let responds = |other: usize| {
-                self.when(Some((Subject::Target, other)), |_, at| {
-                    env.meets(
-                        &[Action::Drop, Action::Refuse, Action::Hang],
-                        other,
-                        node,
-                        at,
-                    )
-                    .is_none()
-                }) - &self.is_dark(node, env.targets[other].site)
-            };
-            let hosts = self.other_hosts(node, route, target).into_iter();
-            let hosts =
-                Vec::from_iter(hosts.map(|it| Vec::from_iter(it.into_iter().map(responds))));
+            let targets = self.targets_on(node, route, target);
             let servers = self.servers_on(node, route);
-            let all = hosts.iter().flatten().chain(&servers);
-            let silent: Spans = all.map(Spans::complement).collect();
-            // In a cluster, the targets that respond may all belong to other nodes.
-            let known = hosts.into_iter().flatten().filter(|_| env.nodes.len() == 1);
-            let proven: Spans = known.chain(servers).collect();
+            let silent: Spans = targets
+                .iter()
+                .chain(&servers)
+                .map(Spans::complement)
+                .collect();
+            let mut proven = self.has_witness(node, route, target);
+            if route == Route::Link {
+                proven = proven | &self.has_proven_link(node, target);
+            }
             silent.recently(self.bound(target)) - &proven.held(SECOND * 5)
         };
         let nodes = (0..env.nodes.len()).filter(|_| !original.local && !original.ignore_uplink);

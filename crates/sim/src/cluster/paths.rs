@@ -23,7 +23,12 @@ const ROUND_TRIP: Duration = Duration::from_millis(20);
 const RETRANSMITTED: Duration = Duration::from_millis(1_020);
 
 fn address(route: Route, name: &str) -> IpAddr {
-    let [.., c, d] = hash64(name.as_bytes()).to_be_bytes();
+    address_in(route, name, name)
+}
+
+fn address_in(route: Route, subnet: &str, name: &str) -> IpAddr {
+    let [.., c, _] = hash64(subnet.as_bytes()).to_be_bytes();
+    let [.., d] = hash64(name.as_bytes()).to_be_bytes();
     match route {
         Route::Link | Route::Proxy => [192, 168, c, d].into(),
         Route::Vpn => [172, 16, c, d].into(),
@@ -38,13 +43,17 @@ impl Cluster {
             address,
             length,
             distance,
+            name_servers: Vec::new(),
         };
         let nodes = 0..self.env.nodes.len();
         let near =
             nodes.filter(|it| self.env.route_to_site(node, self.env.nodes[*it].1) == Route::Link);
         let near = near.flat_map(|it| (0..MOVES_MAX).map(move |nth| Host(it as u32).address(nth)));
         let near = near.map(|it| subnet(it.ip(), 32, Distance::Link));
-        let link = subnet(address(Route::Link, ""), 16, Distance::Link);
+        let mut link = subnet(address(Route::Link, ""), 16, Distance::Link);
+        if self.env.sites[self.env.nodes[node].1].resolver {
+            link.name_servers.push(address(Route::Link, "resolver"));
+        }
         let far = subnet(Host(0).address(0).ip(), 8, Distance::Public);
         [link].into_iter().chain(near).chain([far]).collect()
     }
@@ -55,10 +64,12 @@ impl Cluster {
 
     /// The address of a target as `node` sees it. All targets of one scenario entry share an address.
     pub(super) fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
-        address(
-            self.env.route_to_target(node, target),
-            &self.env.original(target).name,
-        )
+        let route = self.env.route_to_target(node, target);
+        let target = self.env.original(target);
+        match target.subnet.as_str() {
+            "" => address(route, &target.name),
+            subnet => address_in(route, subnet, &target.name),
+        }
     }
 
     /// Whether the router of the node's site resets the connection, as some do while their uplink is down.
@@ -130,6 +141,10 @@ impl Cluster {
                 env.path_to_sink(node, sink, now),
                 env.route_to_sink(node, sink),
             ),
+            None if dial.server.is_name_server && env.is(Action::NoDns, site, now) => {
+                (Path::Unreachable, Route::Link)
+            }
+            None if dial.server.is_name_server => (Path::CLEAR, Route::Link),
             None => (
                 if is_cut {
                     Path::Unreachable

@@ -41,6 +41,7 @@ impl Draw {
                 loss: self.pick(&[0, 0, 0, 5]),
                 kbits: self.pick(&[0, 0, 5_000, 50_000]),
                 resets: false,
+                resolver: false,
             };
             self.scenario.sites.push(site);
         }

@@ -70,6 +70,101 @@ fn one_silent_host_is_down_whatever_fails_on_other_paths() {
     }
 }
 
+/// A shop and other targets whose names begin with `shop`, each on its own host.
+fn machines(count: usize, settings: &str) -> String {
+    let others = (1..count).map(|nth| format!("target shop{nth}x {settings}\n"));
+    format!("target shop {settings}\n") + &String::from_iter(others)
+}
+
+#[test]
+fn dead_machines_on_the_link_are_down_if_a_name_server_or_a_host_beyond_it_responds() {
+    for witness in [
+        "site home\nnode n site=home\nsink chat",
+        "site home\nnode n site=home\nsink chat\nnode m count=2 site=home\n130s..430s kill m1",
+        "site home\nnode n site=home\ntarget blog",
+        "site home\nnode n site=home\ntarget blog vpn=true",
+        "site home\nnode n site=home uplink=true",
+        "site home resolver=true\nnode n site=home\n100s.. offline home",
+    ] {
+        for (count, pace) in [
+            (4, "interval=3s timeout=2s"),
+            (4, "fall=1"),
+            (20, "interval=60s"),
+        ] {
+            let targets = machines(count, &format!("site=home {pace}"));
+            let text = format!("end 560s\n{witness}\n{targets}130s..430s drop shop*");
+            let run = holds(&text);
+            for target in run
+                .env
+                .targets
+                .iter()
+                .filter(|it| it.name.starts_with("shop"))
+            {
+                assert!(
+                    downtime(&run, &target.name) > Duration::from_secs(100),
+                    "{text}"
+                );
+            }
+            assert!(
+                received(&run.record, "shop").all(|it| it.state != State::Unchecked),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_node_at_another_site_proves_the_link() {
+    let targets = machines(4, "site=home from=home");
+    assert_outage(&format!(
+        "end 200s\nsite home\nnode far zone=far\nnode n site=home zone=home\n{targets}70s..140s drop shop*"
+    ));
+}
+
+#[test]
+fn an_unplugged_node_records_no_outage() {
+    for pace in [
+        "interval=3s timeout=2s",
+        "interval=3s timeout=2s fall=1",
+        "interval=10s",
+    ] {
+        for until in [75, 77, 78, 79, 80, 82, 95, 140] {
+            let targets = machines(4, &format!("site=home {pace}"));
+            let text = format!(
+                "end 180s\nsite home resolver=true\nnode n site=home\nsink chat\n{targets}\
+                 70s..{until}s drop shop*\n70s..{until}s offline home\n70s..{until}s no-dns home"
+            );
+            let run = holds(&text);
+            let mut targets = run.env.targets.iter();
+            assert!(
+                targets.all(|it| downtime(&run, &it.name).is_zero()),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_lost_vpn_is_called_a_lost_uplink_only_if_the_internet_is_silent_too() {
+    for (fault, reason) in [("no-vpn", "network unreachable"), ("offline", "no uplink")] {
+        for (nodes, interval) in [(1, 3), (1, 60), (3, 10), (3, 60)] {
+            let targets = machines(
+                12,
+                &format!("vpn=true subnet=branch interval={interval}s timeout=2s"),
+            );
+            let text = format!(
+                "end 430s\nsite home resolver=true\nnode n site=home count={nodes}\nsink chat\n\
+                 sink mail private=true site=home\n{targets}130s.. {fault} home"
+            );
+            let run = holds(&text);
+            let problems = received(&run.record, "shop").filter(|it| it.end.is_none());
+            let mut reasons = Vec::from_iter(problems.map(|it| &*it.reason));
+            reasons.dedup();
+            assert_eq!(reasons, [reason], "{text}");
+        }
+    }
+}
+
 #[test]
 fn hosts_that_accept_connections_and_then_hang_are_down() {
     assert_outage(&format!(
@@ -98,7 +193,7 @@ fn a_host_that_died_earlier_does_not_make_the_next_outage_inconclusive() {
 }
 
 #[test]
-fn a_host_on_another_path_proves_nothing() {
+fn a_host_on_another_path_proves_nothing_beyond_the_link() {
     for (kind, fault) in [
         ("vpn", "no-vpn"),
         ("ipv6", "no-ipv6"),

@@ -86,7 +86,8 @@ impl Gaps {
         };
         let gap = self.open.entry(slot).or_insert_with(|| {
             let mut wait = full.max(least);
-            let inherited = self.inherited.get(&cause.reason).map(|(it, _)| it);
+            let reason = cause.class();
+            let inherited = self.inherited.get(&reason).map(|(it, _)| it);
             let inherited =
                 inherited.filter(|it| it.has_incident || after(it.since, wait + NEWS_MAX) > wall);
             let since = inherited.map_or(wall, |it| it.since.max(floor).min(wall));
@@ -95,7 +96,6 @@ impl Gaps {
                 wait = Duration::from_millis(left.unwrap_or(0)).max(least);
             }
             self.timers.insert((now + wait, slot));
-            let reason = Arc::clone(&cause.reason);
             let group = self.groups.entry(Arc::clone(&reason)).or_default();
             (group.count, group.since) = (group.count + 1, group.since.max(since));
             group.found_within = group.found_within.max(definition.interval + grace);

@@ -428,3 +428,30 @@ fn the_placement_token_changes_only_with_definitions_owners_or_members() {
         &|node| node.set_cluster_view(ClusterView::default())
     ));
 }
+
+#[test]
+fn a_gap_is_dated_from_the_first_missing_result_and_not_from_the_last_recovery() {
+    let mut node = TestNode::new();
+    let mut shop = Arc::unwrap_or_clone(definition("shop"));
+    shop.interval = Duration::from_secs(60);
+    node.set_rows([row(Slot(0), shop, (State::Up, Reason::None, node.wall))]);
+    let unknown_for = |node: &TestNode| {
+        let recency = Recency::new(&node.view, node, node.now);
+        let status = recency.status(node.view.get("shop").unwrap());
+        assert_eq!(status.state, State::Unknown);
+        node.wall.0 - status.since.0
+    };
+
+    node.wait(3_600_000);
+    node.check(Slot(0), true);
+    node.wait(300_000);
+    assert_eq!(unknown_for(&node), 240_000);
+
+    node.passes.clear();
+    node.last_run = Some(LastRun {
+        until: node.wall,
+        was_current: false,
+    });
+    node.wait(20_000);
+    assert_eq!(unknown_for(&node), 20_000);
+}

@@ -150,7 +150,7 @@ fn line(
                 span.address { (probes::safe_address(&row.definition.probe)) }
                 @if row.is_overall() { (zones(handle, row, now)) }
             }
-            td.since { (parts::ago(row.status.since, wall)) }
+            td.since { (parts::ago(status.since, wall)) }
             @let uptime = Uptime::of_target(row.row(), periods, WINDOW, wall);
             td.beats {
                 (checks(recent))

@@ -20,7 +20,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
     } else {
         parts::look(&details.shown)
     };
-    let since = rfc3339(row.status.since);
+    let since = rfc3339(details.shown.since);
     let why = match definition.probe.is_push() && details.shown.state == State::Up && !is_waiting {
         true => format!("up since {since}"),
         false => details.why_since(&since),
@@ -31,7 +31,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                 @if is_waiting { (parts::waiting()) }
                 @else { (parts::status(&details.shown)) }
                 " " span.name { (row.title()) } " "
-                small { "for " (parts::ago(row.status.since, details.wall)) }
+                small { "for " (parts::ago(details.shown.since, details.wall)) }
             }
             @if is_stale { span.badge.stale { (parts::shape("stale")) "stale" } }
             @if row.votes.as_ref().is_some_and(|votes| votes.contested) {

@@ -42,9 +42,10 @@ pub(super) fn card(
                 } }
                 tbody { @for (zone, row, periods) in zones {
                     @let uptime = Uptime::of_target(row, periods, window, wall);
+                    @let status = handle.status(row, now);
                     tr data-key={ "z" (zone) } {
                         td {
-                            (parts::status(&handle.status(row, now)))
+                            (parts::status(&status))
                             @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
                         }
                         th scope="row" {
@@ -52,7 +53,7 @@ pub(super) fn card(
                                 aria-current=[(chosen == Some(*zone)).then_some("true")] { (zone_title(zone)) }
                             @if let Some(owner) = order(handle, row).first() { span.address { "checked by " (owner) } }
                         }
-                        td.since { (parts::ago(row.since(), wall)) }
+                        td.since { (parts::ago(status.since, wall)) }
                         td.beats { (timeline::bar(periods, &uptime)) span { (uptime.label()) } }
                         td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
                         td.error { (zone_error(handle, row, audience).unwrap_or_default()) }
