@@ -158,3 +158,47 @@ pub struct Acknowledgement {
     pub by: String,
     pub why: String,
 }
+
+/// The alerts to acknowledge. Either names or key is required.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct AcknowledgementRequest {
+    /// Targets, nodes or zones.
+    pub names: Vec<String>,
+    /// Also acknowledge everything that was notified together with them.
+    pub together: bool,
+    /// The key of a notification.
+    pub key: Option<String>,
+    pub by: String,
+    pub why: String,
+}
+
+/// The result of an acknowledgement.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Acknowledged {
+    /// The alerts that this request has acknowledged.
+    pub items: Vec<OpenAlert>,
+    /// The number of selected alerts that were left as they are.
+    pub already_acknowledged: usize,
+    /// The given names that have no open alert.
+    pub without_alert: Vec<String>,
+    /// Up to 1000 unacknowledged alerts that were notified together with the named ones.
+    pub rest_of_group: Vec<OpenAlert>,
+    /// More than 1000 alerts were selected. Repeat the request for the others.
+    pub more: bool,
+}
+
+/// An alert whose incident has not ended.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct OpenAlert {
+    /// The name of the target, node or zone.
+    pub name: String,
+    /// outage, gap, node, zone, or the kind of a warning.
+    pub kind: String,
+    /// A readable description.
+    pub text: String,
+    /// The dependency or zone with whose recovery the acknowledgement ends.
+    pub depends_on: Option<String>,
+}

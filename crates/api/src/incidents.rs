@@ -103,6 +103,9 @@ pub struct IncidentNotification {
     pub sink: String,
     /// Whether it reported the end of the incident.
     pub recovery: bool,
+    /// Shared by the incidents that this sink received as one group. Absent if an older release notified it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]

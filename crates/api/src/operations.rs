@@ -393,7 +393,7 @@ pub fn test_alert() -> Operation {
 }
 
 pub fn acknowledge() -> Operation {
-    Operation::write("acknowledge", "Acknowledge an outage")
+    Operation::write("acknowledge", "Acknowledge the alerts of a target")
         .of_target()
         .body::<Acknowledgement>()
         .with_body("required", false)
@@ -401,7 +401,15 @@ pub fn acknowledge() -> Operation {
             200,
             "No further notifications are sent until the target recovers.",
         )
-        .error(409, "The target is not down.")
+        .error(409, "The target has no open alert.")
+}
+
+pub fn acknowledge_alerts() -> Operation {
+    Operation::write("acknowledgeAlerts", "Acknowledge alerts by name or by key")
+        .body::<AcknowledgementRequest>()
+        .json::<Acknowledged>(200, "The acknowledged alerts.")
+        .error(404, "A name is unknown, or no open alert has the key.")
+        .error(409, "None of the names has an open alert.")
 }
 
 pub fn list_incidents() -> Operation {

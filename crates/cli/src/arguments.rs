@@ -237,8 +237,8 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Acknowledge an outage to stop repeat notifications (requires the API token)
-    Ack(crate::silence::Ack),
+    /// Acknowledge alerts to stop repeat notifications (requires the API token)
+    Ack(crate::ack::Ack),
     /// Test notification sinks (requires the API token)
     Alert {
         #[command(subcommand)]

@@ -3,6 +3,7 @@
 //! Each subcommand is one match arm in [`execute`]. All output goes through `out.rs`. Subcommands
 //! that contact a node use only its HTTP API.
 
+mod ack;
 mod arguments;
 mod backup;
 mod changes;
@@ -112,7 +113,7 @@ fn execute(
         Command::Forget { member } => leave::forget(&node()?, member),
         Command::Silence(silence) => silence::silence(&node()?, silence),
         Command::Silences { json } => silence::list(&node()?, *json),
-        Command::Ack(ack) => silence::ack(&node()?, ack),
+        Command::Ack(ack) => ack::run(&node()?, ack),
         Command::Alert { command } => silence::alert(&node()?, command),
         Command::Notice { command } => notice::notice(&node()?, command),
         Command::Notices { json } => notice::list(&node()?, *json),

@@ -1,9 +1,9 @@
-//! `silence`, `ack` and `alert`: control notifications.
+//! `silence` and `alert`: control notifications.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use api::{Acknowledgement, Alerts, Matcher, PostedSilence, SilenceId};
+use api::{Alerts, Matcher, PostedSilence, SilenceId};
 use clap::{Args, Subcommand};
 
 use crate::arguments::pair;
@@ -56,21 +56,6 @@ pub(crate) enum SilenceCommand {
         /// ID of the silence, as shown by `roundsman silences`
         id: String,
     },
-}
-
-/// Arguments of `ack`.
-#[derive(Debug, Args)]
-pub(crate) struct Ack {
-    /// Name of the target
-    target: String,
-
-    /// Comment to attach to the acknowledgement
-    #[arg(long, value_name = "TEXT")]
-    why: Option<String>,
-
-    /// Your name. With a named token, the author is recorded as "TOKEN (NAME)" [default: $USER]
-    #[arg(long, value_name = "NAME")]
-    by: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -177,7 +162,7 @@ fn time(at: SystemTime) -> String {
 
 /// The default author of silences and acknowledgements. If it is empty, as in most containers, the
 /// node records the token's name.
-fn current_user() -> String {
+pub(crate) fn current_user() -> String {
     std::env::var("USER").unwrap_or_default()
 }
 
@@ -218,19 +203,6 @@ pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
         let line = format!("{}  window  {} to {until}", window.id, window.from);
         out::print_line(plain(&line));
     }
-    Ok(())
-}
-
-pub(crate) fn ack(node: &Client, ack: &Ack) -> Result<(), Failure> {
-    let body = Acknowledgement {
-        by: ack.by.clone().unwrap_or_else(current_user),
-        why: ack.why.clone().unwrap_or_default(),
-    };
-    node.post_json::<SilenceId>(&format!("/v1/targets/{}/ack", segment(&ack.target)), &body)?;
-    let name = plain(&ack.target);
-    out::print_line(format!(
-        "acknowledged {name}: no further notifications will be sent until it recovers"
-    ));
     Ok(())
 }
 

@@ -5,13 +5,14 @@
 //! the store holds *delivery records* for each sink: what may have been delivered (written before the
 //! request) and what was delivered (written after the response). An *evaluation* compares these records with
 //! the current state to find the alerts that are due (`due.rs`). One node sends to a sink, and the next takes
-//! over if that node fails (`sender.rs`). An alert passes through `due.rs`, `batching.rs`, `dispatch.rs`,
-//! `outcome.rs` and `retry.rs`.
+//! over if that node fails (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`,
+//! `dispatch.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
 //! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
 
 mod able;
+mod acknowledgements;
 mod batching;
 pub mod bulletins;
 mod cursor;
@@ -20,8 +21,10 @@ mod dispatch;
 mod doubt;
 mod due;
 mod faults;
+mod groups;
 pub(crate) mod incidents;
 mod long_pauses;
+mod open;
 mod outcome;
 mod record;
 mod retention;
@@ -41,11 +44,13 @@ use ownership::Member;
 
 pub(crate) use crate::cluster::keys::alerts::Key;
 pub(crate) use able::Able;
+pub use acknowledgements::{AlertId, AlertKind, Scope};
 use delivery::{Alert, Delivery};
 pub(crate) use faults::Faults;
 pub(crate) use incidents::absences::Absences;
 pub(crate) use long_pauses::{LongPauses, add_long_pause};
 pub(crate) use model::alerting::*;
+pub use open::{AlertQuery, OpenAlert, OpenAlerts};
 pub(crate) use record::DeliveryRecord;
 use retry::Retries;
 pub use sender::Failure;
@@ -109,6 +114,9 @@ pub(crate) enum Output {
 pub struct AlertStatus {
     /// The silences and maintenance windows.
     pub quiet: Arc<Quiet>,
+    /// The IDs of the unexpired acknowledgements that no longer apply, except those that
+    /// [follow a status](Scope::follows_status).
+    pub lapsed: Arc<BTreeSet<Arc<str>>>,
     /// Every sink.
     pub sinks: Vec<Standing>,
 }
@@ -152,6 +160,8 @@ pub(crate) struct Alerts {
     /// calls are suspended until this time, because some alerts may not have been delivered yet.
     backlog_until: Time,
     silences: Silences,
+    /// See [`AlertStatus::lapsed`].
+    lapsed: Arc<BTreeSet<Arc<str>>>,
     /// When this process received each silence.
     silences_received: BTreeMap<Arc<str>, Time>,
     deliveries: BTreeMap<Arc<str>, Delivery>,
@@ -342,7 +352,16 @@ impl Alerts {
             self.wake(*until);
         }
         let mut next = None;
-        for subject in self.subjects.values_mut() {
+        for (id, subject) in &mut self.subjects {
+            match subject.continues_until {
+                Some(at) if at > wall => next = Some(next.map_or(at, |next: Wall| next.min(at))),
+                Some(_) => {
+                    Arc::make_mut(subject).continues_until = None;
+                    // An acknowledgement of the flapping no longer applies.
+                    self.silences.forget(id);
+                }
+                None => {}
+            }
             let Some(at) = subject.look_at else {
                 continue;
             };
@@ -405,9 +424,17 @@ impl Alerts {
             }
         });
         let sinks: Vec<Standing> = sinks.collect();
-        if self.status.sinks != sinks || !Arc::ptr_eq(&self.status.quiet, &self.quiet) {
+        if self.status.sinks != sinks
+            || !Arc::ptr_eq(&self.status.quiet, &self.quiet)
+            || !Arc::ptr_eq(&self.status.lapsed, &self.lapsed)
+        {
             let quiet = Arc::clone(&self.quiet);
-            self.status = Arc::new(AlertStatus { quiet, sinks });
+            let lapsed = Arc::clone(&self.lapsed);
+            self.status = Arc::new(AlertStatus {
+                quiet,
+                lapsed,
+                sinks,
+            });
             self.outputs
                 .push_back(Output::AlertStatus(Arc::clone(&self.status)));
         }
@@ -540,6 +567,11 @@ impl Alerts {
             .values()
             .any(|delivery| delivery.records.contains_key(&id));
         let subject = match (subject, before) {
+            // Other targets may join a recovered target's group until its recovery is sent.
+            (Some(mut subject), Some(before)) if subject.state == State::Up => {
+                Arc::make_mut(&mut subject).onset = before.onset;
+                Some(subject)
+            }
             (Some(subject), _) => Some(subject),
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
@@ -664,6 +696,7 @@ impl Alerts {
             (self.evaluated_at, self.is_dirty, self.wake) = (now, false, None);
             self.expire_flapping(now, wall);
             self.forget_old_silences(now, wall);
+            self.review_acknowledgements(now, wall);
             self.refresh_silences(now, wall);
             self.each_sink(|this, sink, delivery| {
                 this.begin_evaluation(sink, delivery, (now, wall))

@@ -39,7 +39,10 @@ pub use explain::{
 pub mod alerting {
     pub use model::alerting::*;
 
-    pub use crate::alerts::{AlertStatus, Failure, Standing, bulletins};
+    pub use crate::alerts::{
+        AlertId, AlertKind, AlertQuery, AlertStatus, Failure, OpenAlert, OpenAlerts, Scope,
+        Standing, bulletins,
+    };
 }
 pub use cluster::commits::{Answer, Batch, Request};
 pub use cluster::disk::{Key, Record, Write};

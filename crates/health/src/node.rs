@@ -270,14 +270,7 @@ impl Node {
                 let server = Contact::Server(dial.server, dial.is_ipv6);
                 self.uplink(uplink::Input::Contacted(server, address, result));
             }
-            Input::Silence(request, silence) => {
-                self.journal.silenced(cx, &silence);
-                let write = self.write_entry(
-                    Key::Silence(Arc::clone(&silence.id)),
-                    Some(silence.encode()),
-                );
-                self.reply(request, Reply::WhenDurable(write, Answer::Accepted));
-            }
+            Input::Silence(request, silences) => self.silence(request, &silences),
             Input::Heartbeat(request, target, heartbeat) => {
                 let reply = self.heartbeats(|it, cx| it.receive(cx, target, *heartbeat));
                 self.reply(request, reply);
@@ -308,6 +301,7 @@ impl Node {
             self.incidents.update_warnings(cx, &probed);
             self.journal.probed(cx, &probed);
             cx.active[slot.index()].had_result = true;
+            self.verdicts.note_onset(cx, &probed);
             self.verdicts.count(cx, probed);
         }
         self.apply_effects();
@@ -318,6 +312,23 @@ impl Node {
         {
             self.start(start);
         }
+    }
+
+    fn silence(&mut self, request: Request, silences: &[alerts::Silence]) {
+        let mut reply = Reply::Now(Answer::Accepted);
+        for silence in silences {
+            if silence.until > silence.updated
+                && let Some(scope) = alerts::Scope::of(silence)
+                && let Some(topic) = scope.alert.topic()
+            {
+                self.journal
+                    .acknowledged(&mut self.shared.context(), topic, scope.began, silence);
+            }
+            let key = Key::Silence(Arc::clone(&silence.id));
+            let write = self.write_entry(key, Some(silence.encode()));
+            reply = Reply::WhenDurable(write, Answer::Accepted);
+        }
+        self.reply(request, reply);
     }
 
     fn forget(&mut self, request: Request, name: &str) {
@@ -452,6 +463,15 @@ impl Node {
     #[must_use]
     pub const fn view(&self) -> &Arc<View> {
         self.shared.staging.view()
+    }
+
+    /// The alerts that an operator can acknowledge.
+    #[must_use]
+    pub fn open_alerts(&self, query: &alerts::AlertQuery) -> alerts::OpenAlerts {
+        let now = self.shared.now;
+        self.incidents
+            .alerts()
+            .open_alerts(query, now, self.shared.clock.wall(now))
     }
 
     /// Counters of the node's own work.

@@ -4,6 +4,7 @@
 //! reading at `routes.rs`. The `api` crate defines the requests and responses.
 
 pub(crate) mod access;
+pub(crate) mod acknowledgements;
 pub(crate) mod alerts;
 mod backup;
 pub(crate) mod badge;

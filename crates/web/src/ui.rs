@@ -82,6 +82,7 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/page"                         ADMIN   page_settings::save,
         POST   "/page/delete"                  ADMIN   page_settings::delete,
         GET    "/incidents"                    READ    incidents::index,
+        POST   "/incidents/acknowledge"        OPERATE incidents::acknowledge::submit,
         GET    "/-/changes"                    OPERATE changes::show,
         POST   "/-/changes/restore"            OPERATE changes::restore,
         POST   "/-/changes/undo"               OPERATE changes::undo,

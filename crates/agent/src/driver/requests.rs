@@ -65,8 +65,11 @@ impl Driver {
                 let request = self.wait_for(Reply::OwnerStats(reply));
                 self.feed(Input::StatsRequest(request, name));
             }
-            NodeRequest::Silence(silence, reply) => {
-                self.submit(reply, |id| Input::Silence(id, silence))
+            NodeRequest::Silence(silences, reply) => {
+                self.submit(reply, |id| Input::Silence(id, silences))
+            }
+            NodeRequest::OpenAlerts(query, reply) => {
+                drop(reply.send(self.node.open_alerts(&query)))
             }
             NodeRequest::Heartbeats(_) => self.take_heartbeats(),
             NodeRequest::ChangeNotice(change, reply) => {

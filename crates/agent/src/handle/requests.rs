@@ -43,8 +43,10 @@ pub enum NodeRequest {
     Forget(Arc<str>, oneshot::Sender<Answer>),
     /// Fetch a target's details from its owner.
     OwnerStats(Arc<str>, oneshot::Sender<OwnerStatsResult>),
-    /// Create, change or end a silence. Completes once another node has stored it too.
-    Silence(Box<Silence>, oneshot::Sender<Answer>),
+    /// Create, change or end silences. Completes once another node has stored them too.
+    Silence(Vec<Silence>, oneshot::Sender<Answer>),
+    /// List the alerts that can be acknowledged.
+    OpenAlerts(alerting::AlertQuery, oneshot::Sender<alerting::OpenAlerts>),
     /// Heartbeats wait in this inbox.
     Heartbeats(Arc<Inbox>),
     /// Post or delete an incident notice. Completes once another node has stored the change too.

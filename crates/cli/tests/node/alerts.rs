@@ -167,6 +167,29 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
     assert!(cli(&["explain", "t1"]).contains("acknowledged by eve"));
 }
 
+#[test]
+fn a_group_is_acknowledged_at_once_and_listed_as_one_entry() {
+    let targets = Targets::start();
+    let (_webhook, hook) = Webhook::start();
+    (0..3).for_each(|at| targets.set(at, Mode::Status503));
+    let node = Node::start(&with_hook(&targets, 3, hook));
+    node.wait_shows("/incidents", "<summary><b>3 targets");
+
+    let output = node.cli(&["ack", "t0"]).success();
+    assert!(output.contains("but not acknowledged: t1, t2;"), "{output}");
+    assert_ne!(node.cli(&["ack", "t1", "misspelt"]).code, 0);
+    let output = node.cli(&["ack", "t0", "--together"]).success();
+    assert_eq!(output.matches("acknowledged t").count(), 3, "{output}");
+    let incidents = node.get("/v1/incidents");
+    let key = incidents["items"][0]["notifications"][0]["key"]
+        .as_str()
+        .expect("a key");
+    assert_eq!(
+        node.cli(&["ack", "--key", key]).success().trim(),
+        "already acknowledged: 3"
+    );
+}
+
 /// An Alertmanager without receivers.
 struct Alertmanager {
     _process: Process,

@@ -77,6 +77,8 @@ pub(crate) struct Incidents {
     rechecks: BTreeMap<Slot, Time>,
     /// Targets that are down in one of their zones, each with the deadline for the owner's report of that.
     reports_due: BTreeMap<Slot, Time>,
+    /// Down targets whose alerts wait for the verdict on a dependency.
+    waiting_dependents: BTreeSet<Slot>,
     warnings: Warnings,
     thresholds: Thresholds,
     pending_writes: PendingWrites<Vec<u8>>,
@@ -173,6 +175,10 @@ impl Incidents {
     /// take over as sender without sending a duplicate or a false notification.
     pub(crate) fn is_settled(&self) -> bool {
         !self.is_sending() && !self.has_outputs() && self.unconfirmed.is_empty()
+    }
+
+    pub(crate) const fn alerts(&self) -> &Alerts {
+        &self.core
     }
 
     pub(crate) const fn warnings(&self) -> &Warnings {

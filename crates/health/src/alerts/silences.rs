@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use base::Wall;
 
-use super::{Kind, Labels, Patterns, Quiet, Quieting, Silence, Subject, after};
+use super::{Kind, Labels, Patterns, Quiet, Quieting, Silence, Subject, after, is_node};
 
 /// The most index lookups and matcher evaluations in one turn.
 pub(super) const BUDGET: usize = 50_000;
@@ -45,6 +45,8 @@ enum Cached {
 #[derive(Debug, Default)]
 pub(super) struct Silences {
     pub(super) patterns: Patterns,
+    /// The titles of the acknowledgements that `acknowledgements.rs` applies, by subject and incident.
+    pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Arc<str>>,
     /// Active and recently ended silences, keyed by a counter. A changed silence gets a new, higher key.
     rules: BTreeMap<u64, Rule>,
     last: u64,
@@ -148,6 +150,11 @@ impl Silences {
     }
 
     pub(super) fn coverage(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Coverage {
+        if let (kind, None) = query
+            && let Some(title) = self.acknowledgement(id, subject, kind)
+        {
+            return Coverage::Silenced(Arc::clone(title));
+        }
         if self.rules.is_empty() {
             return Coverage::Clear;
         }
@@ -178,6 +185,13 @@ impl Silences {
             found.map_or(Cached::ClearUpTo(self.last), Cached::SilencedBy),
         ));
         found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
+    }
+
+    /// A lost zone is notified before the gaps that it causes become incidents, so those share its acknowledgement.
+    fn acknowledgement(&self, id: &Arc<str>, subject: &Subject, kind: Kind) -> Option<&Arc<str>> {
+        let zones = subject.depends_on.iter().filter(|it| is_node(it));
+        let mut ids = [id].into_iter().chain(zones);
+        ids.find_map(|id| self.acknowledged.get(&(Arc::clone(id), kind)))
     }
 
     /// Returns the key in `self.rules` of a silence that covers `subject`. Skips the keys up to `checked`.

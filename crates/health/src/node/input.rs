@@ -81,8 +81,8 @@ pub enum Input {
     Subnets(Vec<Subnet>),
     /// The result of an [`Output::Connect`], with the address that was used.
     Connected(Box<Dial>, (Option<IpAddr>, Connection)),
-    /// Add a silence, or replace the one with the same ID. An end time in the past ends the silence.
-    Silence(Request, Box<Silence>),
+    /// Add silences, or replace those with the same IDs. An end time in the past ends a silence.
+    Silence(Request, Vec<Silence>),
     /// The job of a `push` target sent a heartbeat, a start or a log message.
     Heartbeat(Request, Arc<str>, Box<Signal>),
     /// The API has refused connections, so heartbeats of `push` targets may have been lost.

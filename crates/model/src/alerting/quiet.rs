@@ -12,7 +12,7 @@ use base::{Duration, Wall};
 
 use super::kind::Kind;
 use super::matcher::{Matcher, Patterns};
-use super::subject::Subject;
+use super::subject::{Subject, after};
 use super::warning::FLAPS_FOR;
 
 /// Suppresses the alerts of matching targets for a time.
@@ -41,7 +41,7 @@ pub struct Silence {
 pub enum Quieting {
     /// An operator has created a silence.
     Silence,
-    /// An operator has acknowledged the outage that began at this time. The silence ends with that outage.
+    /// An operator has acknowledged the incident that began at this time. The silence ends with that incident.
     Acknowledgement(Wall),
     /// A maintenance window from the config, with its time zone.
     Window(Arc<str>),
@@ -81,11 +81,13 @@ impl Silence {
     pub fn covers(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
-                let incident = subject.incident(Kind::Outage);
                 // An acknowledgement applies to one target. Its matchers could also match a second target
                 // that has the acknowledged target's name as a label value, so compare the names too.
-                let is_named = self.of.iter().any(|m| *m.value == *subject.name);
-                is_named && incident.is_some_and(|incident| outage >= incident.floor)
+                // One with further matchers does not follow a status, so only the node can apply it.
+                let is_named = matches!(&*self.of, [only] if *only.value == *subject.name);
+                is_named
+                    && !subject.is_node
+                    && outage_floor(subject, kind, now).is_some_and(|floor| outage >= floor)
             }
             Quieting::Silence | Quieting::Window(_) | Quieting::UnannouncedWindow(_) => true,
         };
@@ -152,6 +154,16 @@ impl Silence {
         silence.of = of.into();
         Ok(silence)
     }
+}
+
+/// The earliest outage whose acknowledgement covers an incident of this kind.
+fn outage_floor(subject: &Subject, kind: Kind, now: Wall) -> Option<Wall> {
+    if let Some(outage) = subject.incident(Kind::Outage) {
+        return Some(subject.floor(outage));
+    }
+    let flapping = subject.flapping?;
+    let is_open = now < after(flapping.changed_at, FLAPS_FOR);
+    (is_open && matches!(kind, Kind::Outage | Kind::Flapping)).then_some(flapping.floor)
 }
 
 /// All silences, acknowledgements and maintenance windows.

@@ -197,7 +197,7 @@ impl Cluster {
                     kind: Quieting::Silence,
                     updated: from,
                 };
-                Input::Silence(request, Box::new(silence))
+                Input::Silence(request, vec![silence])
             }
         };
         let replaced = self.process(node).node.view().get(name).map(api::edition);

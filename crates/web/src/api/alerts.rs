@@ -1,10 +1,9 @@
-//! Sink status, test notifications and acknowledgements.
+//! Sink status, test notifications, and the warnings and suppression of a target.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use agent::handle::NodeHandle;
-use api::{Accepted, Acknowledgement, Alerts, SilenceId, Silences, Suppression};
-use axum::body::Body;
+use api::{Accepted, Alerts, Silences, Suppression};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Extension, Json};
@@ -12,21 +11,18 @@ use base::{Duration, Wall};
 use config::items::sink::filter_of;
 use config_reader::text::{latency, rfc3339};
 use health::alerting::{
-    Answer, Kind, Matcher, Patterns, Quieting, Silence, Sink, Standing, Subject, Warning,
+    Answer, Kind, Patterns, Quieting, Silence, Sink, Standing, Subject, Warning,
 };
 use health::{Audience, OpenRow};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use notify::format_duration;
 
-use super::extract::read_body;
+use super::acknowledgements::scope_on;
 use super::failure::zones_detail;
 use super::items::SINKS;
-use super::silences::{derived_id, describe, store};
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, TargetName, time};
-
-/// How long an acknowledgement lasts, so that a forgotten outage is notified again.
-const ACK_DURATION: Duration = Duration::from_hours(7 * 24);
+use super::silences::describe;
+use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, time};
 
 /// The most occurrences listed per maintenance window.
 const OPENINGS: usize = 3;
@@ -206,7 +202,17 @@ pub(crate) fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Suppression> {
         return None;
     }
     let subject = row.subject(now, probes::PROBE_KINDS);
-    match board.quiet.over(&subject, Kind::Outage, now) {
+    let acknowledgement = || {
+        board.quiet.silences.values().find(|it| {
+            scope_on(handle, it, row.name())
+                .is_some_and(|scope| scope.alert.kind.incident() == Kind::Outage)
+        })
+    };
+    match board
+        .quiet
+        .over(&subject, Kind::Outage, now)
+        .or_else(acknowledgement)
+    {
         Some(silence) => Some(suppression(silence)),
         None => dependency(handle, row, &subject),
     }
@@ -287,58 +293,4 @@ pub(super) fn delivered(name: &str, answer: Answer) -> JsonResult<Accepted> {
     };
     let detail = format!("delivery to '{name}' failed: {why}");
     Err(Problem::new(StatusCode::BAD_GATEWAY, detail))
-}
-
-/// `POST /v1/targets/{name}/ack`.
-pub(super) async fn acknowledge(
-    State(app): App,
-    token: Authorized,
-    TargetName(name): TargetName,
-    _: NoQuery,
-    body: Body,
-) -> JsonResult<SilenceId> {
-    let handle = &*app.handle;
-    let body = read_body(body).await?;
-    let given: Result<Acknowledgement, _> = match body.trim() {
-        "" => Ok(Acknowledgement::default()),
-        text => serde_json::from_str(text),
-    };
-    let given = given.map_err(|why| {
-        Problem::bad_request(format!(
-            "the body must be a JSON object with optional \"by\" and \"why\": {why}"
-        ))
-    })?;
-    acknowledge_outage(handle, &name, &token.author(handle, &given.by), &given.why).await
-}
-
-pub(crate) async fn acknowledge_outage(
-    handle: &NodeHandle,
-    name: &str,
-    by: &str,
-    why: &str,
-) -> JsonResult<SilenceId> {
-    let now = handle.clock.wall();
-    let row = handle.view.load().get(name).map(health::Row::open);
-    let row = row.ok_or_else(|| Problem::no_target(name))?;
-    let subject = row.subject(now, probes::PROBE_KINDS);
-    let Some(outage) = subject.incident(Kind::Outage) else {
-        let state = handle.state(&row, handle.clock.now()).name();
-        let detail = format!(
-            "'{}' is {state}: there is no outage to acknowledge",
-            row.title()
-        );
-        return Err(Problem::conflict(detail));
-    };
-    let millis = i64::try_from(ACK_DURATION.as_millis()).expect("a week");
-    let silence = Silence {
-        id: derived_id(&format!("acknowledgement {} {name}", outage.began.0)),
-        of: [Matcher::equal("target", name)].into(),
-        from: now,
-        until: Wall(now.0 + millis),
-        by: by.into(),
-        why: why.into(),
-        kind: Quieting::Acknowledgement(outage.began),
-        updated: now,
-    };
-    store(handle, silence).await
 }

@@ -23,7 +23,7 @@ use super::failure::{failure, shown_detail};
 use super::{App, AppState, Freshness, JsonResult, Problem, Query, time};
 
 const LIMIT: usize = 100;
-const LIMIT_MAX: usize = 1_000;
+pub(crate) const LIMIT_MAX: usize = 1_000;
 
 /// `GET /v1/incidents`.
 pub(super) async fn list(
@@ -162,6 +162,7 @@ fn describe(
             at: time(*at),
             sink: it.sink.to_string(),
             recovery: it.is_recovery,
+            key: it.group.map(|group| format!("{group:016x}")),
         });
     let acknowledgements =
         incident

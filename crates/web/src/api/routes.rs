@@ -27,7 +27,8 @@ pub(crate) fn routes() -> Vec<Route> {
         GET    "/v1/targets/{name}/uptime"     READ    uptime::one => get_uptime,
         // The badges of public targets are open.
         GET    "/v1/targets/{name}/badge.svg"  READ    badge::badge => badge,
-        POST   "/v1/targets/{name}/ack"        OPERATE alerts::acknowledge => acknowledge,
+        POST   "/v1/targets/{name}/ack"        OPERATE super::acknowledgements::of_target => acknowledge,
+        POST   "/v1/ack"                       OPERATE super::acknowledgements::post => acknowledge_alerts,
         // The handler checks the target's own token.
         GET    "/v1/push/{name}"               OPEN    push::push => push_by_get,
         POST   "/v1/push/{name}"               OPEN    push::push => push,

@@ -10,7 +10,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use base::{Duration, Wall};
 use config_reader::text::parse_rfc3339;
-use health::alerting::{Kind, Matcher, Patterns, Quieting, Silence};
+use health::alerting::{Kind, Matcher, Patterns, Quieting, Scope, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
 
 use super::access::tokens::random;
@@ -19,7 +19,7 @@ use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, Query, submissi
 
 const MATCHERS_MAX: usize = 100;
 /// The longest text field, in bytes.
-const TEXT_MAX: usize = 4_096;
+pub(super) const TEXT_MAX: usize = 4_096;
 
 /// `GET /api/v2/silences`.
 pub(super) async fn list(State(app): App, query: Query) -> JsonResult<Silences> {
@@ -116,14 +116,16 @@ pub(super) fn describe(handle: &NodeHandle, silence: &Silence) -> api::Silence {
     }
 }
 
-/// Whether this is an acknowledgement whose outage has ended.
+/// Whether this is an acknowledgement whose incident has ended.
 pub(crate) fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
-    let Quieting::Acknowledgement(_) = silence.kind else {
+    let Some(scope) = Scope::of(silence) else {
         return false;
     };
+    if !scope.follows_status() {
+        return handle.board.load().lapsed.contains(&silence.id);
+    }
     let view = handle.view.load();
-    let target = silence.of.iter().find(|matcher| *matcher.name == *"target");
-    let row = target.and_then(|matcher| view.get(&matcher.value));
+    let row = view.get(&scope.alert.name);
     row.is_none_or(|row| {
         let now = handle.clock.wall();
         let subject = row.open().subject(now, probes::PROBE_KINDS);
@@ -257,32 +259,39 @@ fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
     view.rows(None).filter(|row| is_for(row)).count()
 }
 
-/// Stores a silence on this node and one other.
-pub(super) async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult<SilenceId> {
-    let id = Arc::clone(&silence.id);
-    let answer = Json(SilenceId {
-        id: id.to_string(),
-        targets: None,
-    });
-    // A duplicate of a form must not restart a silence that has been ended.
-    if submission::is_active() && find(handle, &id).is_ok() {
-        return Ok(answer);
-    }
-    tracing::info!(
-        target: "roundsman_agent::web::api::silences", event = "silence_set",
-        id = &*id,
-        by = &*silence.by,
-        why = &*silence.why,
-        "silence set"
-    );
-    save(handle, silence).await?;
-    Ok(answer)
+async fn store(handle: &NodeHandle, silence: Silence) -> JsonResult<SilenceId> {
+    let id = silence.id.to_string();
+    store_all(handle, vec![silence]).await?;
+    Ok(Json(SilenceId { id, targets: None }))
 }
 
-/// Stores a silence and waits until it is visible, so that a client can read its own write.
-async fn save(handle: &NodeHandle, silence: Silence) -> Result<(), Problem> {
-    let (id, updated) = (Arc::clone(&silence.id), silence.updated);
-    let request = |reply| NodeRequest::Silence(Box::new(silence), reply);
+/// Stores silences on this node and one other. They share a request, because the node reviews all silences after each.
+pub(super) async fn store_all(
+    handle: &NodeHandle,
+    mut silences: Vec<Silence>,
+) -> Result<(), Problem> {
+    // A duplicate of a form must not restart a silence that has been ended.
+    silences.retain(|it| !submission::is_active() || find(handle, &it.id).is_err());
+    for silence in &silences {
+        tracing::info!(
+            target: "roundsman_agent::web::api::silences", event = "silence_set",
+            id = &*silence.id,
+            by = &*silence.by,
+            why = &*silence.why,
+            "silence set"
+        );
+    }
+    save(handle, silences).await
+}
+
+/// Stores silences and waits until they are visible, so that a client can read its own write.
+async fn save(handle: &NodeHandle, silences: Vec<Silence>) -> Result<(), Problem> {
+    let Some(last) = silences.last() else {
+        return Ok(());
+    };
+    let id = Arc::clone(&last.id);
+    let updated = last.updated;
+    let request = |reply| NodeRequest::Silence(silences, reply);
     handle.call(request).await?;
     for _ in 0..100 {
         let stored = handle.board.load().quiet.silences.get(&*id).cloned();
@@ -423,7 +432,7 @@ pub(crate) async fn expire(handle: &NodeHandle, id: &str, by: &str) -> Result<()
         updated: now,
         ..Silence::clone(&silence)
     };
-    save(handle, ended).await?;
+    save(handle, vec![ended]).await?;
     tracing::info!(target: "roundsman_agent::web::api::silences", event = "silence_ended", id, by, "silence ended");
     Ok(())
 }

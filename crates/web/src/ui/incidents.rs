@@ -1,13 +1,14 @@
-//! `/incidents`: ongoing incidents, the notices of the status pages, then past incidents.
+//! `/incidents`: open alerts, ongoing incidents, the notices of the status pages, then past incidents.
 //! `incidents/entry.rs` shows each of them.
 
+pub(super) mod acknowledge;
 mod entry;
+mod groups;
 pub(super) mod note;
 pub(super) mod recent;
 
 use std::sync::Arc;
 
-use api::Incidents;
 use axum::response::Response;
 use base::Wall;
 use config::Role;
@@ -21,8 +22,9 @@ use url::form_urlencoded::Serializer;
 use super::common::parts;
 use super::status_page::notices;
 use super::{Viewer, bad_request};
-use crate::api::incidents::{Part, find, parse_cursor, parse_kind};
+use crate::api::incidents::{Part, parse_cursor, parse_kind};
 use crate::api::{Problem, Query};
+use groups::Page;
 
 pub(super) use entry::list;
 
@@ -36,21 +38,24 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         Ok(read) => read,
         Err(why) => return bad_request(&viewer, "Invalid filter", &why),
     };
-    let search = async |part: Part| match only.is_none_or(|only| only == part) {
-        true => find(&viewer.app, &viewer.caller, selection.clone(), part).await,
-        false => Ok(Incidents::default()),
+    let search = async |part: Part| {
+        if only.is_none_or(|only| only == part) {
+            Page::find(&viewer, selection.clone(), part).await
+        } else {
+            Ok(Page::default())
+        }
     };
     // One after the other, so that this page leaves a permit for the searches of other pages.
     let (ongoing, past) = match (search(Part::Ongoing).await, search(Part::Past).await) {
         (Ok(ongoing), Ok(past)) => (ongoing, past),
         (Err(why), _) | (_, Err(why)) => return viewer.error(&why),
     };
-    let card = |id: &str, title: &str, found: &Incidents| {
+    let card = |id: &str, title: &str, found: &Page| {
         html! {
-            @if !found.items.is_empty() || found.next.is_some() {
+            @if !found.entries.is_empty() || found.next.is_some() {
                 section.card id=(id) aria-label=(title) {
                     h2 { (title) }
-                    (list(&viewer, &found.items, true))
+                    (found.show(&viewer))
                     @if let Some(next) = &found.next {
                         p.more { a rel="next" href=(link(&query, &[("only", id), ("after", next)])) { "Older " (id) " incidents" } }
                     }
@@ -58,23 +63,36 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
             }
         }
     };
-    let is_empty = ongoing.items.is_empty() && past.items.is_empty() && past.next.is_none();
+    let is_empty = ongoing.entries.is_empty() && past.entries.is_empty() && past.next.is_none();
+    let is_fragment = query.get("fragment").is_some();
+    let is_front = only.is_none() && !is_filtered(&query);
+    let key = query.get("key");
+    // Updates leave the forms alone, so that no alert joins one just before it is submitted.
+    let alerts = if is_front && !is_fragment {
+        acknowledge::card(&viewer, key).await
+    } else {
+        html! {}
+    };
+    let offers_sign_in =
+        key.is_none() && viewer.caller.token.is_none() && !ongoing.entries.is_empty();
     let content = html! {
         header.page {
             h1 { "Incidents" }
             p.quiet { "Outages, gaps in the checks, and lost nodes, zones and uplinks, each with its cause and who was notified." }
             @if viewer.may(Role::Operate) { div.buttons { a.button #new-notice href="/notices" { "Post a notice" } } }
+            @else if offers_sign_in { div.buttons { (acknowledge::sign_in_button("/incidents")) } }
         }
+        (alerts)
         (filter(&query))
         div data-live="incidents" {
             @if only.is_some() { p.back { a href=(link(&query, &[])) { "← Newest incidents" } } }
             (card("ongoing", "Ongoing", &ongoing))
-            @if only.is_none() && !is_filtered(&query) { (notices::card(&viewer)) }
+            @if is_front { (notices::card(&viewer)) }
             (card("past", "Past", &past))
             @if is_empty { div.empty { (nothing(&viewer, &selection)) } }
         }
     };
-    viewer.live_page("Incidents", &content, query.get("fragment").is_some())
+    viewer.live_page("Incidents", &content, is_fragment)
 }
 
 fn is_filtered(query: &Query) -> bool {
@@ -83,7 +101,10 @@ fn is_filtered(query: &Query) -> bool {
 
 /// The selection, and the only part to show on a later page.
 fn read(query: &Query) -> Result<(Selection, Option<Part>), Problem> {
-    query.allow(&[&FILTER[..], &["only", "after", "fragment"]].concat(), &[])?;
+    query.allow(
+        &[&FILTER[..], &["only", "after", "fragment", "key"]].concat(),
+        &[],
+    )?;
     let expected = "a time zone such as Europe/Berlin";
     let zone = query.parse("tz", expected, |name| TimeZone::get(name).ok())?;
     let time = |key| {

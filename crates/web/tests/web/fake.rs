@@ -10,7 +10,7 @@ use base::{Duration, Origin, Slot, Time, Version, Wall};
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::ProbeSpec;
-use health::alerting::{AlertStatus, Silence};
+use health::alerting::{AlertQuery, AlertStatus, Kind, OpenAlert, OpenAlerts, Silence};
 use health::notice::{Change, Ledger};
 use health::{
     Answer, CheckResult, Definition, Diff, Event, Explanation, InconclusiveReason, Missing,
@@ -21,6 +21,8 @@ use probes::Probe;
 use probes::tcp::Tcp;
 
 pub(crate) const TOKEN: &str = "correct-horse";
+/// The key under which all outages were notified.
+pub(crate) const KEY: u64 = 0xabc;
 const ORIGIN: Origin = Origin(0xfeed);
 
 /// Names that must survive JSON, HTML, paths and metrics.
@@ -286,6 +288,19 @@ impl Driver {
         weak.upgrade().expect("the handle itself sent the request")
     }
 
+    fn open_alerts(&self, query: &AlertQuery) -> OpenAlerts {
+        let mut found = OpenAlerts::default();
+        if matches!(query, AlertQuery::Key(KEY)) {
+            for row in self.handle().view.load().rows(None) {
+                let subject = Arc::new(row.open().subject(now(), probes::PROBE_KINDS));
+                found
+                    .items
+                    .extend(OpenAlert::of(&subject, Kind::Outage, now()));
+            }
+        }
+        found
+    }
+
     fn silence(&self, silence: Silence) {
         let handle = self.handle();
         let mut board = AlertStatus::clone(&handle.board.load());
@@ -407,8 +422,9 @@ impl RequestQueue for Driver {
             }
             NodeRequest::Delete(name, reply) => drop(reply.send(self.delete(&name))),
             NodeRequest::OwnerStats(name, reply) => drop(reply.send(self.owner_stats(&name))),
-            NodeRequest::Silence(silence, reply) => {
-                self.silence(*silence);
+            NodeRequest::OpenAlerts(query, reply) => drop(reply.send(self.open_alerts(&query))),
+            NodeRequest::Silence(silences, reply) => {
+                silences.into_iter().for_each(|it| self.silence(it));
                 let _ = reply.send(Answer::Accepted);
             }
             NodeRequest::Heartbeats(inbox) => {

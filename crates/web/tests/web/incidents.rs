@@ -169,3 +169,52 @@ async fn a_mistyped_target_links_to_the_nearest_name() {
         assert_eq!(link, format!("{path}login-eu-0001"));
     }
 }
+
+#[tokio::test]
+async fn the_link_in_a_message_acknowledges_exactly_the_listed_targets() {
+    let (handle, router) = node(|_| {});
+    let link = format!("/incidents?key={:016x}", fake::KEY);
+    let sign_in = format!(
+        "/sign-in?next={}",
+        config_reader::text::encode_segment(&link)
+    );
+    assert_text(&visit(&router, &link).await.text, &[&sign_in], &[]);
+    let otto = User::sign_in(&router, "otto-token").await;
+    let page = otto.get(&link).await.text;
+    assert!(handle.board.load().quiet.silences.is_empty());
+
+    fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
+    let listed = page.split('"').filter(|it| it.starts_with("alert:"));
+    let fields = Vec::from_iter(listed.map(|it| (it, "on")));
+    assert_eq!(
+        otto.post("/incidents/acknowledge", &fields).await.status,
+        303
+    );
+    assert_eq!(handle.board.load().quiet.silences.len(), fields.len());
+    otto.assert_sees(DOWN, "Acknowledged by <b>otto").await;
+    otto.assert_sees("/targets/shop-eu-0000", "id=\"acknowledge\"")
+        .await;
+    for key in ["0000000000000001", "cut-off"] {
+        otto.assert_sees(
+            &format!("/incidents?key={key}"),
+            "No open alert has the key",
+        )
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_refused_acknowledgement_changes_nothing() {
+    let (handle, router) = node(|_| {});
+    for (body, status) in [
+        (json!({}), 400),
+        (json!({ "key": "abc" }), 400),
+        (json!({ "key": "roundsman-0000000000000001" }), 404),
+        (json!({ "names": ["login-eu-0001", "misspelt"] }), 404),
+        (json!({ "names": ["shop-eu-0000"] }), 409),
+    ] {
+        let reply = call(&router, "POST", "/v1/ack", &body.to_string()).await;
+        assert_eq!(reply.status, status, "{body}");
+    }
+    assert!(handle.board.load().quiet.silences.is_empty());
+}

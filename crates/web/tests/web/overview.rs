@@ -110,7 +110,11 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
         is_avoided: false,
     }];
     let quiet = Arc::default();
-    handle.board.store(Arc::new(AlertStatus { quiet, sinks }));
+    handle.board.store(Arc::new(AlertStatus {
+        quiet,
+        sinks,
+        ..AlertStatus::default()
+    }));
     assert_eq!(done(&admin).await, 3);
     user::configure(&handle, |_| {});
     assert_eq!(done(&admin).await, 4);

@@ -113,6 +113,30 @@ pub struct Notification {
     pub sink: Arc<str>,
     /// Whether it reported the end of the outage.
     pub is_recovery: bool,
+    /// The key of the incident's group at this sink. Releases up to 0.3.0 did not record it.
+    pub group: Option<u64>,
+}
+
+impl Notification {
+    pub(super) fn encode(&self, w: &mut Writer) {
+        text(w, &self.sink);
+        w.number(self.is_recovery.into());
+        if let Some(group) = self.group {
+            w.number(group);
+        }
+    }
+
+    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            sink: r.text()?.into(),
+            is_recovery: r.number()? == 1,
+            group: if r.is_empty() {
+                None
+            } else {
+                Some(r.number()?)
+            },
+        })
+    }
 }
 
 /// An operator's acknowledgement.
@@ -122,6 +146,24 @@ pub struct Acknowledgement {
     pub by: Arc<str>,
     /// The operator's comment, which may be empty.
     pub comment: Arc<str>,
+}
+
+impl Acknowledgement {
+    pub(super) fn encode(&self, w: &mut Writer) {
+        text(w, &self.by);
+        text(w, &self.comment);
+    }
+
+    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            by: r.text()?.into(),
+            comment: r.text()?.into(),
+        })
+    }
+}
+
+fn text(w: &mut Writer, text: &str) {
+    w.bytes(&text.as_bytes()[..text.floor_char_boundary(TEXT_MAX)]);
 }
 
 impl Entry {
@@ -163,9 +205,6 @@ impl Entry {
 
     /// Encodes the entry as a record. The concatenation of records is also a record.
     pub(super) fn encode(&self) -> Vec<u8> {
-        let text = |w: &mut Writer, text: &str| {
-            w.bytes(&text.as_bytes()[..text.floor_char_boundary(TEXT_MAX)]);
-        };
         let tag = match self.fact {
             Fact::Failing(_) => 1,
             Fact::Ended(..) => 2,
@@ -192,14 +231,8 @@ impl Entry {
                     w.number(state_number(*state));
                     w.number(reason.to_stored().into());
                 }
-                Fact::Notified(notification) => {
-                    text(w, &notification.sink);
-                    w.number(notification.is_recovery.into());
-                }
-                Fact::Acknowledged(acknowledgement) => {
-                    text(w, &acknowledgement.by);
-                    text(w, &acknowledgement.comment);
-                }
+                Fact::Notified(notification) => notification.encode(w),
+                Fact::Acknowledged(acknowledgement) => acknowledgement.encode(w),
             }
         });
         w.finish()
@@ -260,14 +293,8 @@ impl<'a> RawEntry<'a> {
                 get_state(r.number()?)?,
                 Reason::from_stored(r.small("reason")?),
             ),
-            3 => Fact::Notified(Notification {
-                sink: r.text()?.into(),
-                is_recovery: r.number()? == 1,
-            }),
-            4 => Fact::Acknowledged(Acknowledgement {
-                by: r.text()?.into(),
-                comment: r.text()?.into(),
-            }),
+            3 => Fact::Notified(Notification::decode(&mut r)?),
+            4 => Fact::Acknowledged(Acknowledgement::decode(&mut r)?),
             value => {
                 return Err(DecodeError::Unknown {
                     what: "fact",

@@ -10,7 +10,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use model::Reason;
 use model::alerting::Subject;
 
-use super::{Ending, Incident, IncidentKind, Notification, Observation};
+use super::{Acknowledgement, Ending, Incident, IncidentKind, Notification, Observation};
 
 const CAUSE_MAX: usize = 512;
 /// The position of an ending is its stored number.
@@ -81,6 +81,7 @@ pub(super) enum SightingFact {
     Seen(Arc<str>, Cause),
     Ended(Ending),
     Notified(Notification),
+    Acknowledged(Acknowledgement),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,6 +99,7 @@ impl SightingEntry {
             SightingFact::Seen(..) => 5,
             SightingFact::Ended(_) => 6,
             SightingFact::Notified(_) => 7,
+            SightingFact::Acknowledged(_) => 8,
         };
         let mut w = Writer::new();
         w.field(tag, |w| {
@@ -116,10 +118,8 @@ impl SightingEntry {
                 SightingFact::Ended(ending) => {
                     w.number(ENDINGS.iter().position(|it| it == ending).unwrap_or(0) as u64);
                 }
-                SightingFact::Notified(notification) => {
-                    w.bytes(notification.sink.as_bytes());
-                    w.number(notification.is_recovery.into());
-                }
+                SightingFact::Notified(notification) => notification.encode(w),
+                SightingFact::Acknowledged(acknowledgement) => acknowledgement.encode(w),
             }
         });
         w.finish()
@@ -156,10 +156,8 @@ impl SightingEntry {
                 let ending = ENDINGS.get(usize::from(r.small::<u8>("ending")?));
                 SightingFact::Ended(ending.copied().unwrap_or(Ending::Unknown))
             }
-            7 => SightingFact::Notified(Notification {
-                sink: r.text()?.into(),
-                is_recovery: r.number()? == 1,
-            }),
+            7 => SightingFact::Notified(Notification::decode(&mut r)?),
+            8 => SightingFact::Acknowledged(Acknowledgement::decode(&mut r)?),
             _ => return Ok(None),
         };
         let name = name.into();
@@ -196,7 +194,7 @@ impl Sighting {
                 self.guessed_end = self.guessed_end.max(Some(at));
             }
             SightingFact::Ended(how) => self.end = self.end.into_iter().chain([(at, *how)]).min(),
-            SightingFact::Notified(_) => {}
+            SightingFact::Notified(_) | SightingFact::Acknowledged(_) => {}
         }
     }
 
@@ -212,16 +210,18 @@ impl Sighting {
 
 /// The incidents that these entries describe.
 pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Incident> {
-    let mut sightings: BTreeMap<SightingId, (Sighting, Vec<_>)> = BTreeMap::new();
+    let mut sightings: BTreeMap<SightingId, (Sighting, Vec<_>, Vec<_>)> = BTreeMap::new();
     for SightingEntry { id, at, fact } in entries {
-        let (sighting, notifications) = sightings.entry(id).or_default();
+        let (sighting, notifications, acknowledgements) = sightings.entry(id).or_default();
         sighting.add(at, &fact);
-        if let SightingFact::Notified(notification) = fact {
-            notifications.push((at, notification));
+        match fact {
+            SightingFact::Notified(it) => notifications.push((at, it)),
+            SightingFact::Acknowledged(it) => acknowledgements.push((at, it)),
+            SightingFact::Seen(..) | SightingFact::Ended(_) => {}
         }
     }
     let mut all: Vec<(Topic, Incident)> = Vec::new();
-    for ((topic, began), (sighting, notifications)) in sightings {
+    for ((topic, began), (sighting, notifications, acknowledgements)) in sightings {
         // The clock of the node that recorded the end may be behind the observer's.
         let ended = sighting.ended().map(|(at, how)| (at.max(began), how));
         let Some((node, cause)) = sighting.seen else {
@@ -242,7 +242,7 @@ pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Inci
             observations: vec![(began, observation)],
             zones: Vec::new(),
             notifications,
-            acknowledgements: Vec::new(),
+            acknowledgements,
         };
         match all.last_mut() {
             Some((of, last)) if *of == topic && began.0 <= last.until().0.saturating_add(1) => {
@@ -254,6 +254,7 @@ pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Inci
     let mut all = Vec::from_iter(all.into_iter().map(|(_, incident)| incident));
     for incident in &mut all {
         incident.notifications.sort_by_key(|(at, _)| *at);
+        incident.acknowledgements.sort_by_key(|(at, _)| *at);
     }
     all
 }
@@ -269,4 +270,5 @@ fn join(incident: &mut Incident, later: Incident) {
         }
     }
     incident.notifications.extend(later.notifications);
+    incident.acknowledgements.extend(later.acknowledgements);
 }

@@ -63,7 +63,10 @@ impl Sightings {
 
     /// Adds an entry of the journal. Adding it twice changes nothing.
     pub(super) fn add(&mut self, entry: &SightingEntry, record: Option<RecordId>) {
-        if matches!(entry.fact, SightingFact::Notified(_)) {
+        if matches!(
+            entry.fact,
+            SightingFact::Notified(_) | SightingFact::Acknowledged(_)
+        ) {
             return;
         }
         let (sighting, newest) = self.all.entry(entry.id.clone()).or_default();

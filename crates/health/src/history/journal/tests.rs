@@ -46,7 +46,11 @@ fn notified(name: &str, outage: i64, at: i64) -> Entry {
         name,
         outage,
         at,
-        Fact::Notified(Notification { sink, is_recovery }),
+        Fact::Notified(Notification {
+            sink,
+            is_recovery,
+            group: None,
+        }),
     )
 }
 

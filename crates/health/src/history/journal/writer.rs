@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall, hash64};
-use model::alerting::{Act, Answer, Item, Kind, Message, Quieting, Silence};
+use model::alerting::{Act, Answer, Item, Kind, Message, Silence};
 use model::outcome::Probed;
 use model::{CheckResult, Reason, State, Status};
 
 use super::expiry::Expiry;
 use super::paths::Paths;
 use super::retention::Retention;
-use super::sighting::{SightingEntry, Topic};
+use super::sighting::{SightingEntry, SightingFact, Topic};
 use super::sightings::{Observed, Sightings};
 use super::{Acknowledgement, Ending, Entry, Fact, IncidentKind, Notification, RecordId};
 use crate::context::Context;
@@ -196,6 +196,7 @@ impl JournalWriter {
             let notification = Notification {
                 sink: Arc::clone(&message.sink),
                 is_recovery: message.act == Act::Ends,
+                group: Some(item.group),
             };
             match Observed::of_item(item) {
                 Some(about) => sending.others.push((about, notification)),
@@ -232,23 +233,32 @@ impl JournalWriter {
         }
     }
 
-    /// Records a silence if it is a new acknowledgement.
-    pub(crate) fn silenced(&mut self, cx: &mut Context<'_>, silence: &Silence) {
-        if let (Quieting::Acknowledgement(outage), [target]) = (&silence.kind, &*silence.of)
-            && silence.until > silence.updated
-        {
+    /// Records the acknowledgement of the incident that began at the time `began`.
+    pub(crate) fn acknowledged(
+        &mut self,
+        cx: &mut Context<'_>,
+        topic: Topic,
+        began: Wall,
+        silence: &Silence,
+    ) {
+        let acknowledgement = Acknowledgement {
+            by: Arc::clone(&silence.by),
+            comment: Arc::clone(&silence.why),
+        };
+        if topic.kind == IncidentKind::Outage {
             let entry = Entry {
-                name: Arc::from(&*target.value),
-                outage: *outage,
+                name: topic.name,
+                outage: began,
                 number: 0,
                 at: silence.from,
-                fact: Fact::Acknowledged(Acknowledgement {
-                    by: Arc::clone(&silence.by),
-                    comment: Arc::clone(&silence.why),
-                }),
+                fact: Fact::Acknowledged(acknowledgement),
             };
             // The operator gets a confirmation, so the entry must not wait with the collected ones.
             self.write(cx, RecordId::hash_of(&entry.name), entry.encode());
+        } else if let Some((start, _)) = self.sightings.span(&topic, began, cx.wall()) {
+            let fact = SightingFact::Acknowledged(acknowledgement);
+            self.sightings.append((topic, start), silence.from, fact);
+            self.write_sightings(cx);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Stored incidents across takeovers, restarts, joins and mass outages.
 
 use super::*;
-use crate::alerts::{Matcher, Quieting, Silence};
+use crate::alerts::{AlertQuery, Matcher, Quieting, Silence};
 use crate::history::journal::tests::gap_record;
 use crate::history::journal::{Ending, Incident, IncidentKind, Selection};
 
@@ -46,7 +46,7 @@ fn an_incident_survives_the_death_of_its_owner_and_a_restart_of_all_other_nodes(
         kind: Quieting::Acknowledgement(began),
         updated: Wall(began.0 + 5_000),
     };
-    cluster.handle(other, Input::Silence(Request(1), Box::new(silence)));
+    cluster.handle(other, Input::Silence(Request(1), vec![silence]));
     cluster.run(1);
     cluster.kill(owner);
     cluster.run(15);
@@ -299,4 +299,58 @@ fn a_large_expiry_is_spread_over_several_seconds() {
         assert!(before - left < 500);
     }
     assert_eq!(left, 0);
+}
+
+#[test]
+fn any_node_acknowledges_the_loss_of_a_node_but_not_its_next_loss() {
+    let mut sink = alerts::Sink::new("pager");
+    sink.subscriptions.unknown = true;
+    sink.remind = Some(Duration::from_mins(1));
+    let plan = Arc::new(alerts::Plan {
+        sinks: vec![sink],
+        ..alerts::Plan::default()
+    });
+    let restart = |cluster: &mut TestCluster, at| {
+        cluster.boot(at);
+        cluster.handle(at, Input::Alerting(Arc::clone(&plan)));
+    };
+    let pages = |cluster: &mut TestCluster| {
+        let all = cluster.hosts.iter_mut().flat_map(|it| it.alerts.drain(..));
+        Vec::from_iter(all.filter(|it| it.act == alerts::Act::Begins))
+    };
+    let mut cluster = TestCluster::new(3, 3);
+    (0..3).for_each(|at| cluster.handle(at, Input::Alerting(Arc::clone(&plan))));
+    // One of the two nodes is not the sender.
+    for at in [0, 1, 0] {
+        cluster.run(40);
+        cluster.kill(2);
+        cluster.run(50);
+        let key = pages(&mut cluster)
+            .pop()
+            .expect("each loss is notified")
+            .items[0]
+            .group;
+        let found = cluster.node(at).open_alerts(&AlertQuery::Key(key));
+        let silence =
+            found.items[0].acknowledgement(key.to_string().into(), "ada", "", cluster.wall(at));
+        cluster.handle(at, Input::Silence(Request(1), vec![silence]));
+        for survivor in [0, 1] {
+            cluster.run(30);
+            restart(&mut cluster, survivor);
+        }
+        cluster.run(90);
+        assert_eq!(pages(&mut cluster), []);
+
+        let selection = Selection {
+            kind: Some(IncidentKind::Node),
+            limit: 1,
+            ..Selection::default()
+        };
+        let incidents = cluster.hosts[0]
+            .journal
+            .incidents(&View::empty(), &selection);
+        assert_eq!(incidents[0].notifications[0].1.group, Some(key));
+        assert_eq!(incidents[0].acknowledgements.len(), 1);
+        restart(&mut cluster, 2);
+    }
 }

@@ -19,12 +19,13 @@ const SAME_DAY: Duration = Duration::from_hours(12);
 
 /// With `has_names`, each incident links to its target, or to the nodes.
 pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
-    let (now, may_note) = (viewer.app.handle.clock.wall(), viewer.may(Role::Operate));
-    html! {
-        @if !incidents.is_empty() {
-            ul.outages { @for incident in incidents { (one(incident, now, has_names, may_note)) } }
-        }
-    }
+    html! { @if !incidents.is_empty() { ul.outages { (items(viewer, incidents, has_names)) } } }
+}
+
+pub(super) fn items(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
+    let now = viewer.app.handle.clock.wall();
+    let may_note = viewer.may(Role::Operate);
+    html! { @for incident in incidents { (one(incident, now, has_names, may_note)) } }
 }
 
 pub(super) fn wall(at: &Time) -> Wall {
@@ -42,7 +43,7 @@ pub(super) const fn label(kind: IncidentKind) -> &'static str {
         IncidentKind::Gap => "Cannot be checked",
         IncidentKind::Node => "Node lost",
         IncidentKind::Zone => "Zone lost",
-        IncidentKind::Uplink => "Uplink lost",
+        IncidentKind::Uplink => "Network path lost",
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::response::Response;
 use config::Role;
-use health::alerting::{Quieting, Silence};
+use health::alerting::{AlertKind, Quieting, Scope, Silence};
 use health::{Pause, Selector};
 use maud::{Markup, html};
 
@@ -29,11 +29,11 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
             li data-key=(silence.id) {
                 div {
                     div.title {
-                        h3 { (coverage::describe(handle, &silence.of)) }
+                        h3 { (heading(viewer, silence)) }
                         span.badge { @if is_silence { "silenced" } @else { "acknowledged" } }
                     }
                     p.quiet {
-                        @if !is_silence { "Until the outage ends" }
+                        @if !is_silence { "Until the incident ends" }
                         @else if silence.from > now { (time(silence.from)) " to " (time(silence.until)) }
                         @else { "Until " (time(silence.until)) }
                         (note(&silence.by, &silence.why))
@@ -50,6 +50,20 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
         current.map(|it| row(it)),
         empty,
     )
+}
+
+fn heading(viewer: &Viewer, silence: &Silence) -> Markup {
+    let handle = &*viewer.app.handle;
+    let Some(Scope { alert, .. }) = Scope::of(silence) else {
+        return coverage::describe(handle, &silence.of);
+    };
+    if !alert.kind.is_of_target() {
+        return html! { (api::acknowledgements::label(alert.kind, &alert.name)) };
+    }
+    html! {
+        (coverage::target(handle, &alert.name))
+        @if alert.kind != AlertKind::Outage { " (" (alert.kind.name()) ")" }
+    }
 }
 
 pub(super) fn pauses(viewer: &Viewer) -> Markup {

@@ -2,19 +2,20 @@
 //!
 //! Text fields are outside the regions that the script updates, so a refresh never affects input.
 
-use agent::handle::NodeHandle;
+use api::Incident;
 use axum::response::Response;
 use base::{Duration, Wall};
 use config::Role;
 use config_reader::text::encode_segment;
-use health::alerting::{Kind, Patterns, Quieting};
+use health::alerting::AlertQuery;
 use health::{OpenRow, Selector};
 use maud::{Markup, html};
 
 use super::{is_editable, origin};
-use crate::api::{Problem, TargetName, alerts, pauses, silences};
+use crate::api::{Problem, TargetName, acknowledgements, alerts, pauses, silences};
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
+use crate::ui::incidents::acknowledge as forms;
 use crate::ui::status_page::notices;
 use crate::ui::{Form, Viewer, sign_in};
 
@@ -48,17 +49,14 @@ const DURATIONS: [(&str, &str); 5] = [
     ("7d", "1 week"),
 ];
 
-pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
+pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Markup {
+    let acknowledge = acknowledge_button(viewer, row, incidents).await;
     let (path, name) = (target_path(row.name()), encode_segment(row.name()));
     html! {
         section.actions aria-label="Actions" {
             @if viewer.may(Role::Operate) {
                 div data-live="outage" {
-                    @if row.is_outage() && !is_acknowledged(&viewer.app.handle, row) {
-                        (viewer.form(&format!("{path}/acknowledge"), &html! {
-                            button.primary #acknowledge title="Stop notifications until this outage ends" { "Acknowledge" }
-                        }))
-                    }
+                    (acknowledge)
                     @if row.is_outage() && !notices::places(&viewer.app.handle, row).is_empty() {
                         a.button #new-notice href={ "/notices?target=" (name) } { "Post a notice" }
                     }
@@ -89,24 +87,24 @@ pub(super) fn show(viewer: &Viewer, row: &OpenRow) -> Markup {
                     }
                 }
             } @else if viewer.caller.token.is_none() {
+                (acknowledge)
                 p.quiet { a href=(sign_in::link(&path)) { "Sign in" } " to silence, pause or edit this target." }
             }
         }
     }
 }
 
-fn is_acknowledged(handle: &NodeHandle, row: &OpenRow) -> bool {
-    let (board, now) = (handle.board.load(), handle.clock.wall());
-    let subject = row.subject(now, probes::PROBE_KINDS);
-    board.quiet.silences.values().any(|it| {
-        matches!(it.kind, Quieting::Acknowledgement(_))
-            && it.covers(
-                &subject,
-                Kind::Outage,
-                now,
-                Patterns(notify::pattern_matches),
-            )
-    })
+async fn acknowledge_button(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Markup {
+    let handle = &viewer.app.handle;
+    if viewer.may(Role::Operate) {
+        let found =
+            acknowledgements::find(handle, AlertQuery::Targets(vec![row.shared_name()])).await;
+        return forms::of_target(viewer, row.name(), &found.unwrap_or_default().items);
+    }
+    // A visitor must not be able to keep the node busy with searches.
+    let has_alert =
+        incidents.iter().any(|it| it.ended_at.is_none()) || alerts::has_warning(handle, row);
+    html! { @if has_alert { (forms::sign_in_button(&target_path(row.name()))) } }
 }
 
 fn silence_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
@@ -163,8 +161,18 @@ pub(in crate::ui) async fn silence(
 }
 
 /// `POST /targets/{name}/acknowledge`.
-pub(in crate::ui) async fn acknowledge(viewer: Viewer, TargetName(name): TargetName) -> Response {
-    let result = alerts::acknowledge_outage(&viewer.app.handle, &name, viewer.author(), "").await;
+pub(in crate::ui) async fn acknowledge(
+    viewer: Viewer,
+    TargetName(name): TargetName,
+    form: Form,
+) -> Response {
+    let result = if forms::lists_alerts(&form) {
+        forms::apply(&viewer, &form).await
+    } else {
+        acknowledgements::acknowledge_target(&viewer.app.handle, &name, viewer.author(), "")
+            .await
+            .map(drop)
+    };
     viewer.finish(result, &target_path(&name))
 }
 

@@ -104,6 +104,7 @@ pub(in crate::ui) async fn show(
     let window = uptime::Window::choose(query.get("over"), &shown);
     let maintenance = notes::windows(handle, &details.row, details.wall);
     let plot = plot::Plot::new(&shown, &sources, &window, &found.items, &maintenance);
+    let actions = actions::show(&viewer, &details.row, &found.items).await;
     let push = details.row.definition.probe.push();
     let content = html! {
         div data-live="head" {
@@ -112,7 +113,7 @@ pub(in crate::ui) async fn show(
             @if row.source == health::Source::Api { (undo::changed_by(&viewer, TARGETS, &name)) }
             (notes::show(&viewer, details))
         }
-        (actions::show(&viewer, &details.row))
+        (actions)
         @if let Some(push) = &push {
             div.columns {
                 (heartbeat::address(&viewer, &details.row, push, &headers))

@@ -1,15 +1,16 @@
 //! Applies one action to many targets, with one write or with concurrent writes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use agent::handle::{NodeHandle, found_by};
 use base::{Duration, Wall};
+use health::alerting::{AlertQuery, OpenAlert};
 use health::{Row, Selector, Source};
 use tokio::task::JoinSet;
 
 use super::change::Change;
-use crate::api::{Problem, alerts, pauses, silences, submission, writes};
+use crate::api::{Problem, acknowledgements, pauses, silences, submission, writes};
 use crate::ui::Viewer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,15 +79,10 @@ impl Action {
     }
 
     /// The names of the targets to which the action applies. The others are reported as skipped.
-    pub(super) fn eligible(
-        self,
-        handle: &NodeHandle,
-        rows: &[Row],
-        report: &mut Report,
-    ) -> Vec<String> {
+    pub(super) fn eligible(self, rows: &[Row], report: &mut Report) -> Vec<String> {
         let mut names = Vec::new();
         for row in rows {
-            match self.obstacle(handle, row) {
+            match self.obstacle(row) {
                 Some(why) => report.skip(row.name(), why),
                 None => names.push(row.name().to_owned()),
             }
@@ -94,15 +90,11 @@ impl Action {
         names
     }
 
-    fn obstacle(self, handle: &NodeHandle, row: &Row) -> Option<&'static str> {
-        let is_acknowledged =
-            || alerts::quiet(handle, &row.open()).is_some_and(|it| it.kind == "acknowledgement");
+    fn obstacle(self, row: &Row) -> Option<&'static str> {
         Some(match self {
             Self::Pause if row.is_paused() => "already paused",
             Self::Resume if !row.is_paused() => "not paused",
             Self::Resume if row.definition().paused => "paused in the target's configuration",
-            Self::Acknowledge if !row.is_outage() => "not down",
-            Self::Acknowledge if is_acknowledged() => "already acknowledged",
             Self::Change | Self::Delete if row.source == Source::File => {
                 "defined in the config file"
             }
@@ -116,12 +108,15 @@ impl Action {
     pub(super) async fn apply(
         self,
         viewer: &Viewer,
-        names: Vec<String>,
+        mut names: Vec<String>,
         input: &Input,
         report: &mut Report,
     ) {
         // One action at a time, so that the writes cannot fill the driver's queue.
         let _editing = viewer.app.editing.lock().await;
+        if self == Self::Acknowledge {
+            keep_unacknowledged(&viewer.app.handle, &mut names, report).await;
+        }
         let (mut writes, mut results) = (JoinSet::new(), Vec::new());
         for batch in self.batches(&names) {
             let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
@@ -148,9 +143,9 @@ impl Action {
         let mut batches = Vec::new();
         while !names.is_empty() {
             let count = match self {
-                Self::Pause | Self::Resume => names.len(),
+                Self::Pause | Self::Resume | Self::Acknowledge => names.len(),
                 Self::Silence => silences::names_per_silence(names),
-                Self::Acknowledge | Self::Change | Self::Delete => 1,
+                Self::Change | Self::Delete => 1,
             };
             let (batch, rest) = names.split_at(count);
             batches.push(batch);
@@ -172,10 +167,45 @@ impl Action {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
             Self::Resume => drop(pauses::resume(handle, all(), by).await?),
             Self::Silence => silences::silence_targets(handle, names, until, by).await?,
-            Self::Acknowledge => drop(alerts::acknowledge_outage(handle, &names[0], by, "").await?),
+            Self::Acknowledge => {
+                let mut alerts = alerts_of(handle, names).await?;
+                alerts.retain(|it| !it.is_acknowledged);
+                acknowledgements::acknowledge(handle, &alerts, by, "").await?;
+            }
             Self::Change => input.change.apply(handle, &names[0], by).await?,
             Self::Delete => _ = writes::remove(handle, &names[0], by).await?,
         }
         Ok(())
+    }
+}
+
+async fn alerts_of(handle: &NodeHandle, names: &[String]) -> Result<Vec<OpenAlert>, Problem> {
+    let query = AlertQuery::Targets(names.iter().map(|it| it.as_str().into()).collect());
+    Ok(acknowledgements::find(handle, query).await?.items)
+}
+
+/// Skips the targets that have nothing to acknowledge.
+async fn keep_unacknowledged(handle: &NodeHandle, names: &mut Vec<String>, report: &mut Report) {
+    let alerts = match alerts_of(handle, names).await {
+        Ok(alerts) => alerts,
+        Err(why) => {
+            return names
+                .drain(..)
+                .for_each(|it| report.skip(&it, why.detail()));
+        }
+    };
+    let open: BTreeSet<_> = alerts.iter().map(|it| &*it.id.name).collect();
+    let new: BTreeSet<_> = alerts
+        .iter()
+        .filter(|it| !it.is_acknowledged)
+        .map(|it| &*it.id.name)
+        .collect();
+    for name in names.extract_if(.., |it| !new.contains(it.as_str())) {
+        let why = if open.contains(name.as_str()) {
+            "already acknowledged"
+        } else {
+            "not down"
+        };
+        report.skip(&name, why);
     }
 }

@@ -6,9 +6,10 @@ use agent::handle::NodeHandle;
 use base::Wall;
 use config::Role;
 use health::OpenRow;
-use health::alerting::{Kind, Patterns, Quieting, Silence};
+use health::alerting::{AlertKind, Kind, Patterns, Quieting, Scope, Silence};
 use maud::{Markup, html};
 
+use crate::api::acknowledgements::scope_on;
 use crate::api::{TargetDetails, suppression, warnings};
 use crate::ui::common::parts;
 use crate::ui::{Viewer, maintenance};
@@ -22,7 +23,10 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let board = handle.board.load();
     let subject = row.subject(now, probes::PROBE_KINDS);
     let silences = board.quiet.silences.values();
-    let silences = silences.filter(|it| it.covers(&subject, Kind::Outage, now, PATTERNS));
+    let silences = silences.filter(|it| {
+        it.covers(&subject, Kind::Outage, now, PATTERNS)
+            || scope_on(handle, it, row.name()).is_some()
+    });
     let dependency = suppression(handle, row).filter(|it| it.kind == "dependency");
     html! {
         ul.notes aria-label="Alerts" {
@@ -54,8 +58,9 @@ pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<
 
 fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
     let is_silence = silence.kind == Quieting::Silence;
-    let is_own =
-        matches!(&*silence.of, [only] if *only.name == *"target" && *only.value == *target);
+    let kind = Scope::of(silence).map(|it| it.alert.kind);
+    let is_own = !is_silence
+        || matches!(&*silence.of, [only] if *only.name == *"target" && *only.value == *target);
     let end = html! {
         input type="hidden" name="id" value=(silence.id);
         button { @if is_own { "End" } @else { "End for all targets" } }
@@ -64,6 +69,7 @@ fn one(viewer: &Viewer, target: &str, silence: &Silence) -> Markup {
         li data-key=(silence.id) {
             span {
                 @if is_silence { "Silenced" } @else { "Acknowledged" }
+                @if let Some(AlertKind::Warning(kind)) = kind { " (warning: " (kind.name()) ")" }
                 @if !silence.by.is_empty() { " by " b { (silence.by) } }
                 @if is_silence { " until " (parts::moment(silence.until)) }
                 @if !silence.why.is_empty() { ": " (silence.why) }

@@ -1,0 +1,144 @@
+//! Decides which open alerts are acknowledged.
+//!
+//! A target's status separates one outage from the next. Nothing does that for gaps, lost nodes and most
+//! warnings, and their start differs between nodes and after a restart. Two rules keep an acknowledgement from
+//! covering the next such incident:
+//!
+//! - The incident, or one of its delivery records, must have begun before it was acknowledged.
+//! - A failing sink keeps its record into the next incident, so a sender ends the acknowledgement as soon as a
+//!   recovery is due.
+
+mod stored;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Time, Wall};
+
+use super::{Alerts, Key, Kind, OpenAlert, Silence};
+pub use stored::{AlertId, AlertKind, Scope};
+
+/// The unexpired acknowledgements at one moment.
+pub(super) struct Acknowledgements<'a> {
+    alerts: &'a Alerts,
+    by_name: BTreeMap<Arc<str>, Vec<(Scope, &'a Silence)>>,
+    wall: Wall,
+}
+
+impl<'a> Acknowledgements<'a> {
+    pub(super) fn new(alerts: &'a Alerts, now: Time, wall: Wall) -> Self {
+        let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for silence in alerts.quiet.silences.values() {
+            if wall < silence.until
+                && let Some(scope) = Scope::of(silence)
+                && alerts.elapses_at(silence).is_none_or(|at| now < at)
+            {
+                by_name
+                    .entry(Arc::clone(&scope.alert.name))
+                    .or_default()
+                    .push((scope, &**silence));
+            }
+        }
+        Self {
+            alerts,
+            by_name,
+            wall,
+        }
+    }
+
+    fn named(&self, name: &str) -> impl Iterator<Item = &(Scope, &'a Silence)> {
+        self.by_name.get(name).into_iter().flatten()
+    }
+
+    pub(super) fn cover(&self, alert: &OpenAlert) -> bool {
+        self.named(&alert.id.name)
+            .any(|(scope, silence)| self.applies(scope, silence, alert))
+    }
+
+    fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
+        let subject = &alert.subject;
+        let kind = alert.id.kind.incident();
+        if scope.follows_status() {
+            return silence.covers(subject, kind, self.wall, self.alerts.quiet.patterns);
+        }
+        if scope.alert != alert.id || scope.cause.as_ref().is_some_and(|it| !self.cover_cause(it)) {
+            return false;
+        }
+        if kind.asset().is_some() {
+            return scope.began == alert.began;
+        }
+        let is_current = subject
+            .incident(kind)
+            .is_none_or(|it| scope.began >= subject.floor(it));
+        let had_begun = alert.earliest_start <= scope.began.max(silence.from);
+        is_current && (had_begun || alert.id.kind == AlertKind::Outage)
+    }
+
+    /// Whether a dependency is still out, and has an acknowledgement of its own.
+    fn cover_cause(&self, cause: &AlertId) -> bool {
+        let Some(alert) = self.alerts.open_alert(cause, self.wall) else {
+            return false;
+        };
+        let mut own = self
+            .named(&cause.name)
+            .filter(|(scope, _)| scope.cause.is_none());
+        alert.subject.incident(Kind::Outage).is_some()
+            && own.any(|(scope, silence)| self.applies(scope, silence, &alert))
+    }
+}
+
+impl Alerts {
+    /// Applies or ends the acknowledgements that do not follow a status. Call this before each evaluation.
+    pub(super) fn review_acknowledgements(&mut self, now: Time, wall: Wall) {
+        let all = Acknowledgements::new(self, now, wall);
+        let mut acknowledged = BTreeMap::new();
+        let mut lapsed = BTreeSet::new();
+        let mut ended = Vec::new();
+        for (scope, silence) in all.by_name.values().flatten() {
+            if scope.follows_status() {
+                continue;
+            }
+            let id = scope.alert.subject();
+            let kind = scope.alert.kind.incident();
+            let alert = self.open_alert(&scope.alert, wall);
+            if self.is_recovery_due(&id, kind, now) {
+                ended.push(Silence {
+                    until: wall,
+                    updated: wall.max(silence.updated),
+                    ..Silence::clone(silence)
+                });
+            } else if alert.is_some_and(|it| all.applies(scope, silence, &it)) {
+                acknowledged.insert((id, kind), Arc::clone(silence.title()));
+            } else {
+                lapsed.insert(Arc::clone(&silence.id));
+            }
+        }
+
+        self.silences.acknowledged = acknowledged;
+        if *self.lapsed != lapsed {
+            self.lapsed = Arc::new(lapsed);
+        }
+        for silence in ended {
+            let key = Key::Silence(Arc::clone(&silence.id));
+            self.stored((now, wall), key.clone(), &[silence.encode()]);
+            self.write(key, Some(silence.encode()));
+        }
+    }
+
+    /// Whether this node is the sender of an alert whose incident it knows to be over.
+    fn is_recovery_due(&self, id: &str, kind: Kind, now: Time) -> bool {
+        let is_over = self
+            .subjects
+            .get(id)
+            .is_some_and(|it| it.incident(kind).is_none());
+        if !is_over || !self.is_complete || now < self.hold_until {
+            return false;
+        }
+        self.deliveries.values().any(|delivery| {
+            let has_record = delivery.records(id).iter().any(|it| it.kind == kind);
+            let is_removed = delivery.sink.is_none() && !delivery.is_elsewhere;
+            has_record
+                && (is_removed || self.is_sender(delivery) && !delivery.awaited.contains_key(id))
+        })
+    }
+}

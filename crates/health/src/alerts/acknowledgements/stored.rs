@@ -1,0 +1,210 @@
+//! Names an alert, and stores its acknowledgement as a silence.
+//!
+//! The acknowledgement of a target's outage has one matcher, and [`Silence::covers`] applies it. Any other has
+//! further matchers, for labels that no alert has. Releases up to 0.3.0 therefore ignore it, instead of
+//! applying it to a later outage.
+
+use std::fmt;
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+
+use crate::alerts::{
+    Kind, Matcher, OpenAlert, Quieting, STEPS, Silence, Subject, after, fault_id, node_id,
+    zone_as_node,
+};
+use crate::history::journal::{IncidentKind, Topic};
+
+/// How long an acknowledgement lasts, so that a forgotten incident is notified again.
+const DURATION: Duration = Duration::from_hours(7 * 24);
+const KIND_LABEL: &str = "__alert__";
+const CAUSE_LABEL: &str = "__cause__";
+
+/// What an alert reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AlertKind {
+    /// A target is down, or flaps.
+    Outage,
+    /// No node can check a target.
+    Gap,
+    /// A node is lost.
+    Node,
+    /// All nodes of a zone are lost.
+    Zone,
+    /// A warning about a target, or a fault of a node.
+    Warning(Kind),
+}
+
+impl AlertKind {
+    pub(in crate::alerts) const fn of(subject: &Subject, kind: Kind) -> Self {
+        match kind {
+            Kind::Outage if subject.is_zone => Self::Zone,
+            Kind::Outage if subject.is_node => Self::Node,
+            Kind::Outage if subject.is_unchecked => Self::Gap,
+            Kind::Outage => Self::Outage,
+            warning => Self::Warning(warning),
+        }
+    }
+
+    /// The name in the API and in the store.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Outage => "outage",
+            Self::Gap => "gap",
+            Self::Node => "node",
+            Self::Zone => "zone",
+            Self::Warning(kind) => kind.name(),
+        }
+    }
+
+    fn from_name(name: &str) -> Option<Self> {
+        let warnings = Kind::ALL.iter().copied().map(Self::Warning);
+        let mut all = [Self::Outage, Self::Gap, Self::Node, Self::Zone]
+            .into_iter()
+            .chain(warnings);
+        all.find(|it| it.name() == name)
+    }
+
+    /// The kind of the incident, and of its delivery records.
+    #[must_use]
+    pub const fn incident(self) -> Kind {
+        match self {
+            Self::Outage | Self::Gap | Self::Node | Self::Zone => Kind::Outage,
+            Self::Warning(kind) => kind,
+        }
+    }
+
+    /// Whether the alert is about a target.
+    #[must_use]
+    pub const fn is_of_target(self) -> bool {
+        !matches!(
+            self,
+            Self::Node | Self::Zone | Self::Warning(Kind::Fault(_))
+        )
+    }
+}
+
+/// Identifies an alert among those that are open. It is written as `KIND/NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AlertId {
+    /// What the alert reports.
+    pub kind: AlertKind,
+    /// The name of the target, node or zone.
+    pub name: Arc<str>,
+}
+
+impl AlertId {
+    /// Reads `KIND/NAME`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (kind, name) = text.split_once('/')?;
+        Some(Self {
+            kind: AlertKind::from_name(kind)?,
+            name: name.into(),
+        })
+    }
+
+    /// The incident in the journal, which has no warnings.
+    pub(crate) fn topic(&self) -> Option<Topic> {
+        Some(Topic::new(
+            IncidentKind::from_name(self.kind.name())?,
+            &self.name,
+        ))
+    }
+
+    pub(in crate::alerts) fn subject(&self) -> Arc<str> {
+        match self.kind {
+            AlertKind::Node => node_id(&self.name),
+            AlertKind::Zone => node_id(&zone_as_node(&self.name)),
+            AlertKind::Warning(Kind::Fault(fault)) => fault_id(&self.name, fault),
+            AlertKind::Outage | AlertKind::Gap | AlertKind::Warning(_) => Arc::clone(&self.name),
+        }
+    }
+}
+
+impl fmt::Display for AlertId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind.name(), self.name)
+    }
+}
+
+/// What an acknowledgement covers.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    /// The acknowledged alert.
+    pub alert: AlertId,
+    /// See [`OpenAlert::began`].
+    pub began: Wall,
+    /// See [`OpenAlert::cause`].
+    pub cause: Option<AlertId>,
+}
+
+impl Scope {
+    /// `None` unless `silence` is an acknowledgement that this release understands.
+    #[must_use]
+    pub fn of(silence: &Silence) -> Option<Self> {
+        let Quieting::Acknowledgement(began) = silence.kind else {
+            return None;
+        };
+        let (target, further) = silence.of.split_first()?;
+        let mut alert = AlertId {
+            kind: AlertKind::Outage,
+            name: Arc::from(&*target.value),
+        };
+        let mut cause = None;
+        for matcher in further {
+            match &*matcher.name {
+                KIND_LABEL => alert.kind = AlertKind::from_name(&matcher.value)?,
+                CAUSE_LABEL => cause = Some(AlertId::parse(&matcher.value)?),
+                _ => return None,
+            }
+        }
+        Some(Self {
+            alert,
+            began,
+            cause,
+        })
+    }
+
+    /// Whether the target's status alone decides if the acknowledgement applies.
+    #[must_use]
+    pub fn follows_status(&self) -> bool {
+        self.alert.kind == AlertKind::Outage && self.cause.is_none()
+    }
+}
+
+impl OpenAlert {
+    /// The silence that acknowledges this alert.
+    #[must_use]
+    pub fn acknowledgement(&self, id: Arc<str>, by: &str, why: &str, now: Wall) -> Silence {
+        let mut of = vec![Matcher::equal("target", &self.id.name)];
+        if self.id.kind != AlertKind::Outage {
+            of.push(Matcher::equal(KIND_LABEL, self.id.kind.name()));
+        }
+        if let Some(cause) = &self.cause {
+            of.push(Matcher::equal(CAUSE_LABEL, &cause.to_string()));
+        }
+
+        let mut until = after(now, DURATION);
+        // Otherwise, one acknowledgement could hide all remaining warnings of an expiry.
+        if self.id.kind.incident().asset().is_some() {
+            let steps =
+                STEPS.map(|days| Wall(self.began.0.saturating_sub_unsigned(days * 86_400_000)));
+            until = steps
+                .into_iter()
+                .filter(|at| *at > now)
+                .fold(until, Wall::min);
+        }
+        Silence {
+            id,
+            of: of.into(),
+            from: now,
+            until,
+            by: by.into(),
+            why: why.into(),
+            kind: Quieting::Acknowledgement(self.began),
+            updated: now,
+        }
+    }
+}

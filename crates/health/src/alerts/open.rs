@@ -1,0 +1,311 @@
+//! Lists the open alerts, which an operator can acknowledge.
+//!
+//! Delivery records are replicated, so any node can respond. Nothing is maintained between searches. A search
+//! makes at most one pass over the records and one over the subjects, and its result is limited. Start reading
+//! at [`Alerts::open_alerts`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Time, Wall};
+
+use super::acknowledgements::Acknowledgements;
+use super::{
+    AlertId, AlertKind, Alerts, CERTAIN, DeliveryRecord, FLAPS_FOR, Fault, Kind, PENDING, Subject,
+    after, fault_id, node_id, zone_as_node,
+};
+
+/// The alerts to find. The dependents that they suppress are always added.
+#[derive(Clone, Debug)]
+pub enum AlertQuery {
+    /// Those of these targets.
+    Targets(Vec<Arc<str>>),
+    /// Those of the targets, nodes and zones with these names.
+    Names(Vec<Arc<str>>),
+    /// The same, and those that were notified together with them.
+    GroupsOf(Vec<Arc<str>>),
+    /// Exactly these.
+    Ids(Vec<AlertId>),
+    /// Those of the group with this key.
+    Key(u64),
+    /// All that a sink was notified of.
+    Notified,
+}
+
+/// An alert that has been sent, or may become due.
+#[derive(Clone, Debug)]
+pub struct OpenAlert {
+    /// Its kind, and the name of its subject.
+    pub id: AlertId,
+    /// The target, node or zone.
+    pub subject: Arc<Subject>,
+    /// When the incident began, or when the certificate or domain expires.
+    pub began: Wall,
+    /// The earliest start according to this node or a delivery record.
+    pub(super) earliest_start: Wall,
+    /// The key of its group at each sink that was notified.
+    pub keys: Vec<u64>,
+    /// The dependency or zone that suppresses this alert. The acknowledgement ends with that one's, so that a
+    /// dependent which stays down is still notified.
+    pub cause: Option<AlertId>,
+    /// Whether an acknowledgement covers it.
+    pub is_acknowledged: bool,
+}
+
+impl OpenAlert {
+    fn new(subject: &Arc<Subject>, kind: AlertKind, began: Wall) -> Self {
+        Self {
+            id: AlertId {
+                kind,
+                name: Arc::clone(&subject.name),
+            },
+            subject: Arc::clone(subject),
+            began,
+            earliest_start: began,
+            keys: Vec::new(),
+            cause: None,
+            is_acknowledged: false,
+        }
+    }
+
+    /// The alert about a subject's incident. That about a flapping target's outages is open while it is up.
+    #[must_use]
+    pub fn of(subject: &Arc<Subject>, kind: Kind, wall: Wall) -> Option<Self> {
+        if let Some(incident) = subject.incident(kind) {
+            return Some(Self::new(
+                subject,
+                AlertKind::of(subject, kind),
+                incident.began,
+            ));
+        }
+        let flapping = subject
+            .flapping
+            .filter(|it| kind == Kind::Outage && wall < after(it.changed_at, FLAPS_FOR))?;
+        let began = subject.outages.starts().fold(flapping.floor, Wall::max);
+        Some(Self::new(subject, AlertKind::Outage, began))
+    }
+
+    fn has_record(&self, record: &DeliveryRecord) -> bool {
+        let kind = self.id.kind.incident();
+        match self.subject.incident(kind) {
+            Some(incident) => record.is(&self.subject, incident),
+            None => {
+                record.kind == kind
+                    && self
+                        .subject
+                        .flapping
+                        .is_none_or(|it| record.began >= it.floor)
+            }
+        }
+    }
+}
+
+/// The result of a search.
+#[derive(Clone, Debug, Default)]
+pub struct OpenAlerts {
+    /// The selected alerts, then their dependents.
+    pub items: Vec<OpenAlert>,
+    /// Further alerts are not acknowledged. The same search finds them once `items` are.
+    pub has_more: bool,
+}
+
+impl OpenAlerts {
+    /// The most unacknowledged alerts in a result.
+    pub const LIMIT: usize = 1_000;
+}
+
+impl Alerts {
+    pub(crate) fn open_alerts(&self, query: &AlertQuery, now: Time, wall: Wall) -> OpenAlerts {
+        // Without a sink, the subjects are not kept up to date.
+        if !self.has_sinks() {
+            return OpenAlerts::default();
+        }
+        let mut search = Search {
+            alerts: self,
+            acknowledgements: Acknowledgements::new(self, now, wall),
+            wall,
+            seen: BTreeSet::new(),
+            unacknowledged: 0,
+            found: OpenAlerts::default(),
+        };
+        match query {
+            AlertQuery::Targets(names) => names.iter().for_each(|it| search.add_subject(it)),
+            AlertQuery::Names(names) => search.add_names(names),
+            AlertQuery::GroupsOf(names) => {
+                search.add_names(names);
+                let keys: BTreeSet<u64> = search
+                    .found
+                    .items
+                    .iter()
+                    .flat_map(|it| &it.keys)
+                    .copied()
+                    .collect();
+                search.add_groups(|key| keys.contains(&key));
+            }
+            AlertQuery::Ids(ids) => ids
+                .iter()
+                .filter_map(|id| self.open_alert(id, wall))
+                .for_each(|it| search.add(it)),
+            AlertQuery::Key(wanted) => search.add_groups(|key| key == *wanted),
+            AlertQuery::Notified => search.add_groups(|_| true),
+        }
+        search.add_dependents();
+        search.found
+    }
+
+    pub(super) fn open_alert(&self, id: &AlertId, wall: Wall) -> Option<OpenAlert> {
+        self.alert_of(&id.subject(), id.kind.incident(), wall)
+            .filter(|it| it.id == *id)
+    }
+
+    fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
+        let subject = self.subjects.get(id)?;
+        let mut alert =
+            OpenAlert::of(subject, kind, wall).or_else(|| self.alert_of_peer(id, subject, kind))?;
+        let deliveries = self
+            .deliveries
+            .values()
+            .filter(|it| it.sink.is_some() || it.is_elsewhere);
+        for record in deliveries.flat_map(|it| it.records(id)) {
+            if alert.has_record(record) {
+                alert.keys.push(record.group);
+                alert.earliest_start = alert.earliest_start.min(record.began);
+                // The sender's clock may be ahead of this node's.
+                if matches!(
+                    alert.id.kind,
+                    AlertKind::Gap | AlertKind::Node | AlertKind::Zone
+                ) {
+                    alert.began = alert.began.max(record.began);
+                }
+            }
+        }
+        let is_suspicion =
+            subject.is_node && subject.incident(kind).is_some_and(|it| it.level == PENDING);
+        (!is_suspicion || !alert.keys.is_empty()).then_some(alert)
+    }
+
+    /// A gap or an absence that another node has notified, although this one does not observe it.
+    fn alert_of_peer(&self, id: &str, subject: &Arc<Subject>, kind: Kind) -> Option<OpenAlert> {
+        if kind != Kind::Outage || subject.is_gone {
+            return None;
+        }
+        let of_peers = self
+            .deliveries
+            .values()
+            .filter(|it| !it.order.is_empty() && !self.is_sender(it));
+        let record = of_peers
+            .flat_map(|it| it.records(id))
+            .find(|it| it.kind == kind)?;
+        if subject.is_node {
+            return Some(OpenAlert::new(
+                subject,
+                AlertKind::of(subject, kind),
+                record.began,
+            ));
+        }
+        let is_gap = record.level < CERTAIN && record.began >= subject.since;
+        is_gap.then(|| OpenAlert::new(subject, AlertKind::Gap, record.began))
+    }
+}
+
+struct Search<'a> {
+    alerts: &'a Alerts,
+    acknowledgements: Acknowledgements<'a>,
+    wall: Wall,
+    seen: BTreeSet<AlertId>,
+    unacknowledged: usize,
+    found: OpenAlerts,
+}
+
+impl Search<'_> {
+    fn add(&mut self, mut alert: OpenAlert) {
+        if !self.seen.insert(alert.id.clone()) {
+            return;
+        }
+        alert.is_acknowledged = self.acknowledgements.cover(&alert);
+        self.unacknowledged += usize::from(!alert.is_acknowledged);
+        self.found.has_more = self.unacknowledged > OpenAlerts::LIMIT;
+        if !self.found.has_more {
+            self.found.items.push(alert);
+        }
+    }
+
+    fn add_names(&mut self, names: &[Arc<str>]) {
+        for name in names {
+            self.add_subject(name);
+            self.add_subject(&node_id(name));
+            self.add_subject(&node_id(&zone_as_node(name)));
+            for fault in Fault::ALL {
+                self.add_subject(&fault_id(name, *fault));
+            }
+        }
+    }
+
+    fn add_subject(&mut self, id: &str) {
+        let Some(subject) = self.alerts.subjects.get(id) else {
+            return;
+        };
+        // While an outage lasts, its acknowledgement covers the target's warnings too.
+        let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
+        let mut has_outage = false;
+        for &kind in Kind::ALL {
+            let is_implied = has_outage && (is_down || kind == Kind::Flapping);
+            if !is_implied && let Some(alert) = self.alerts.alert_of(id, kind, self.wall) {
+                has_outage |= alert.id.kind == AlertKind::Outage;
+                self.add(alert);
+            }
+        }
+    }
+
+    fn add_groups(&mut self, is_wanted: impl Fn(u64) -> bool) {
+        let alerts = self.alerts;
+        for (id, records) in alerts.deliveries.values().flat_map(|it| &it.records) {
+            for record in records.iter().filter(|it| is_wanted(it.group)) {
+                let alert = alerts.alert_of(id, record.kind, self.wall);
+                if let Some(alert) = alert.filter(|it| it.keys.contains(&record.group)) {
+                    self.add(alert);
+                }
+            }
+            if self.found.has_more {
+                return;
+            }
+        }
+    }
+
+    /// A sink that is never notified of an acknowledged dependency would be notified of its dependents instead.
+    fn add_dependents(&mut self) {
+        let causes = self.found.items.iter().filter(|it| {
+            it.id.kind.incident() == Kind::Outage && it.subject.incident(Kind::Outage).is_some()
+        });
+        let mut next: Vec<_> = causes.map(|it| (it.id.subject(), it.id.clone())).collect();
+        if next.is_empty() || self.found.has_more {
+            return;
+        }
+        let alerts = self.alerts;
+        let mut dependents: BTreeMap<&str, Vec<&Arc<str>>> = BTreeMap::new();
+        for (id, subject) in &alerts.subjects {
+            for parent in &subject.depends_on {
+                dependents.entry(parent).or_default().push(id);
+            }
+        }
+
+        while let Some((parent, cause)) = next.pop() {
+            let is_parent_unchecked = alerts.has_gap(&parent);
+            for id in dependents.remove(&*parent).unwrap_or_default() {
+                if !alerts.has_outage(id) || is_parent_unchecked && !alerts.has_gap(id) {
+                    continue;
+                }
+                next.push((Arc::clone(id), cause.clone()));
+                // A dependent that was notified has an alert of its own, perhaps for another team.
+                let alert = alerts.alert_of(id, Kind::Outage, self.wall);
+                if let Some(mut alert) = alert.filter(|it| it.keys.is_empty()) {
+                    alert.cause = Some(cause.clone());
+                    self.add(alert);
+                }
+                if self.found.has_more {
+                    return;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,251 @@
+//! Tests of what an acknowledgement covers. `chat` is notified at once, and `pager` after ten minutes.
+
+use model::ProbeKinds;
+
+use super::*;
+use crate::targets::testing::definition;
+
+const SLOW: Kind = Kind::Condition(Condition::Slow);
+/// The alerts whose incidents no status separates.
+const UNSEPARATED: [&str; 5] = ["gap/web", "node/web", "zone/web", "slow/web", "disk/web"];
+
+fn escalating() -> Harness {
+    let mut harness = Harness::with(Sink::new("chat"));
+    harness.plan.sinks.push(Sink {
+        after: Duration::from_mins(10),
+        ..Sink::new("pager")
+    });
+    for sink in &mut harness.plan.sinks {
+        sink.subscriptions.unknown = true;
+    }
+    harness.boot();
+    harness
+}
+
+fn named(name: &str) -> AlertQuery {
+    AlertQuery::Names(vec![name.into()])
+}
+
+impl Harness {
+    fn observe(&mut self, alert: &str, state: State) {
+        let id = AlertId::parse(alert).unwrap();
+        self.set_state_with(&id.subject(), state, |subject| {
+            subject.name = Arc::clone(&id.name);
+            subject.is_node = !id.kind.is_of_target();
+            subject.is_zone = id.kind == AlertKind::Zone;
+            subject.is_unchecked = id.kind == AlertKind::Gap && state == State::Down;
+            for incident in &mut subject.incidents {
+                *incident = Incident::warning(id.kind.incident(), incident.began);
+            }
+        });
+        self.run_minutes(1);
+    }
+
+    fn acknowledge(&mut self, query: &AlertQuery) -> Vec<String> {
+        let mut found = self.core.open_alerts(query, self.now, self.wall()).items;
+        found.retain(|it| !it.is_acknowledged);
+        for alert in &found {
+            let silence =
+                alert.acknowledgement(alert.id.to_string().into(), "eve", "", self.wall());
+            let key = Key::Silence(Arc::clone(&silence.id));
+            self.entries.insert(key.clone(), silence.encode());
+            self.handle(Input::Stored(key, vec![silence.encode()]));
+        }
+        self.seconds(1);
+        found.iter().map(|it| it.id.to_string()).collect()
+    }
+
+    /// The alerts that `pager` has received after a further quarter of an hour.
+    fn pages(&mut self) -> Vec<String> {
+        self.run_minutes(15);
+        self.received
+            .retain(|it| &*it.sink == "pager" && it.act == Act::Begins);
+        self.received()
+    }
+}
+
+#[test]
+fn an_acknowledgement_survives_a_restart_but_not_a_recovery() {
+    for alert in UNSEPARATED {
+        for is_chat_broken in [false, true] {
+            let mut harness = escalating();
+            harness.observe(alert, State::Down);
+            assert_eq!(harness.acknowledge(&named("web")), [alert]);
+            // A restarted node dates the incident from its own start.
+            harness.observe(alert, State::Down);
+            harness.boot();
+            assert!(harness.pages().is_empty(), "{alert}");
+
+            if is_chat_broken {
+                harness.answer = Answer::Refused("no".into());
+                harness.unaffected = |it| &*it.sink == "pager";
+            }
+            harness.observe(alert, State::Up);
+            harness.boot();
+            harness.observe(alert, State::Down);
+            assert_eq!(harness.pages(), ["Begins 0 web"], "{alert}");
+        }
+    }
+}
+
+#[test]
+fn an_incident_that_was_acknowledged_before_any_alert_does_not_hide_the_next() {
+    for alert in UNSEPARATED {
+        let mut harness = escalating();
+        harness.plan.sinks.remove(0);
+        harness.boot();
+        harness.observe(alert, State::Down);
+        harness.acknowledge(&named("web"));
+        assert!(harness.pages().is_empty(), "{alert}");
+        harness.observe(alert, State::Up);
+        harness.observe(alert, State::Down);
+        assert_eq!(harness.pages(), ["Begins 0 web"], "{alert}");
+    }
+}
+
+#[test]
+fn no_other_acknowledgement_covers_an_outage() {
+    for alert in UNSEPARATED {
+        let mut harness = escalating();
+        harness.observe(alert, State::Down);
+        harness.acknowledge(&named("web"));
+        harness.set_state_with("web", State::Down, |it| it.incidents[0].floor = Wall(0));
+        assert_eq!(harness.pages(), ["Begins 0 web"], "{alert}");
+
+        // Release 0.3.0 requires all matchers to hold.
+        let matchers = &harness.core.quiet.silences[alert].of;
+        for subject in harness.subjects.values() {
+            assert!(!matchers.iter().all(|it| it.holds(
+                subject,
+                Kind::Outage,
+                Patterns::default()
+            )));
+        }
+    }
+}
+
+#[test]
+fn an_acknowledged_target_does_not_hide_a_node_of_the_same_name() {
+    let mut harness = escalating();
+    harness.stays("web", State::Down, 1);
+    harness.acknowledge(&named("web"));
+    harness.observe("node/web", State::Down);
+    assert_eq!(harness.pages(), ["Begins 0 web"]);
+}
+
+#[test]
+fn a_group_is_acknowledged_without_its_warnings_or_later_failures() {
+    let mut harness = escalating();
+    harness.set_state("db", State::Down);
+    harness.set_state("web", State::Down);
+    harness.run_minutes(1);
+    let key = AlertQuery::Key(harness.received[0].items[0].group);
+    harness.set_state_with("cdn", State::Up, |it| {
+        it.incidents = [Incident::warning(SLOW, it.since)].into()
+    });
+    harness.run_minutes(1);
+    assert_eq!(harness.acknowledge(&key), ["outage/db", "outage/web"]);
+    harness.set_state("late", State::Down);
+    assert_eq!(harness.pages(), ["Begins 0 cdn", "Begins 0 late"]);
+}
+
+#[test]
+fn dependents_are_acknowledged_until_their_dependency_recovers() {
+    let mut harness = escalating();
+    harness.set_state("router", State::Down);
+    for (name, parent) in [("host", "router"), ("shop", "host")] {
+        harness.set_state_with(name, State::Down, |it| {
+            it.depends_on = [parent.into()].into()
+        });
+    }
+    harness.run_minutes(1);
+    assert_eq!(
+        harness.acknowledge(&named("router")),
+        ["outage/router", "outage/host", "outage/shop"]
+    );
+    harness.boot();
+    assert!(harness.pages().is_empty());
+    harness.set_state("host", State::Up);
+    harness.set_state("router", State::Up);
+    assert_eq!(harness.pages(), ["Begins 0 shop"]);
+}
+
+#[test]
+fn an_acknowledged_zone_covers_the_gaps_that_its_loss_causes_later() {
+    let mut harness = escalating();
+    harness.observe("zone/eu", State::Down);
+    harness.acknowledge(&named("eu"));
+    harness.set_state_with("web", State::Up, |it| {
+        *it = it.clone().unchecked(
+            (it.since, Wall(0)),
+            ("no live node".into(), None),
+            &["eu".into()],
+        );
+    });
+    assert!(harness.pages().is_empty());
+    harness.observe("zone/eu", State::Up);
+    assert_eq!(harness.pages(), ["Begins 0 web"]);
+}
+
+#[test]
+fn a_flapping_target_can_be_acknowledged_while_it_is_up() {
+    let mut harness = escalating();
+    let mut status = Status::default();
+    for (step, state) in [State::Down, State::Up]
+        .into_iter()
+        .cycle()
+        .take(41)
+        .enumerate()
+    {
+        if step == 8 {
+            assert_eq!(harness.acknowledge(&named("web")), ["outage/web"]);
+        }
+        status = status.changed(state, harness.wall(), Reason::None, None, 0);
+        let subject = Subject::of(
+            (&definition("web"), &status),
+            &[],
+            harness.wall(),
+            ProbeKinds::default(),
+        );
+        harness.set_state_with("web", state, |it| *it = subject);
+        harness.run_minutes(1);
+    }
+    assert!(harness.received.iter().all(|it| &*it.sink == "chat"));
+    assert!(!harness.pages().is_empty(), "the last outage lasts");
+}
+
+#[test]
+fn an_acknowledged_expiry_is_notified_at_its_next_step() {
+    let mut harness = Harness::new();
+    let expiry = after(harness.wall(), Duration::from_hours(25));
+    let warn = |level| {
+        move |it: &mut Subject| {
+            it.incidents = [Incident {
+                level,
+                ..incident(Kind::Certificate, expiry)
+            }]
+            .into()
+        }
+    };
+    harness.set_state_with("web", State::Up, warn(4));
+    harness.run_minutes(5);
+    assert_eq!(harness.acknowledge(&named("web")), ["certificate/web"]);
+    harness.run_minutes(55);
+    harness.set_state_with("web", State::Up, warn(5));
+    harness.run_minutes(5);
+    assert_eq!(harness.received(), ["Begins 0 web", "Begins 1 web"]);
+}
+
+#[test]
+fn each_search_among_many_alerts_returns_the_next_thousand() {
+    let mut harness = escalating();
+    harness.stays("router", State::Down, 1);
+    for number in 0..1_500 {
+        harness.set_state_with(&format!("t{number}"), State::Down, |it| {
+            it.depends_on = ["router".into()].into()
+        });
+    }
+    for count in [1_000, 501, 0] {
+        assert_eq!(harness.acknowledge(&named("router")).len(), count);
+    }
+}

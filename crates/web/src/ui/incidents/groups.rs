@@ -1,0 +1,167 @@
+//! Shows the incidents that were notified under one key as one entry.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api::{Incident, Incidents};
+use health::journal::Selection;
+use maud::{Markup, html};
+
+use super::entry::{self, kind, subject, wall};
+use crate::api::Problem;
+use crate::api::incidents::{LIMIT_MAX, Part, find};
+use crate::ui::Viewer;
+use crate::ui::common::{format, parts};
+
+/// Further incidents of a group are shown only as links.
+const DETAILED_MAX: usize = 50;
+
+/// One page of the list.
+#[derive(Debug, Default)]
+pub(super) struct Page {
+    /// The incidents of each entry, newest first.
+    pub(super) entries: Vec<Vec<Incident>>,
+    /// The cursor of the next page.
+    pub(super) next: Option<String>,
+}
+
+impl Page {
+    /// The limit of `selection` counts entries, so that a page does not end within a group.
+    pub(super) async fn find(
+        viewer: &Viewer,
+        mut selection: Selection,
+        part: Part,
+    ) -> Result<Self, Problem> {
+        let limit = selection.limit;
+        selection.limit += 1;
+        loop {
+            let found = find(&viewer.app, &viewer.caller, selection.clone(), part).await?;
+            let end = found.next.clone();
+            let page = Self::of(found, limit);
+            if end.is_none() || page.next != end || selection.limit == LIMIT_MAX {
+                return Ok(page);
+            }
+            selection.limit = LIMIT_MAX.min(selection.limit * 7);
+        }
+    }
+
+    fn of(found: Incidents, limit: usize) -> Self {
+        let mut entries: Vec<Vec<Incident>> = Vec::new();
+        let mut by_key: BTreeMap<String, usize> = BTreeMap::new();
+        let mut last = None;
+        for incident in found.items {
+            let known = keys(&incident).find_map(|key| by_key.get(key).copied());
+            let index = known.unwrap_or(entries.len());
+            if index == limit {
+                return Self {
+                    entries,
+                    next: last,
+                };
+            }
+            if known.is_none() {
+                entries.push(Vec::new());
+            }
+            for key in keys(&incident) {
+                by_key.entry(key.to_owned()).or_insert(index);
+            }
+            last = Some(incident.id.clone());
+            entries[index].push(incident);
+        }
+        Self {
+            entries,
+            next: found.next,
+        }
+    }
+
+    pub(super) fn show(&self, viewer: &Viewer) -> Markup {
+        html! {
+            ul.outages {
+                @for incidents in &self.entries {
+                    @if incidents.iter().all(|it| it.target == incidents[0].target) {
+                        (entry::items(viewer, incidents, true))
+                    } @else {
+                        (group(viewer, incidents))
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn keys(incident: &Incident) -> impl Iterator<Item = &str> {
+    incident
+        .notifications
+        .iter()
+        .filter_map(|it| it.key.as_deref())
+}
+
+fn group(viewer: &Viewer, incidents: &[Incident]) -> Markup {
+    let oldest = &incidents[incidents.len() - 1];
+    let names: BTreeSet<_> = incidents.iter().map(|it| subject(it, "").1).collect();
+    let noun = if incidents.iter().all(|it| kind(it).is_of_target()) {
+        "target"
+    } else {
+        "incident"
+    };
+    let ended = incidents
+        .iter()
+        .filter_map(|it| it.ended_at.as_ref())
+        .map(wall)
+        .max();
+    let began = wall(&oldest.began_at);
+    let (detailed, others) = incidents.split_at(incidents.len().min(DETAILED_MAX));
+    // The ID keeps an entry expanded during updates. A group that is recovering is in both lists.
+    let part = if ended.is_some() { "past" } else { "ongoing" };
+    let id = format!("{part}-{}", keys(oldest).next().unwrap_or_default());
+    html! {
+        li.outage.together .ongoing[ended.is_none()] id=(id) {
+            details {
+                summary {
+                    b { (format::count(names.len(), noun)) ": " }
+                    (format::list(names.iter().map(String::as_str), 3))
+                    span.quiet {
+                        (parts::moment(began)) ", "
+                        @match ended {
+                            Some(at) => { "for " (format::span(format::between(began, at))) }
+                            None => { b.down { "ongoing for " (parts::ago(began, viewer.app.handle.clock.wall())) } }
+                        }
+                        @if incidents.iter().all(|it| !it.acknowledgements.is_empty()) { ", acknowledged" }
+                    }
+                    @if incidents.iter().all(|it| it.error == oldest.error) {
+                        span { (entry::badge(kind(oldest))) (oldest.error.lines().next().unwrap_or_default()) }
+                    }
+                }
+                (entry::list(viewer, detailed, true))
+                @if !others.is_empty() {
+                    ul.names { @for (href, name) in others.iter().map(|it| subject(it, "#incidents")) { li { a href=(href) { (name) } } } }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_counts_a_group_once_and_continues_after_its_last_incident() {
+        let keys = [Some("a"), None, Some("a"), None, Some("a"), Some("b")];
+        let incidents = keys.iter().enumerate().map(|(number, key)| Incident {
+            id: number.to_string(),
+            notifications: vec![api::IncidentNotification {
+                key: key.map(String::from),
+                ..Default::default()
+            }],
+            ..Incident::default()
+        });
+        let page = Page::of(
+            Incidents {
+                items: incidents.collect(),
+                next: None,
+            },
+            3,
+        );
+        assert_eq!(Vec::from_iter(page.entries.iter().map(Vec::len)), [3, 1, 1]);
+        assert_eq!(page.next.as_deref(), Some("4"));
+    }
+}
