@@ -2,14 +2,23 @@
 //!
 //! Long details are shortened first, then targets are reduced to their names.
 
+mod notes;
+mod reasons;
+
 use base::Wall;
 use jiff::tz::TimeZone;
-use model::alerting::{Item, Subject};
+use model::alerting::{Item, Kind, Subject};
 
-use crate::wording::{cause, distinct, has_reason, line, names};
+use crate::wording::{are_open_outages, distinct, format_time, has_reason, line, names, summary};
+use notes::notes;
+use reasons::FEW;
+pub(crate) use reasons::by_reason;
 
 /// The most targets that a text describes. The others are listed or counted.
 const DESCRIBED: usize = 20;
+/// The most reasons in a summary, and the bytes for each of their parts. They suit a phone's screen.
+const REASONS: usize = 8;
+const SUMMARY_WIDTH: usize = 200;
 /// The size limit in bytes where the receiver sets none. It fits in an environment variable.
 pub(crate) const TEXT_MAX: usize = 60 << 10;
 
@@ -25,27 +34,50 @@ pub(crate) fn fitted(
     zone: &TimeZone,
     fits: impl Fn(&str) -> bool,
 ) -> String {
-    let cause = cause(items);
     let items = distinct(items);
-    let limit = items.len().min(DESCRIBED);
-    let layouts = [(limit, 2_000), (limit, 500)].into_iter();
-    let layouts = layouts.chain((1..=limit).rev().map(|count| (count, 200)));
+    let are_open = are_open_outages(&items);
+    let notes = if are_open {
+        notes(&items, zone)
+    } else {
+        Vec::new()
+    };
+    let most_entries = if are_open { 1 } else { FEW };
+    let is_summary = items.len() > most_entries && items.iter().all(|it| it.kind == Kind::Outage);
+    let sections = if is_summary {
+        by_reason(&items)
+    } else {
+        items.iter().map(|item| vec![*item]).collect()
+    };
+
+    let limit = sections
+        .len()
+        .min(if is_summary { REASONS } else { DESCRIBED });
+    let wide = [(limit, 2_000), (limit, 500)]
+        .into_iter()
+        .filter(|_| !is_summary);
+    let layouts = wide.chain((1..=limit).rev().map(|count| (count, SUMMARY_WIDTH)));
     let mut text = String::new();
     for (count, width) in layouts.chain([(1, 100), (1, 60)]) {
-        let (described, others) = items.split_at(count);
-        let mut lines = Vec::from_iter(cause.iter().map(|cause| shortened(cause, width)));
-        lines.extend(
-            described
-                .iter()
-                .flat_map(|item| entry(item, now, zone, width)),
-        );
+        let (described, others) = sections.split_at(count);
+        let mut lines = Vec::new();
+        for section in described {
+            lines.extend(match section[..] {
+                [only] if !is_summary || !are_open || only.subject.is_node => {
+                    entry(only, now, zone, width)
+                }
+                _ if are_open => reasons::describe(section, width),
+                _ => recoveries(section, now, zone, width),
+            });
+        }
+        let others = others.concat();
         if !others.is_empty() {
             lines.push(format!(
                 "and {} more: {}",
                 others.len(),
-                names(others, 2 * width)
+                names(&others, 2 * width)
             ));
         }
+        lines.extend_from_slice(&notes);
         let lines = lines.iter().map(|line| line.replace(char::is_control, " "));
         text = lines.collect::<Vec<_>>().join("\n");
         if fits(&text) {
@@ -56,6 +88,15 @@ pub(crate) fn fitted(
         text.truncate(text.floor_char_boundary(text.len() * 7 / 8));
     }
     text
+}
+
+/// The lines about several alerts that have ended in the same way.
+fn recoveries(items: &[&Item], now: Wall, zone: &TimeZone, width: usize) -> Vec<String> {
+    let began = items.iter().map(|item| item.since).min().unwrap_or(now);
+    vec![
+        format!("{}: {}", summary(items, now), names(items, width * 3 / 2)),
+        format!("The earliest began at {}", format_time(began, zone)),
+    ]
 }
 
 /// The lines about one target. Each part gets about `width` bytes.
@@ -77,17 +118,22 @@ fn entry(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Vec<String> {
             lines.push(label);
         }
     }
-    let detail = subject.detail.as_deref().filter(|_| has_reason(item));
-    if let Some((_, output)) = detail.and_then(|detail| detail.split_once('\n')) {
-        let end = tail(output, width);
-        let gap = if end.len() < output.len() { "…" } else { "" };
-        lines.extend(
-            format!("{gap}{end}")
-                .lines()
-                .map(|line| format!("  | {line}")),
-        );
-    }
+    lines.extend(output(item, width));
     lines
+}
+
+/// The last `width` bytes of a job's or a program's output.
+fn output(item: &Item, width: usize) -> Vec<String> {
+    let detail = item.subject.detail.as_deref().filter(|_| has_reason(item));
+    let Some((_, output)) = detail.and_then(|detail| detail.split_once('\n')) else {
+        return Vec::new();
+    };
+    let end = tail(output, width);
+    let gap = if end.len() < output.len() { "…" } else { "" };
+    format!("{gap}{end}")
+        .lines()
+        .map(|line| format!("  | {line}"))
+        .collect()
 }
 
 /// The labels whose values are web links.

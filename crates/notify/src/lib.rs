@@ -20,6 +20,7 @@ mod preview;
 mod redact;
 mod samples;
 mod service;
+mod shared;
 mod sinks;
 mod style;
 mod template;

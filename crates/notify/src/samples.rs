@@ -143,6 +143,7 @@ pub(crate) fn item(subject: Subject, kind: Kind, ended: Option<(Wall, End)>) -> 
         group: 1,
         closes_group: ended.is_some(),
         ended,
+        joins_group: false,
         held_by: None,
     }
 }

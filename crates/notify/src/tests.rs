@@ -2,6 +2,7 @@
 
 mod apprise;
 mod bodies;
+mod groups;
 mod hours;
 mod messages;
 mod services;
@@ -236,7 +237,7 @@ fn a_reminder_differs_from_a_new_outage() {
 }
 
 #[test]
-fn a_large_group_names_the_common_cause_and_lists_only_some_targets() {
+fn a_group_without_observed_addresses_names_its_host_and_counts_each_target_once() {
     let mut message = outage();
     let mut item = message.items.remove(0);
     let subject = Arc::make_mut(&mut item.subject);
@@ -252,16 +253,12 @@ fn a_large_group_names_the_common_cause_and_lists_only_some_targets() {
         cause(&message.items).as_deref(),
         Some("All are on 10.0.0.9.")
     );
-    assert!(title(&message.items, Wall(0)).starts_with("40 targets are down: t0, t1, "));
     // Both sides of a partition have reported this target.
     message.items.push(named(7));
-    assert!(title(&message.items, Wall(0)).starts_with("40 targets are down: t0, t1, "));
+    let title = title(&message.items, Wall(0));
+    assert!(title.starts_with("40 targets are down: refused, all are on 10.0.0.9 (t0, t1, "));
     let text = text(&message.items, origin().now, &TimeZone::UTC);
-    assert!(
-        text.lines().count() == 42 && text.contains("and 20 more: t20, "),
-        "{text}"
-    );
-    assert_eq!(message.act, Act::Begins);
+    assert!(text.starts_with("refused, 40 affected: t0, t1, "), "{text}");
 }
 
 #[test]

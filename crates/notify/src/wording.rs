@@ -7,15 +7,19 @@ use base::{Duration, Wall};
 use config_reader::text::{encode_target, rfc3339};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use model::State;
 use model::alerting::{Act, Condition, End, Fault, IncidentKind, Item, Kind, Message, Subject};
-use model::{Reason, State};
 use serde_json::{Value, json};
 
-use crate::layout::{shortened, text};
+use crate::layout::{by_reason, shortened, text};
 use crate::samples::is_test;
+use crate::shared::{common, shared};
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;
+/// The bytes that a title spends on what the targets share, and on the names after it.
+const TITLE_SHARED: usize = 120;
+const TITLE_NAMES_AFTER_SHARED: usize = 60;
 /// The bytes that a title spends on the states from each zone.
 const TITLE_ZONES: usize = 150;
 
@@ -76,6 +80,10 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
         "until": item.ended.map(|(at, _)| rfc3339(at)),
         "local_since": format_time(since(item, origin.now), zone),
         "local_until": item.ended.map(|(at, _)| format_time(at, zone)),
+        "first_failure": first_failure(item).map(rfc3339),
+        "local_first_failure": first_failure(item).map(|at| format_time(at, zone)),
+        "joins_key": item.joins_group,
+        "flapping": is_flapping(item) || has_repeated_outages(item),
         "seconds": lasted(item, origin.now).as_secs(),
         "duration": format_duration(lasted(item, origin.now)),
         "reason": &*subject.reason,
@@ -84,7 +92,7 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
         "labels": labels,
         "reminder": item.times,
         "held_by": item.held_by.as_deref(),
-        "url": link(std::slice::from_ref(item), origin),
+        "url": subject_link(item, origin),
         "text": line(item, origin.now, zone, usize::MAX),
     })
 }
@@ -103,16 +111,80 @@ pub(crate) const fn noun(subject: &Subject) -> &'static str {
     }
 }
 
-/// The page of a single target, or the overview.
+/// The page on which the message's outages can be acknowledged, or else the page about its subjects.
 pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
     let page = &origin.page;
-    match items {
-        [only] if is_test(only) => format!("{page}/notifications"),
-        [only] if !only.subject.is_node => {
-            format!("{page}/targets/{}", encode_target(&only.subject.name))
+    let items = distinct(items);
+    let are_open = are_open_outages(&items);
+    if let [only] = items[..] {
+        let needs_incident = are_open && (only.joins_group || only.subject.is_node);
+        if !needs_incident {
+            return subject_link(only, origin);
         }
-        _ => format!("{page}/"),
     }
+    if !are_open {
+        return format!("{page}/");
+    }
+    match common(&items, |item| Some(item.group)) {
+        Some(group) => format!("{page}/incidents?key={group:016x}"),
+        None => format!("{page}/incidents"),
+    }
+}
+
+/// The page of a target, or the overview.
+fn subject_link(item: &Item, origin: &Origin) -> String {
+    let page = &origin.page;
+    if is_test(item) {
+        format!("{page}/notifications")
+    } else if item.subject.is_node {
+        format!("{page}/")
+    } else {
+        format!("{page}/targets/{}", encode_target(&item.subject.name))
+    }
+}
+
+/// Whether the message reports outages or gaps, as opposed to warnings or recoveries.
+pub(crate) fn are_open_outages(items: &[&Item]) -> bool {
+    !items.is_empty() && items.iter().all(|item| is_open_outage(item))
+}
+
+fn is_open_outage(item: &Item) -> bool {
+    item.kind == Kind::Outage && item.ended.is_none()
+}
+
+/// Whether an outage alert stays open until its target is stable.
+pub(crate) fn is_flapping(item: &Item) -> bool {
+    let subject = &item.subject;
+    let continues = subject.continues_until.is_some() || subject.state == State::Up;
+    is_open_outage(item) && subject.flapping.is_some() && continues
+}
+
+fn is_between_outages(item: &Item) -> bool {
+    is_flapping(item) && item.subject.state == State::Up
+}
+
+/// Whether a recovery covers several outages, so that its duration is not all downtime.
+fn has_repeated_outages(item: &Item) -> bool {
+    let Some((until, _)) = item.ended.filter(|_| item.kind == Kind::Outage) else {
+        return false;
+    };
+    item.subject
+        .outages
+        .starts()
+        .any(|at| item.since < at && at < until)
+}
+
+/// The first failed check of an open outage, if it is known.
+pub(crate) fn first_failure(item: &Item) -> Option<Wall> {
+    let subject = &item.subject;
+    let at = subject.onset?.failed_at;
+    let is_of_later_outage = subject.flapping.is_some() && at > item.since;
+    (is_open_outage(item) && !subject.is_unchecked && !is_of_later_outage).then_some(at)
+}
+
+/// The first line of the detail. The others are a job's or a program's output.
+pub(crate) fn first_detail(subject: &Subject) -> Option<&str> {
+    subject.detail.as_deref()?.lines().next()
 }
 
 /// The state that a notification reports: the target's state, or `warning`.
@@ -182,12 +254,45 @@ pub(crate) fn distinct(items: &[Item]) -> Vec<&Item> {
     items.iter().filter(new).collect()
 }
 
-/// The message in one line, with the names of the affected targets.
+/// The message in one line, with what the affected targets share and their names.
 pub(crate) fn title(items: &[Item], now: Wall) -> String {
     let items = distinct(items);
     if let [only] = &items[..] {
-        return headline(only, now, TITLE_ZONES);
+        return title_of_one(only, now);
     }
+    let summary = summary(&items, now);
+    if !are_open_outages(&items) {
+        return format!("{summary}: {}", names(&items, TITLE_NAMES));
+    }
+    let items = by_reason(&items).concat();
+    let has_nodes = items.iter().any(|item| item.subject.is_node);
+    match shared(&items).filter(|_| !has_nodes) {
+        Some(shared) => {
+            let phrase = shortened(&shared.phrase, TITLE_SHARED);
+            format!(
+                "{summary}: {phrase} ({})",
+                names(&items, TITLE_NAMES_AFTER_SHARED)
+            )
+        }
+        None => format!("{summary}: {}", names(&items, TITLE_NAMES)),
+    }
+}
+
+/// The cause of a gap lies outside the target, so the title names it.
+fn title_of_one(item: &Item, now: Wall) -> String {
+    let headline = headline(item, now, TITLE_ZONES);
+    let subject = &item.subject;
+    if !is_open_outage(item) || !subject.is_unchecked {
+        return headline;
+    }
+    match first_detail(subject).filter(|detail| detail.len() <= TITLE_SHARED) {
+        Some(detail) => format!("{headline}: {} ({detail})", subject.reason),
+        None => format!("{headline}: {}", subject.reason),
+    }
+}
+
+/// What has happened to several subjects, such as `3 targets are up again after 5m`.
+pub(crate) fn summary(items: &[&Item], now: Wall) -> String {
     let is_present = |kind: &&str| items.iter().any(|item| noun(&item.subject) == *kind);
     let subjects = Vec::from_iter(["target", "node", "zone"].into_iter().filter(is_present));
     let subjects = match &subjects[..] {
@@ -196,12 +301,8 @@ pub(crate) fn title(items: &[Item], now: Wall) -> String {
     };
     let predicates: BTreeSet<&str> = items.iter().map(|item| predicate(item)).collect();
     let predicates = Vec::from_iter(predicates).join(" or ");
-    format!(
-        "{} {subjects} {predicates}{}: {}",
-        items.len(),
-        durations(&items, now).unwrap_or_default(),
-        names(&items, TITLE_NAMES)
-    )
+    let durations = durations(items, now).unwrap_or_default();
+    format!("{} {subjects} {predicates}{durations}", items.len())
 }
 
 /// How long several outages lasted, such as ` after 3m to 5m`, if all of them have ended.
@@ -210,14 +311,20 @@ fn durations(items: &[&Item], now: Wall) -> Option<String> {
     items.iter().all(has_ended).then_some(())?;
     let all = || items.iter().map(|item| lasted(item, now));
     let [shortest, longest] = [all().min()?, all().max()?].map(format_duration);
-    Some(match shortest == longest {
-        true => format!(" after {longest}"),
-        false => format!(" after {shortest} to {longest}"),
-    })
+    let mut text = format!(" after {shortest}");
+    if shortest != longest {
+        text.push_str(&format!(" to {longest}"));
+    }
+    if items.iter().all(|item| has_repeated_outages(item)) {
+        text.push_str(" of repeated outages");
+    } else if items.iter().any(|item| has_repeated_outages(item)) {
+        text.push_str(", some with repeated outages");
+    }
+    Some(text)
 }
 
 /// The predicate of a title about several targets.
-fn predicate(item: &Item) -> &'static str {
+pub(crate) fn predicate(item: &Item) -> &'static str {
     match (item.ended, item.kind) {
         (Some((_, End::Paused)), Kind::LongPause) => item.kind.predicate(true),
         (Some((_, End::Paused | End::Gone)), _) => "are no longer monitored",
@@ -252,7 +359,7 @@ pub(crate) fn names(items: &[&Item], limit: usize) -> String {
 }
 
 /// The states from each zone, such as `down from ap (refused), up from eu`, if they form the headline.
-fn by_zone(item: &Item) -> Option<String> {
+pub(crate) fn by_zone(item: &Item) -> Option<String> {
     let is_about_zones = item.subject.is_overall
         && item.ended.is_none()
         && matches!(
@@ -304,6 +411,9 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
                     shortened(zones, width)
                 )
             }
+            (End::Well, Kind::Outage) if has_repeated_outages(item) => {
+                format!("{name} is up again after {lasted} of repeated outages")
+            }
             (End::Well, Kind::Outage) => format!("{name} is up again after {lasted}"),
             (End::Well, Kind::Flapping) => {
                 format!(
@@ -311,7 +421,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
                     item.subject.state.name()
                 )
             }
-            (End::Well, Kind::Certificate) => format!("{name} has a new certificate"),
+            (End::Well, Kind::Certificate) => format!("{name} no longer has a certificate warning"),
             (End::Well, Kind::Domain) => format!("the domain registration for {name} was renewed"),
             (End::Well, Kind::Condition(Condition::Partial)) => {
                 format!("{name} is no longer reported down from any zone")
@@ -348,6 +458,9 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         times => format!(" after {lasted} (reminder {times})"),
     };
     let still = if item.times > 0 { "still " } else { "" };
+    if is_between_outages(item) {
+        return format!("{name} is {still}flapping{reminder} and is currently up");
+    }
     if let Some(zones) = by_zone(item) {
         return format!("{name} is {still}{}{reminder}", shortened(&zones, width));
     }
@@ -399,7 +512,8 @@ pub(crate) fn has_reason(item: &Item) -> bool {
         && match item.kind {
             Kind::Flapping => is_down(item),
             Kind::Certificate | Kind::Domain | Kind::Condition(_) => false,
-            Kind::Outage | Kind::LongPause | Kind::Fault(_) => true,
+            Kind::Outage => !is_between_outages(item),
+            Kind::LongPause | Kind::Fault(_) => true,
         }
 }
 
@@ -415,7 +529,7 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
         if !subject.reason.is_empty() {
             line.push_str(&format!(": {}", subject.reason));
         }
-        if let Some(detail) = subject.detail.as_deref().and_then(|all| all.lines().next()) {
+        if let Some(detail) = first_detail(subject) {
             line.push_str(&format!(" ({})", shortened(detail, width)));
         }
         line.push_str(&format!(", since {}", format_time(item.since, zone)));
@@ -429,6 +543,8 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
         let began = format_time(item.since, zone);
         let what = if item.is_gap {
             "gap in its checks"
+        } else if has_repeated_outages(item) {
+            "series of outages"
         } else {
             "outage"
         };
@@ -451,64 +567,13 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
 }
 
 /// Formats a time with the zone's abbreviation, or with its offset if it has none.
-fn format_time(at: Wall, zone: &TimeZone) -> String {
+pub(crate) fn format_time(at: Wall, zone: &TimeZone) -> String {
     let at = Timestamp::from_millisecond(at.0).unwrap_or_default();
     let local = at.to_zoned(zone.clone());
     local.strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
 }
 
-/// Describes a property that at least 90% of the targets share, which suggests a common cause.
+/// Describes a property that all targets share, which suggests a common cause.
 pub(crate) fn cause(items: &[Item]) -> Option<String> {
-    if items.len() < 3 {
-        return None;
-    }
-    let mut shared: BTreeMap<(u8, String), usize> = BTreeMap::new();
-    for item in items {
-        let subject = &item.subject;
-        let mut add = |rank, property: String| *shared.entry((rank, property)).or_default() += 1;
-        if subject.is_unchecked && item.ended.is_none() {
-            add(0, format!("cannot be checked: {}", subject.reason));
-        }
-        for parent in subject.dependencies() {
-            add(0, format!("depend on {parent}"));
-        }
-        if let Some(host) = host(&subject.address) {
-            add(1, format!("are on {host}"));
-        }
-        for (key, value) in &subject.labels {
-            add(2, format!("have {key}={value}"));
-        }
-        if let Some(group) = &subject.group {
-            add(3, format!("are in group {group}"));
-        }
-        if !subject.reason.is_empty() && item.ended.is_none() {
-            // The cause of a denial is the config, not the host.
-            let is_denied = *subject.reason == *Reason::Denied.description();
-            add(
-                if is_denied { 0 } else { 4 },
-                format!("fail with: {}", subject.reason),
-            );
-        }
-    }
-    let nearly_all = items.len() - items.len() / 10;
-    let common = shared.into_iter().filter(|(_, count)| *count >= nearly_all);
-    let ((_, property), count) = common.min_by_key(|((rank, _), _)| *rank)?;
-    let quantity = if count == items.len() {
-        "All".to_owned()
-    } else {
-        format!("{count} of {}", items.len())
-    };
-    Some(format!("{quantity} {property}."))
-}
-
-/// The host in a URL or in `host:port`.
-fn host(address: &str) -> Option<&str> {
-    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let rest = rest.split(['/', '?']).next()?;
-    let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
-    let host = match rest.strip_prefix('[') {
-        Some(v6) => v6.split_once(']')?.0,
-        None => rest.rsplit_once(':').map_or(rest, |(host, _)| host),
-    };
-    (!host.is_empty() && !host.contains('$')).then_some(host)
+    shared(&distinct(items)).map(|it| it.sentence)
 }

@@ -75,7 +75,10 @@ fn the_headline_names_the_state_from_each_zone_once() {
     let mut unchecked = Subject::example("db", State::Unknown, "no live node");
     unchecked.is_unchecked = true;
     let unchecked = item(unchecked, Kind::Outage, None);
-    assert_eq!(title(&[unchecked], NOW), "db cannot be checked");
+    assert_eq!(
+        title(&[unchecked], NOW),
+        "db cannot be checked: no live node"
+    );
 }
 
 #[test]
@@ -102,7 +105,7 @@ fn titles_distinguish_zones_from_targets_of_the_same_name() {
         ),
         (
             vec![target, lab],
-            "2 targets and zones are down or are unreachable: lab, zone lab",
+            "2 targets and zones are down or are unreachable: zone lab, lab",
         ),
     ] {
         assert_eq!(title(&items, NOW), expected);

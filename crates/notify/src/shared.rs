@@ -1,0 +1,272 @@
+//! Finds what all targets of a message have in common. Start reading at [`shared`].
+//!
+//! People act on the title, so it states only observations that hold for every target.
+
+use std::net::{IpAddr, SocketAddr};
+
+use model::alerting::{Item, Kind, Subject};
+use model::{Phase, Reason, Scope};
+
+use crate::layout::is_link;
+use crate::wording::{first_detail, has_reason};
+
+const SILENCE: [Reason; 2] = [Reason::Unreachable, Reason::Timeout(Phase::Connect)];
+const REJECTIONS: [Reason; 2] = [Reason::Refused, Reason::Reset];
+const NAME_FAILURES: [Reason; 2] = [Reason::NameNotFound, Reason::NameServer];
+const CERTIFICATE_FAILURES: [Reason; 7] = [
+    Reason::CertExpired,
+    Reason::CertNotYetValid,
+    Reason::CertExpiresSoon,
+    Reason::CertWrongHost,
+    Reason::CertUntrusted,
+    Reason::CertIncompleteChain,
+    Reason::CertInvalid,
+];
+
+/// A property of all targets of a message.
+pub(crate) struct Shared {
+    /// For the title, such as `10.0.0.5:443 refuses connections`.
+    pub(crate) phrase: String,
+    /// For the variable `cause`, such as `All are on 10.0.0.5.`
+    pub(crate) sentence: String,
+}
+
+/// The most specific property that several targets share.
+pub(crate) fn shared(items: &[&Item]) -> Option<Shared> {
+    if items.len() < 2 {
+        return None;
+    }
+    let subjects: Vec<&Subject> = items.iter().map(|item| &*item.subject).collect();
+    // Without a current failure, only the definitions can be compared.
+    if !items.iter().all(|item| has_reason(item)) {
+        return dependency(&subjects)
+            .or_else(|| host(&subjects))
+            .or_else(|| label(&subjects))
+            .or_else(|| group(&subjects));
+    }
+    let is_gap = |item: &&Item| item.kind == Kind::Outage && item.subject.is_unchecked;
+    if items.iter().all(is_gap) {
+        return gap(&subjects);
+    }
+    let cannot_connect = subjects.iter().all(|it| is_connection_failure(it));
+    address(&subjects)
+        .or_else(|| host(&subjects).filter(|_| cannot_connect))
+        .or_else(|| certificate(&subjects))
+        .or_else(|| dns_zone(&subjects))
+        .or_else(|| dependency(&subjects))
+        .or_else(|| subnet(&subjects))
+        .or_else(|| label(&subjects))
+        .or_else(|| group(&subjects))
+        .or_else(|| reason(&subjects))
+}
+
+/// The value that `property` has for every element.
+pub(crate) fn common<'a, T, V: PartialEq>(
+    all: &[&'a T],
+    property: impl Fn(&'a T) -> Option<V>,
+) -> Option<V> {
+    let (first, others) = all.split_first()?;
+    let value = property(first)?;
+    let is_common = others
+        .iter()
+        .all(|it| property(it).as_ref() == Some(&value));
+    is_common.then_some(value)
+}
+
+fn gap(subjects: &[&Subject]) -> Option<Shared> {
+    let reason = common_reason(subjects)?;
+    let phrase = match common(subjects, first_detail) {
+        Some(detail) => format!("{reason}, {detail}"),
+        None => reason.to_owned(),
+    };
+    let sentence = format!("All cannot be checked: {reason}.");
+    Some(Shared { phrase, sentence })
+}
+
+fn address(subjects: &[&Subject]) -> Option<Shared> {
+    let address = common(subjects, failed_address).filter(|it| is_one_network(subjects, *it))?;
+    let place = match common(subjects, failed_socket) {
+        Some(socket) => socket.to_string(),
+        None => address.to_string(),
+    };
+    let phrase = if all_fail_with(subjects, &[Reason::Refused]) {
+        format!("{place} refuses connections")
+    } else if subjects.iter().all(|it| is_silent(it)) {
+        format!("{place} does not respond")
+    } else {
+        format!("connections to {place} fail")
+    };
+    let sentence = format!("All are on {address}.");
+    Some(Shared { phrase, sentence })
+}
+
+fn host(subjects: &[&Subject]) -> Option<Shared> {
+    // Without a scheme or a port, the address may be a program or a DNS question.
+    let host = common(subjects, |it| {
+        it.host().filter(|host| **host != *it.address)
+    })?;
+    common(subjects, |it| Some(&it.zones))?;
+    Some(property(subjects, &format!("are on {host}")))
+}
+
+fn certificate(subjects: &[&Subject]) -> Option<Shared> {
+    if !all_fail_with(subjects, &CERTIFICATE_FAILURES) {
+        return None;
+    }
+    let reason = common_reason(subjects)?;
+    // The detail identifies the certificate or its issuer. Advice follows after a semicolon.
+    let finding = common(subjects, |it| first_detail(it)?.split("; ").next())?;
+    Some(failure(format!("{reason}, {}", finding.trim())))
+}
+
+fn dns_zone(subjects: &[&Subject]) -> Option<Shared> {
+    if !all_fail_with(subjects, &NAME_FAILURES) {
+        return None;
+    }
+    let mut zone = unresolved_name(subjects[0])?;
+    for subject in subjects {
+        let name = unresolved_name(subject)?;
+        while name != zone && !name.strip_suffix(zone).is_some_and(|it| it.ends_with('.')) {
+            let (_, parent) = zone.split_once('.')?;
+            zone = parent;
+        }
+    }
+    // Names that share only a public suffix, such as `co.uk`, are unrelated.
+    psl::domain_str(zone)?;
+    let phrase = match common(subjects, unresolved_name) {
+        Some(name) => format!("{name} does not resolve"),
+        None => format!("their names in {zone} do not resolve"),
+    };
+    let sentence = format!("All have names in {zone} that do not resolve.");
+    Some(Shared { phrase, sentence })
+}
+
+fn dependency(subjects: &[&Subject]) -> Option<Shared> {
+    let mut candidates = subjects[0].dependencies();
+    let name = candidates.find(|name| {
+        subjects
+            .iter()
+            .all(|it| it.dependencies().any(|own| own == *name))
+    })?;
+    Some(property(subjects, &format!("depend on {name}")))
+}
+
+fn subnet(subjects: &[&Subject]) -> Option<Shared> {
+    // A host that refuses a connection proves that its network works.
+    if !subjects.iter().all(|it| is_silent(it)) {
+        return None;
+    }
+    let network = common(subjects, |it| failed_address(it).map(network_of))?;
+    let length = if network.is_ipv4() { 24 } else { 64 };
+    is_one_network(subjects, network)
+        .then(|| property(subjects, &format!("are in {network}/{length}")))
+}
+
+fn label(subjects: &[&Subject]) -> Option<Shared> {
+    // Links and the labels of status pages do not describe the target.
+    let (key, value) = subjects[0]
+        .labels
+        .iter()
+        .filter(|(key, value)| !key.starts_with("status_page") && !is_link(value))
+        .find(|label| subjects.iter().all(|it| it.labels.contains(label)))?;
+    Some(property(subjects, &format!("have {key}={value}")))
+}
+
+fn group(subjects: &[&Subject]) -> Option<Shared> {
+    let group = common(subjects, |it| it.group.as_deref())?;
+    Some(property(subjects, &format!("are in group {group}")))
+}
+
+fn reason(subjects: &[&Subject]) -> Option<Shared> {
+    common_reason(subjects).map(|reason| failure(reason.to_owned()))
+}
+
+fn failure(phrase: String) -> Shared {
+    let sentence = format!("All fail with: {phrase}.");
+    Shared { phrase, sentence }
+}
+
+/// A property that does not say how the targets fail, so its phrase adds their common reason.
+fn property(subjects: &[&Subject], predicate: &str) -> Shared {
+    let phrase = match common_reason(subjects) {
+        Some(reason) => format!("{reason}, all {predicate}"),
+        None => format!("all {predicate}"),
+    };
+    let sentence = format!("All {predicate}.");
+    Shared { phrase, sentence }
+}
+
+fn common_reason<'a>(subjects: &[&'a Subject]) -> Option<&'a str> {
+    common(subjects, |it| Some(&*it.reason)).filter(|reason| !reason.is_empty())
+}
+
+/// Never true of a target with several zones, because its reason is that of only one of them.
+fn fails_with(subject: &Subject, reasons: &[Reason]) -> bool {
+    !subject.is_overall && reasons.iter().any(|it| it.description() == *subject.reason)
+}
+
+fn all_fail_with(subjects: &[&Subject], reasons: &[Reason]) -> bool {
+    subjects.iter().all(|it| fails_with(it, reasons))
+}
+
+fn is_silent(subject: &Subject) -> bool {
+    fails_with(subject, &SILENCE) || has_lost_all_pings(subject)
+}
+
+/// A lost ping has the same reason as a slow application, so only its detail distinguishes it.
+fn has_lost_all_pings(subject: &Subject) -> bool {
+    let detail = first_detail(subject).unwrap_or_default();
+    let words: Vec<&str> = detail.split(' ').take(4).collect();
+    let is_total = matches!(words[..], [lost, "of", sent, "packets"] if lost == sent);
+    is_total && fails_with(subject, &[Reason::Timeout(Phase::Processing)])
+}
+
+/// Whether the failure is about the address. An error response may come from anything behind it.
+fn is_connection_failure(subject: &Subject) -> bool {
+    is_silent(subject) || fails_with(subject, &REJECTIONS)
+}
+
+/// The address to which the check could not connect, unless a variable supplies the host.
+fn failed_address(subject: &Subject) -> Option<IpAddr> {
+    subject.host()?;
+    let last_tried = subject
+        .onset?
+        .address
+        .filter(|_| is_connection_failure(subject))?;
+    let address = socket_in_detail(subject).map_or(last_tried, |it| it.ip());
+    Some(address.to_canonical())
+}
+
+/// The address with its port, unless the probe has no port or a variable may supply it.
+fn failed_socket(subject: &Subject) -> Option<SocketAddr> {
+    let may_show_port = *subject.host()? != *subject.address && !subject.address.contains('$');
+    socket_in_detail(subject).filter(|_| may_show_port)
+}
+
+/// The connection that the reason is about. After a redirect, it differs from the definition.
+fn socket_in_detail(subject: &Subject) -> Option<SocketAddr> {
+    let finding = first_detail(subject)?.split("; ").next()?;
+    finding
+        .split(' ')
+        .find_map(|word| word.trim_end_matches(':').parse().ok())
+}
+
+/// The target's host, unless the failed lookup was for a redirect or a proxy.
+fn unresolved_name(subject: &Subject) -> Option<&str> {
+    let host = subject.host()?;
+    let mut words = first_detail(subject).unwrap_or_default().split([' ', ':']);
+    let is_own = *host == *subject.address || words.any(|word| word == host);
+    is_own.then(|| host.trim_end_matches('.'))
+}
+
+/// Two sites may use the same private addresses.
+fn is_one_network(subjects: &[&Subject], address: IpAddr) -> bool {
+    Scope::of(address) == Scope::Public || common(subjects, |it| Some(&it.zones)).is_some()
+}
+
+fn network_of(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(it) => IpAddr::V4((it.to_bits() & (u32::MAX << 8)).into()),
+        IpAddr::V6(it) => IpAddr::V6((it.to_bits() & (u128::MAX << 64)).into()),
+    }
+}
