@@ -248,6 +248,13 @@ impl EventLog {
         }) else {
             return Vec::new();
         };
+        // A full ring may have dropped all events of a target. Events are only roughly ordered by time, so
+        // those can be newer than its oldest event. A lost event would be among the newest.
+        let since_if_absent = if stored.len() as u64 == KEPT {
+            since.max(stored[stored.len() / 2].transition.at)
+        } else {
+            since
+        };
         let mut last: BTreeMap<&str, u32> = BTreeMap::new();
         for event in stored {
             last.insert(&event.target, event.transition.number);
@@ -255,6 +262,7 @@ impl EventLog {
         let mut lost = Vec::new();
         for name in targets_with_status(cx) {
             let last = last.get(&*name).copied().unwrap_or(0);
+            let since = if last == 0 { since_if_absent } else { since };
             let held = cx.cluster.held_status(&name).0;
             let held = held.filter(|entry| entry.status.transition > last);
             let events = held.map_or_else(Vec::new, |entry| recent(&name, &entry.status));
@@ -283,18 +291,17 @@ fn older_transitions<'a>(
     if limit == 0 {
         return Vec::new();
     }
-    type Place = (Wall, Arc<str>, u32);
-    let place = |event: &Event| -> Place {
-        let transition = &event.transition;
-        (transition.at, Arc::clone(&event.target), transition.number)
-    };
-    let known: BTreeSet<Place> = stored.map(place).collect();
+    // As on a running node, the number identifies a transition. Its time does not: two nodes may write the
+    // same transition concurrently, and the write that this node has emitted may lose.
+    let known: BTreeSet<(&str, u32)> = stored
+        .map(|event| (&*event.target, event.transition.number))
+        .collect();
     let mut past = BTreeMap::new();
     let mut take = |name: &Arc<str>, status: &Status| {
         for event in recent(name, status) {
-            let place = place(&event);
-            if !known.contains(&place) {
-                past.insert(place, event);
+            let number = event.transition.number;
+            if !known.contains(&(&**name, number)) {
+                past.insert((event.transition.at, Arc::clone(name), number), event);
             }
         }
         while past.len() > limit {

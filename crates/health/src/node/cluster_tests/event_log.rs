@@ -44,6 +44,33 @@ fn event_sequence_numbers_continue_across_restarts() {
     assert!(numbers.is_sorted_by(|a, b| a < b), "{numbers:?}");
 }
 
+/// Both sides of a partition record the same change at different times, and only one status survives.
+#[test]
+fn a_restart_does_not_repeat_a_transition_that_two_nodes_wrote() {
+    let mut cluster = TestCluster::with_file(3, vec![target("web", 0)]).after(8);
+    cluster.partition(0, 1);
+    cluster.partition(0, 2);
+    cluster.run(30);
+    cluster.sees(0, "web", REFUSED);
+    cluster.run(5);
+    cluster.all_see("web", REFUSED);
+    cluster.run(20);
+    let since = |at| cluster.row(at, "web").status().since;
+    assert!(since(0) < since(1));
+    cluster.heal();
+    cluster.run(60);
+
+    (0..3).for_each(|at| cluster.kill(at));
+    for at in 0..3 {
+        cluster.boot(at);
+        cluster.run(5);
+        let events = summaries(restored(&cluster, at).1, "web");
+        let states: Vec<&str> = events.iter().map(|(_, state)| &**state).collect();
+        assert_eq!(states, ["1 up", "2 down"], "n{at}");
+        assert_eq!(cluster.hosts[at].events.len(), 2, "n{at}");
+    }
+}
+
 #[test]
 fn transitions_during_a_nodes_downtime_are_emitted_after_its_restart() {
     let mut cluster = TestCluster::settled(3, 3);

@@ -83,6 +83,28 @@ fn an_event_that_was_not_emitted_before_a_crash_is_emitted_after_the_restart() {
     assert_eq!(third.events, [""; 0]);
 }
 
+#[test]
+fn a_full_event_log_regains_only_the_events_that_a_crash_lost() {
+    let mut targets = many(8_300);
+    let mut harness = Harness::with(&targets);
+    harness.hang = true;
+    // Checks complete in batches, so the dropped events have the same time as the oldest remaining one.
+    for _ in 0..5 {
+        harness.run_for(SECOND / 4);
+        for check in std::mem::take(&mut harness.hung) {
+            harness.handle(probed(check, CheckResult::Passed));
+        }
+    }
+    harness.run_for(SECOND / 2);
+    assert_eq!(harness.events.len(), targets.len());
+
+    harness.disk_works = false;
+    targets.push(paused(every_second("new")));
+    harness.load(&targets);
+    harness.run_for(SECOND / 2);
+    assert_eq!(harness.restart(&targets).events, ["new 1 unknown>paused"]);
+}
+
 /// Each restart gives the node a new origin in the store. A node without peers needs no record of its old
 /// origins, so such records must not pile up on disk.
 #[test]
