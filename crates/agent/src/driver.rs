@@ -564,6 +564,7 @@ impl Driver {
                 transit: finished.transit.clone(),
                 latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
                 expiry: finished.outcome.expiry(),
+                cert_lifetime: finished.outcome.cert_lifetime,
                 excerpt: finished.outcome.excerpt.clone(),
                 // A status that is up keeps no detail, unless its job has yet to report. A domain's warning
                 // takes the name from it.

@@ -230,6 +230,18 @@ impl<'e> Decoder<'e> {
         self.value(node.at, result)
     }
 
+    /// A duration, or zero for `off`. Also accepts `false`, because YAML 1.1 tools such as Helm
+    /// convert an unquoted `off` to it.
+    pub fn duration_or_off(&mut self, key: &str, node: &Node<'_>) -> Option<Duration> {
+        let text = self.expanded(key, node)?;
+        if text.eq_ignore_ascii_case("off") || text.eq_ignore_ascii_case("false") {
+            return Some(Duration::ZERO);
+        }
+        let result = quantity::duration(&text)
+            .map_err(|message| format!("'{key}': {message} ('off' disables it)"));
+        self.value(node.at, result)
+    }
+
     /// One of several names, ignoring case.
     pub fn choice<T: Copy>(
         &mut self,

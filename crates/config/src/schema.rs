@@ -6,7 +6,7 @@
 //!
 //! | Type | Meaning |
 //! |---|---|
-//! | `text`, `boolean`, `duration`, `nothing`, `anything` | Built in |
+//! | `text`, `boolean`, `duration`, `off`, `nothing`, `anything` | Built in |
 //! | `1..50`, `reset/fin` | An integer in this range; one of these names |
 //! | `=tokens` | Exactly this text |
 //! | `NAME` | Another definition |
@@ -181,6 +181,7 @@ impl<'a> Builder<'a> {
                 "pattern": format!("{DURATION}|{VARIABLE}"),
                 "patternErrorMessage": "Expected a duration such as 500ms, 10s or 1m30s",
             }),
+            "off" => or_text(json!({ "enum": ["off", false] }), &any_case("off/false")),
             "nothing" => json!({ "type": "null" }),
             "anything" => json!({}),
             name => self.reference(name),

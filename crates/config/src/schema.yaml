@@ -136,7 +136,7 @@ target:
   enabled: boolean | The opposite of 'paused', for a variable that switches the target on
 warn:
   latency: duration | Raises a warning if checks take longer than this
-  cert_valid_for: duration | Raises a warning if the certificate expires within this time. Defaults to 21d.
+  cert_valid_for: duration or off | Raises a warning if the certificate expires within this time, or never if 'off'. Defaults to a quarter of its lifetime, at most 21d.
   domain_valid_for: duration | Raises a warning if the domain of a domain probe expires within this time. Defaults to 30d.
 
 # Keys that several probes, sinks or discovery sources share.

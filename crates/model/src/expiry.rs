@@ -34,9 +34,13 @@ impl Asset {
 
     /// How long before the expiry the warning begins, unless the target specifies a period.
     #[must_use]
-    pub const fn default_warning_period(self) -> Duration {
+    pub fn default_warning_period(self, cert_lifetime: Option<Duration>) -> Duration {
         match self {
-            Self::Certificate => Duration::from_hours(21 * 24),
+            Self::Certificate => {
+                // ACME clients usually renew when a third of the lifetime is left, so a quarter is overdue.
+                let quarter = cert_lifetime.unwrap_or(Duration::MAX) / 4;
+                quarter.min(Duration::from_hours(21 * 24))
+            }
             Self::Domain => Duration::from_hours(30 * 24),
         }
     }

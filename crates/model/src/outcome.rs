@@ -27,6 +27,8 @@ pub struct Outcome {
     /// The earliest expiry in the certificate chain. If the chain was not verified, the expiry of the
     /// server's own certificate.
     pub cert_expiry: Option<Wall>,
+    /// The whole validity period of the certificate that expires at `cert_expiry`.
+    pub cert_lifetime: Option<Duration>,
     /// When the registration of the domain expires, as found by a `domain` probe. The first word of `detail`
     /// is then the domain that has this date.
     pub domain_expiry: Option<Wall>,
@@ -56,6 +58,7 @@ impl Outcome {
             address: None,
             http_status: None,
             cert_expiry: None,
+            cert_lifetime: None,
             domain_expiry: None,
             tls_fallback: None,
             excerpt: None,
@@ -568,6 +571,8 @@ pub struct Probed {
     pub latency: Option<Duration>,
     /// When the certificate or the domain expires, if the probe saw one.
     pub expiry: Option<Expiry>,
+    /// See [`Outcome::cert_lifetime`].
+    pub cert_lifetime: Option<Duration>,
     /// Values that explain the result.
     pub detail: Option<Arc<str>>,
     /// See [`Outcome::excerpt`].

@@ -22,7 +22,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use base::Wall;
 use config_reader::duration_text;
 use model::{Phase, Reason};
 use rustls::HandshakeKind;
@@ -31,6 +30,7 @@ use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+pub use self::chain::Validity;
 use crate::{Connector, ProbeError, Socket, io_error};
 use certificate::date;
 use fallback::Offer;
@@ -170,24 +170,24 @@ async fn rustls_handshake(
         .await
         .map_err(|error| error::classify(connector, &error))?;
     let (_, session) = stream.get_ref();
-    let expiry = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
-        let expiry = tickets.resumed(&target.name);
-        if check_expiry(target, expiry).is_err() {
+    let validity = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
+        let validity = tickets.resumed(&target.name);
+        if check_expiry(target, validity).is_err() {
             tickets.forget(&target.name);
             return Err(Failure::StaleSession);
         }
-        expiry
+        validity
     } else {
         let leaf = session.peer_certificates().and_then(<[_]>::first);
-        let expiry = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
-        tickets.record_full_handshake(&target.name, expiry);
-        expiry
+        let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
+        tickets.record_full_handshake(&target.name, validity);
+        validity
     };
     accept(
         connector,
         target,
         Box::new(TlsStream::Rustls(stream)),
-        expiry,
+        validity,
     )
 }
 
@@ -196,10 +196,10 @@ fn accept(
     connector: &Connector<'_>,
     target: &TlsTarget,
     stream: Box<TlsStream>,
-    expiry: Option<Wall>,
+    validity: Option<Validity>,
 ) -> Result<Box<TlsStream>, Failure> {
-    connector.trace.certified(expiry);
-    check_expiry(target, expiry).map_err(Failure::Fatal)?;
+    connector.trace.certified(validity);
+    check_expiry(target, validity).map_err(Failure::Fatal)?;
     let Some(min) = target.min_version else {
         return Ok(stream);
     };
@@ -221,14 +221,16 @@ fn accept(
     )))
 }
 
-/// Checks that a chain that expires at `expiry` remains valid for long enough. Resumed sessions and
+/// Checks that a chain remains valid for long enough. Resumed sessions and
 /// reused connections need this because no handshake verifies their chain again.
-pub fn check_expiry(target: &TlsTarget, expiry: Option<Wall>) -> Result<(), ProbeError> {
-    let Some(expiry) = expiry else { return Ok(()) };
-    let since_epoch = Duration::from_millis(u64::try_from(expiry.0).unwrap_or(0));
+pub fn check_expiry(target: &TlsTarget, validity: Option<Validity>) -> Result<(), ProbeError> {
+    let Some(validity) = validity else {
+        return Ok(());
+    };
+    let since_epoch = Duration::from_millis(u64::try_from(validity.not_after.0).unwrap_or(0));
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let left = since_epoch.saturating_sub(now);
-    let date = || date(expiry.0 / 1_000);
+    let date = || date(validity.not_after.0 / 1_000);
     if target.setup.verifier.roots.is_some() && left.is_zero() {
         let detail = format!("expired on {}", date());
         return Err(ProbeError::new(Reason::CertExpired, detail));

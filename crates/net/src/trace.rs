@@ -17,6 +17,7 @@ use rustix::io::Errno;
 
 use crate::connect::source_towards;
 use crate::remarks::Remarks;
+use crate::tls::Validity;
 
 /// Why a check did not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,7 +142,7 @@ pub struct PeerDetails {
     address: Option<SocketAddr>,
     own: bool,
     /// When the certificate chain of its handshake expires.
-    pub expiry: Option<Wall>,
+    pub validity: Option<Validity>,
 }
 
 /// The start of a response that did not pass. It is not redacted yet.
@@ -161,7 +162,7 @@ pub struct Trace {
     phases: Cell<Phases>,
     address: Cell<Option<SocketAddr>>,
     status: Cell<Option<u16>>,
-    expiry: Cell<Option<Wall>>,
+    validity: Cell<Option<Validity>>,
     /// When the registration of the target's domain expires.
     pub domain_expiry: Cell<Option<Wall>>,
     fallback: Cell<Option<Arc<TlsFallback>>>,
@@ -196,7 +197,7 @@ impl Trace {
             phases: Cell::new(Phases::default()),
             address: Cell::new(None),
             status: Cell::new(None),
-            expiry: Cell::new(None),
+            validity: Cell::new(None),
             domain_expiry: Cell::new(None),
             fallback: Cell::new(None),
             needs_openssl: Cell::new(false),
@@ -370,7 +371,7 @@ impl Trace {
             fallback: self.fallback(),
             address: self.address.get(),
             own: self.own.get(),
-            expiry: self.expiry.get(),
+            validity: self.validity.get(),
         }
     }
 
@@ -378,7 +379,7 @@ impl Trace {
     pub fn reuse_peer(&self, peer: PeerDetails) {
         self.address.set(peer.address);
         self.own.set(peer.own);
-        self.certified(peer.expiry);
+        self.certified(peer.validity);
         self.set_fallback(peer.fallback);
     }
 
@@ -399,14 +400,14 @@ impl Trace {
     }
 
     /// Records when a certificate chain expires. The earliest of several chains counts.
-    pub(crate) fn certified(&self, expiry: Option<Wall>) {
-        self.expiry
-            .update(|known| known.into_iter().chain(expiry).min());
+    pub(crate) fn certified(&self, validity: Option<Validity>) {
+        self.validity
+            .update(|known| known.into_iter().chain(validity).min());
     }
 
     /// Whether any server presented a certificate.
     pub fn is_certified(&self) -> bool {
-        self.expiry.get().is_some()
+        self.validity.get().is_some()
     }
 
     /// Whether the target is on this machine.
@@ -489,7 +490,8 @@ impl Trace {
             detail,
             address: self.address.get().map(|at| at.ip()),
             http_status: self.status.get(),
-            cert_expiry: self.expiry.get(),
+            cert_expiry: self.validity.get().map(|it| it.not_after),
+            cert_lifetime: self.validity.get().and_then(Validity::lifetime),
             domain_expiry: self.domain_expiry.get(),
             tls_fallback: self.fallback(),
             excerpt: None,

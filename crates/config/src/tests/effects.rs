@@ -58,6 +58,7 @@ const RULES: &[(&str, &str)] = &[
     ("push", "{ push: 1h, <group: a~timeout: 5s> }"),
     ("cert_valid_for tcp", "{ tcp: { address: 'a:1', tls: <true~false> }, warn: { cert_valid_for: 9d } }"),
     ("cert_valid_for tls", "{ tls: { address: a, cert_valid_for: <7d~30d> }, warn: { cert_valid_for: 9d } }"),
+    ("cert_valid_for", "{ tls: { address: a, cert_valid_for: 30d }, warn: { cert_valid_for: <off~9d> } }"),
     ("grpc", "{ grpc: { address: 'a:1', tls: <true~false> }, warn: { cert_valid_for: 9d } }"),
     ("websocket", "{ websocket: '<wss~ws>://a', warn: { cert_valid_for: 9d } }"),
     ("postgres sslmode", "{ postgres: 'postgres://u@a?sslmode=<require~disable>', warn: { cert_valid_for: 9d } }"),

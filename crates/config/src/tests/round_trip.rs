@@ -296,7 +296,8 @@ fn tcp() -> impl Strategy<Value = Tcp> {
 fn alerting() -> impl Strategy<Value = Box<Alerting>> {
     let span = || (1_u64..=86_400_000_000).prop_map(Duration::from_micros);
     let names = vec("[ -~ä]{1,9}".prop_map(Arc::from), 1..4);
-    (of(span()), of(span()), names).prop_map(|(latency, cert_valid_for, names)| {
+    let span_or_off = prop_oneof![span(), Just(Duration::ZERO)];
+    (of(span()), of(span_or_off), names).prop_map(|(latency, cert_valid_for, names)| {
         Box::new(Alerting {
             latency,
             cert_valid_for,

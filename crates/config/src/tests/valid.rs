@@ -225,6 +225,16 @@ fn every_key_of_http_is_read() {
 }
 
 #[test]
+fn a_certificate_warning_that_is_off_is_stored_as_zero_and_exported_as_off() {
+    for word in ["off", "'Off'", "false"] {
+        let definition = target(&format!("  tls: a\n  warn: {{ cert_valid_for: {word} }}\n"));
+        assert_eq!(target_to_json(&definition)["warn"]["cert_valid_for"], "off");
+        let alerting = definition.alerting.as_ref().unwrap();
+        assert_eq!(alerting.cert_valid_for, Some(Duration::ZERO));
+    }
+}
+
+#[test]
 fn every_expectation_is_read() {
     let expect = http(
         r#"  http:

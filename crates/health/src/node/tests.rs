@@ -1,6 +1,7 @@
 //! Tests of a standalone node with virtual time, fake targets, and a disk whose confirmations a test can hold
 //! back.
 
+mod certificates;
 mod cpu_limit;
 mod disks;
 mod probes;

@@ -36,6 +36,7 @@ pub(crate) fn outcome(slot: Slot, ticket: Ticket, result: CheckResult) -> Probed
         transit: model::Transit::default(),
         latency: None,
         expiry: None,
+        cert_lifetime: None,
         excerpt: None,
         detail: None,
     }

@@ -7,7 +7,7 @@ use crate::builder::{Entry, Node};
 use crate::input::Input;
 
 const INTERVAL_MAX: u64 = 24 * 3600;
-/// The first certificate warning of both programs, in days.
+/// Kuma's default for the first certificate warning, in days. It is imported as our default.
 const CERTIFICATE_DAYS: u64 = 21;
 
 /// Display settings, stored results, and values that a backup derives from other columns.
@@ -77,7 +77,7 @@ pub(super) struct Monitor<'a> {
     pub(super) entry: Entry,
     pub(super) labels: BTreeMap<String, String>,
     pub(super) is_paused: bool,
-    /// Differences in notifications that many monitors share, which are reported once for all of them.
+    /// Notes on notifications that many monitors share, which are reported once for all of them.
     pub(super) notes: Vec<&'static str>,
 }
 
@@ -217,17 +217,24 @@ impl<'a> Monitor<'a> {
             "port" => self.entry.keys.has("tls"),
             _ => url.starts_with("https:"),
         };
-        match first.filter(|&days| days != CERTIFICATE_DAYS && days > 0) {
-            _ if !has_certificate => {}
-            _ if !is_on => self
-                .notes
-                .push("certificate expiry warnings are now sent although they were turned off"),
-            Some(days) => {
-                let warn = Node::single("cert_valid_for", Node::plain(format!("{days}d")));
-                self.entry.keys.put("warn", warn);
-            }
-            None => {}
+        if !has_certificate {
+            return;
         }
+        // Kuma sends no expiry notification for a monitor that ignores TLS errors, despite its switch.
+        let period = if !is_on || self.get("ignore_tls").is_true() {
+            // The switch is off in Kuma's form by default, so the user may not have chosen this.
+            self.notes.push(
+                "certificate expiry warnings are off, as in Uptime Kuma; to turn them on, remove \
+                 'warn.cert_valid_for'",
+            );
+            "off".to_owned()
+        } else if let Some(days) = first.filter(|&days| days != CERTIFICATE_DAYS && days > 0) {
+            format!("{days}d")
+        } else {
+            return;
+        };
+        let warn = Node::single("cert_valid_for", Node::plain(period));
+        self.entry.keys.put("warn", warn);
     }
 
     pub(super) fn tag(&mut self, name: &str, value: Option<String>) {

@@ -103,6 +103,7 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     interval: 20s
     timeout: 16s
     fall: 4
+    warn: { cert_valid_for: off }
     labels: { Infra: "true" }
   - name: DB
     tcp: db.example:5432
@@ -116,7 +117,7 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     found.assert_reports("with its token to /v1/push/my%20job");
     found.assert_reports("Box is skipped because its type (docker) is not supported");
     found.assert_reports("no maintenance");
-    assert_eq!(found.left_out.len(), 3, "{:?}", found.left_out);
+    assert_eq!(found.left_out.len(), 4, "{:?}", found.left_out);
 }
 
 #[test]
@@ -270,6 +271,19 @@ fn monitors_keep_their_settings_without_a_warning() {
     }
     let unused = import_monitor(json!({"auth_method": null, "basic_auth_user": "u"}));
     assert!(!unused.config.contains("auth"), "{}", unused.config);
+}
+
+#[test]
+fn certificate_warnings_are_off_where_kuma_sends_none() {
+    for (switch, ignore_tls, period) in [(1, 0, None), (0, 0, Some("off")), (1, 1, Some("off"))] {
+        let found = import_monitor(
+            json!({"url": "https://a/", "expiry_notification": switch, "ignore_tls": ignore_tls}),
+        );
+        assert_eq!(
+            targets(&found)[0]["warn"]["cert_valid_for"].as_str(),
+            period
+        );
+    }
 }
 
 #[test]

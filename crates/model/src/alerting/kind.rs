@@ -92,7 +92,7 @@ kinds! {
         Flapping(2, "flapping", "TargetFlapping", "are flapping", "stopped flapping"),
         /// A certificate expires soon.
         Certificate(3, "certificate", "CertificateEndsSoon",
-            "have expiring certificates", "have new certificates"),
+            "have expiring certificates", "no longer have certificate warnings"),
         /// The registration of a domain expires soon.
         Domain(12, "domain", "DomainEndsSoon", "have expiring domains", "have renewed domains"),
     }

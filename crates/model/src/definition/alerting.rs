@@ -12,7 +12,8 @@ use super::codec::{get_span, put_span};
 pub struct Alerting {
     /// Warn if the latency exceeds this. Default: never.
     pub latency: Option<Duration>,
-    /// Warn if the certificate expires within this time. Default 21 days.
+    /// Warn if the certificate expires within this time. Zero means `off`, because older releases
+    /// also never warn with it. For the default, see [`crate::Asset::default_warning_period`].
     pub cert_valid_for: Option<Duration>,
     /// Warn if the domain expires within this time. Default 30 days.
     pub domain_valid_for: Option<Duration>,

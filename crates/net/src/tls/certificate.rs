@@ -4,7 +4,6 @@ use std::error::Error;
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
-use base::Wall;
 use model::Reason;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::Error as PathError;
@@ -14,14 +13,14 @@ use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OidRegist
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
 
-use super::chain::{Roots, expiry_of};
+use super::chain::{Roots, Validity, validity_of};
 
 /// A verification error, which is passed through the handshake inside a rustls error.
 #[derive(Clone, Debug)]
 pub(crate) struct CertificateProblem {
     pub(crate) reason: Reason,
     pub(crate) detail: String,
-    pub(crate) expiry: Option<Wall>,
+    pub(crate) validity: Option<Validity>,
 }
 
 impl fmt::Display for CertificateProblem {
@@ -54,7 +53,7 @@ pub(crate) fn explain(
     CertificateProblem {
         reason,
         detail,
-        expiry: expiry_of(leaf),
+        validity: validity_of(leaf),
     }
 }
 

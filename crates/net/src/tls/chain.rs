@@ -9,7 +9,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
-use base::Wall;
+use base::{Duration, Wall};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
@@ -38,6 +38,24 @@ use crate::lock;
 const DEPTH: usize = 6;
 /// The maximum number of cached expiry times.
 const CERTIFICATES: usize = 32_768;
+
+/// The validity period of a certificate.
+///
+/// A chain is represented by its minimum: the certificate that expires first. Some CAs end a leaf together
+/// with its issuer. The minimum is then the older certificate, whose warning begins earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Validity {
+    pub(crate) not_after: Wall,
+    not_before: Wall,
+}
+
+impl Validity {
+    /// `None` if the period is empty, which is possible without verification.
+    pub(crate) fn lifetime(self) -> Option<Duration> {
+        let millis = self.not_after.0.abs_diff(self.not_before.0);
+        (self.not_before < self.not_after).then(|| Duration::from_millis(millis))
+    }
+}
 
 /// Trusted certificates.
 #[derive(Debug)]
@@ -121,9 +139,9 @@ impl Verifier {
         rest: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         now: UnixTime,
-    ) -> Result<Option<Wall>, TlsError> {
+    ) -> Result<Option<Validity>, TlsError> {
         let Some(roots) = &self.roots else {
-            return Ok(expiry_of(leaf));
+            return Ok(validity_of(leaf));
         };
         let roots = roots.load();
         let path = self.path(&roots, leaf, rest, now);
@@ -154,11 +172,11 @@ impl Verifier {
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
         now: UnixTime,
-    ) -> Result<Option<Wall>, PathError> {
+    ) -> Result<Option<Validity>, PathError> {
         if roots.are_custom && roots.certificates.iter().any(|own| own == leaf) {
             let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| PathError::BadDer)?;
             check_validity(&parsed, now)?;
-            return Ok(expiry_of(leaf));
+            return Ok(validity_of(leaf));
         }
         if self.version_1_key(leaf).is_some() {
             let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| PathError::BadDer)?;
@@ -180,8 +198,8 @@ impl Verifier {
             Ok(path) => {
                 let between = path.intermediate_certificates();
                 let ends = between
-                    .map(|cert| expiry_of(&cert.der()))
-                    .chain([expiry_of(leaf)]);
+                    .map(|cert| validity_of(&cert.der()))
+                    .chain([validity_of(leaf)]);
                 Ok(ends.flatten().min())
             }
             Err(PathError::CaUsedAsEndEntity) => self
@@ -212,7 +230,7 @@ impl Verifier {
         rest: &[CertificateDer<'_>],
         now: UnixTime,
         depth: usize,
-    ) -> Option<Option<Wall>> {
+    ) -> Option<Option<Validity>> {
         let (_, cert) = X509Certificate::from_der(below).ok()?;
         check_validity(&cert, now).ok()?;
         let usage = cert.extended_key_usage().ok()?;
@@ -239,14 +257,14 @@ impl Verifier {
             })
         };
         if roots.certificates.iter().any(|root| signs(root, true)) {
-            return Some(expiry_of(below));
+            return Some(validity_of(below));
         }
         let depth = depth.checked_sub(1)?;
         let mut above = rest
             .iter()
             .filter(|issuer| *issuer != below && signs(issuer, false));
         let end = above.find_map(|issuer| self.build_path(roots, issuer, rest, now, depth))?;
-        Some(end.min(expiry_of(below)))
+        Some(end.min(validity_of(below)))
     }
 
     fn is_signed(&self, cert: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
@@ -287,7 +305,7 @@ impl ExtendedKeyUsageValidator for ServerUsage {
 fn check_validity(cert: &X509Certificate<'_>, now: UnixTime) -> Result<(), PathError> {
     let at = |seconds: i64| {
         let seconds = u64::try_from(seconds).unwrap_or(0);
-        UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds))
+        UnixTime::since_unix_epoch(Duration::from_secs(seconds))
     };
     let not_before = at(cert.validity.not_before.timestamp());
     let not_after = at(cert.validity.not_after.timestamp());
@@ -306,12 +324,14 @@ fn check_validity(cert: &X509Certificate<'_>, now: UnixTime) -> Result<(), PathE
     Ok(())
 }
 
-/// When a certificate expires; `None` if it cannot be parsed.
-pub(crate) fn expiry_of(cert: &CertificateDer<'_>) -> Option<Wall> {
+/// When a certificate is valid; `None` if it cannot be parsed.
+pub(crate) fn validity_of(cert: &CertificateDer<'_>) -> Option<Validity> {
     let (_, cert) = X509Certificate::from_der(cert).ok()?;
-    Some(Wall(
-        cert.validity.not_after.timestamp().saturating_mul(1_000),
-    ))
+    let wall = |seconds: i64| Wall(seconds.saturating_mul(1_000));
+    Some(Validity {
+        not_after: wall(cert.validity.not_after.timestamp()),
+        not_before: wall(cert.validity.not_before.timestamp()),
+    })
 }
 
 impl ServerCertVerifier for Verifier {
@@ -388,10 +408,10 @@ impl ServerCertVerifier for Verifier {
 /// rustls does not expose the path, and resumes sessions only with the verifier that created them.
 /// The verifier is therefore shared and caches the result here.
 #[derive(Debug, Default)]
-pub(crate) struct ExpiryCache(Mutex<HashMap<u64, Wall>>);
+pub(crate) struct ExpiryCache(Mutex<HashMap<u64, Validity>>);
 
 impl ExpiryCache {
-    fn put(&self, leaf: &CertificateDer<'_>, end: Option<Wall>) {
+    fn put(&self, leaf: &CertificateDer<'_>, end: Option<Validity>) {
         let mut ends = lock(&self.0);
         if ends.len() >= CERTIFICATES {
             ends.clear();
@@ -402,11 +422,11 @@ impl ExpiryCache {
     }
 
     /// When the path from `leaf` expires, or the leaf's own expiry if the entry was evicted.
-    pub(crate) fn of(&self, leaf: &CertificateDer<'_>) -> Option<Wall> {
+    pub(crate) fn of(&self, leaf: &CertificateDer<'_>) -> Option<Validity> {
         let ends = lock(&self.0);
         let end = ends.get(&hash(leaf)).copied();
         drop(ends);
-        end.or_else(|| expiry_of(leaf))
+        end.or_else(|| validity_of(leaf))
     }
 }
 
@@ -435,7 +455,7 @@ mod tests {
             .validity
             .not_before;
         let begin = u64::try_from(begin.timestamp()).unwrap();
-        let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(begin + 86_400));
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(begin + 86_400));
         let name = ServerName::try_from("shop.test").unwrap();
         let verify = |leaf: usize, root: usize| {
             let roots = Roots::new(vec![all[root].clone()], true);

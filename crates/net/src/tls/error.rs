@@ -21,7 +21,7 @@ const VERIFY_FAILED: i32 = 134;
 /// Classifies a failed handshake, and records the expiry of a rejected certificate.
 pub(super) fn classify(connector: &Connector<'_>, error: &io::Error) -> Failure {
     if let Some(fault) = inner(error).and_then(certificate_problem) {
-        connector.trace.certified(fault.expiry);
+        connector.trace.certified(fault.validity);
     }
     if let Some(failure) = tls_failure(error) {
         return failure;

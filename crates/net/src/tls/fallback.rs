@@ -4,7 +4,6 @@ use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
-use base::Wall;
 use model::{InconclusiveReason, Phase, Reason, TlsFallback};
 use openssl::error::ErrorStack;
 use openssl::pkey::{Id, PKey};
@@ -17,7 +16,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
 
-use super::chain::expiry_of;
+use super::chain::{Validity, validity_of};
 use super::error::classify;
 use super::options::TlsVersion;
 use super::setup::Identity;
@@ -98,7 +97,7 @@ pub(super) fn context(
 /// The most recently presented chain and the result of verifying it.
 type Verified = Option<(
     Vec<CertificateDer<'static>>,
-    Result<Option<Wall>, rustls::Error>,
+    Result<Option<Validity>, rustls::Error>,
 )>;
 
 pub(super) async fn handshake(
@@ -117,15 +116,15 @@ pub(super) async fn handshake(
     let result = Pin::new(&mut stream).connect().await;
     let verified = lock(&verified).take();
     let verifies = target.setup.verifier.roots.is_some();
-    let expiry = match (verified, result) {
+    let validity = match (verified, result) {
         (Some((_, Err(error))), _) => return Err(classify(connector, &io::Error::other(error))),
         (_, Err(error)) => {
             let error = error.into_io_error().unwrap_or_else(io::Error::other);
             return Err(classify(connector, &error));
         }
-        (Some((_, Ok(expiry))), Ok(())) => expiry,
+        (Some((_, Ok(validity))), Ok(())) => validity,
         (None, Ok(())) if verifies => return Err(invalid("the server sent no certificate")),
-        (None, Ok(())) => peer_chain(stream.ssl()).first().and_then(expiry_of),
+        (None, Ok(())) => peer_chain(stream.ssl()).first().and_then(validity_of),
     };
     let has_short_key = verifies && has_short_key(stream.ssl());
     let stream = Box::new(TlsStream::OpenSsl(stream));
@@ -134,10 +133,10 @@ pub(super) async fn handshake(
         cipher: stream.cipher().into(),
     })));
     if has_short_key {
-        connector.trace.certified(expiry);
+        connector.trace.certified(validity);
         return Err(invalid("the server's RSA key has fewer than 2048 bits"));
     }
-    accept(connector, target, stream, expiry)
+    accept(connector, target, stream, validity)
 }
 
 fn invalid(detail: &str) -> Failure {

@@ -9,11 +9,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use base::Wall;
 use rustls::NamedGroup;
 use rustls::client::{ClientSessionStore, Tls12ClientSessionValue, Tls13ClientSessionValue};
 use rustls::pki_types::ServerName;
 
+use super::Validity;
 use crate::lock;
 
 /// The maximum number of servers per TLS setup: 100 MiB at about 3 KiB each. Sessions with further
@@ -65,7 +65,7 @@ struct Server {
     since: Instant,
     resumed: u32,
     /// When the verified path expires.
-    end: Option<Wall>,
+    end: Option<Validity>,
     group: Option<NamedGroup>,
     tls12: Option<Tls12ClientSessionValue>,
     tls13: VecDeque<Tls13ClientSessionValue>,
@@ -85,15 +85,15 @@ impl TicketsAt {
         self.with_entry(name, Server::drop_sessions);
     }
 
-    /// Records a full handshake whose verified path expires at `end`.
-    pub(crate) fn record_full_handshake(&self, name: &ServerName<'static>, end: Option<Wall>) {
+    /// Records a full handshake and when its verified path expires.
+    pub(crate) fn record_full_handshake(&self, name: &ServerName<'static>, end: Option<Validity>) {
         self.change(name, |server| {
             (server.since, server.resumed, server.end) = (Instant::now(), 0, end);
         });
     }
 
     /// Counts a resumption, and returns the expiry from the last full handshake.
-    pub(crate) fn resumed(&self, name: &ServerName<'static>) -> Option<Wall> {
+    pub(crate) fn resumed(&self, name: &ServerName<'static>) -> Option<Validity> {
         self.with_entry(name, |server| {
             server.resumed += 1;
             server.end

@@ -99,7 +99,7 @@ fn is_stale(response: &Response, error: &ProbeError) -> bool {
 fn is_certificate_valid(run: &Run<'_>, kept: &Connection) -> bool {
     match run.options.secure.as_deref() {
         Some(secure) if run.options.starts_secure => {
-            tls::check_expiry(secure, kept.peer.expiry).is_ok()
+            tls::check_expiry(secure, kept.peer.validity).is_ok()
         }
         _ => true,
     }

@@ -12,7 +12,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option
         && let Some(mut warn) = decoder.fields("'warn'", node)
     {
         alerting.latency = warn.read(decoder, "latency", Decoder::duration);
-        alerting.cert_valid_for = warn.read(decoder, "cert_valid_for", Decoder::duration);
+        alerting.cert_valid_for = warn.read(decoder, "cert_valid_for", Decoder::duration_or_off);
         alerting.domain_valid_for = warn.read(decoder, "domain_valid_for", Decoder::duration);
         warn.finish(decoder, &[]);
     }
@@ -41,7 +41,11 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option
 pub(crate) fn export(out: &mut Object, alerting: &Alerting) {
     let mut warn = Object::new();
     put_duration(&mut warn, "latency", alerting.latency);
-    put_duration(&mut warn, "cert_valid_for", alerting.cert_valid_for);
+    if alerting.cert_valid_for.is_some_and(|it| it.is_zero()) {
+        put(&mut warn, "cert_valid_for", "off");
+    } else {
+        put_duration(&mut warn, "cert_valid_for", alerting.cert_valid_for);
+    }
     put_duration(&mut warn, "domain_valid_for", alerting.domain_valid_for);
     put_object(out, "warn", warn);
     if !alerting.depends_on.is_empty() {

@@ -510,7 +510,7 @@ impl Lint<'_> {
                  (2s by default) and any 'expect.latency' in",
             );
         }
-        if let Some(valid_for) = warn.cert_valid_for {
+        if let Some(valid_for) = warn.cert_valid_for.filter(|it| !it.is_zero()) {
             let (uses_tls, required) = self.certificate(probe);
             self.rule(
                 // One of a source's probes may use TLS.
@@ -524,7 +524,7 @@ impl Lint<'_> {
                  https://, or set 'max_redirects' below its default if the redirect is intended, in",
             );
             self.rule(
-                !valid_for.is_zero() && valid_for < Duration::from_hours(1),
+                valid_for < Duration::from_hours(1),
                 "'warn.cert_valid_for' is less than an hour ('m' means minutes); use days, as in \
                  30d, in",
             );

@@ -87,6 +87,7 @@ impl Cluster {
                 .then(|| self.address_of_target(node, target)),
             transit: self.transit(node, target, result),
             latency: Some(took),
+            cert_lifetime: None,
             expiry: self
                 .expiry(target)
                 .filter(|_| result == CheckResult::Passed),
@@ -214,6 +215,7 @@ impl Cluster {
             address: None,
             transit: Transit::default(),
             latency: None,
+            cert_lifetime: None,
             expiry: None,
             excerpt: None,
             detail: outcome.detail,

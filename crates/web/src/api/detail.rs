@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use base::{Time, Wall};
 use config_reader::text::{millis, parse_rfc3339, result_code, result_name, rfc3339, whole_millis};
+use health::alerting::Warning;
 use health::journal::{IncidentKind, Selection};
 use health::{
     Audience, CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Private, Reason, Row,
@@ -272,6 +273,8 @@ pub(crate) struct TargetDetails {
     /// The status to show, which is `unknown` instead of a stale `up`.
     pub(crate) shown: health::Status,
     pub(crate) reading: Reading,
+    /// Whether its certificate or domain has an expiry warning.
+    pub(crate) expires_soon: bool,
     pub(crate) recent: Vec<CheckRecord>,
     /// `None` when the owner's part is missing.
     pub(crate) counters: Option<Explanation>,
@@ -306,8 +309,10 @@ impl TargetDetails {
         // An overall row is not probed, so it has neither results nor counters.
         let owner_stats = result.as_ref().ok().filter(|_| !row.is_overall());
         let results = owner_stats.map(|owner_stats| &owner_stats.results);
+        let warnings = handle.warnings(&row.definition.name);
         Some(Self {
             row: row.clone(),
+            expires_soon: warnings.iter().any(|it| matches!(it, Warning::Expiry(..))),
             shown: handle.status(row, handle.clock.now()),
             reading: results.map(Reading::from).unwrap_or_default(),
             recent: results.map_or_else(Vec::new, |results| results.recent.clone()),

@@ -328,3 +328,23 @@ async fn every_date_has_its_zone_and_long_durations_are_in_days() {
         &[],
     );
 }
+
+#[tokio::test]
+async fn a_certificate_is_highlighted_only_while_it_has_a_warning() {
+    let (handle, router) = node(|_| {});
+    let name = "shop-eu-0000";
+    let slot = handle.view.load().get(name).expect("a target").slot;
+    let ends = Wall(handle.clock.wall().0 + 5 * 86_400_000);
+    let mut outcome = Outcome::new(CheckResult::Passed);
+    outcome.cert_expiry = Some(ends);
+    record(&handle, slot, &outcome);
+    let is_highlighted = async || {
+        let page = get(&router, UP).await.text;
+        between(&page, "<dt>Certificate</dt>", "expires in").contains("unknown")
+    };
+    assert!(!is_highlighted().await);
+
+    let warning = Warning::Expiry(health::Expiry::certificate(ends), 2);
+    handle.set_warnings(name.into(), [warning].into());
+    assert!(is_highlighted().await);
+}

@@ -1,7 +1,7 @@
 //! Decides when a target is slow or its certificate or domain expires soon.
 //!
-//! Every decision starts from the stored warnings, and only a passing check can end a warning. A restart,
-//! takeover, edit or outage therefore neither ends nor repeats a warning. Other modules notify the sinks.
+//! Every decision starts from the stored warnings, and only a passing check or a new threshold can end one. A
+//! restart, takeover or outage therefore neither ends nor repeats a warning. Other modules notify the sinks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,13 +57,13 @@ impl Thresholds {
         }
     }
 
-    /// How long before the expiry of `asset` a target's warning begins.
-    fn warning_period(&self, slot: Slot, asset: Asset) -> Duration {
-        let configured = self.0.get(&slot).and_then(|it| match asset {
+    /// How long before the expiry of `asset` the checked target's warning begins. Zero if it is off.
+    fn warning_period(&self, probed: &Probed, asset: Asset) -> Duration {
+        let configured = self.0.get(&probed.slot).and_then(|it| match asset {
             Asset::Certificate => it.cert_valid_for,
             Asset::Domain => it.domain_valid_for,
         });
-        configured.unwrap_or(asset.default_warning_period())
+        configured.unwrap_or_else(|| asset.default_warning_period(probed.cert_lifetime))
     }
 }
 
@@ -131,7 +131,7 @@ impl Incidents {
         }
         let expiry = self.expiry_warning(cx, probed, expiry);
         let valid_for = match expiry {
-            Some(Warning::Expiry(it, _)) => self.thresholds.warning_period(slot, it.of),
+            Some(Warning::Expiry(it, _)) => self.thresholds.warning_period(probed, it.of),
             _ => Duration::ZERO,
         };
         let slow = self.latency_warning(cx, probed, slow);
@@ -178,9 +178,11 @@ impl Incidents {
         stored: Option<Warning>,
     ) -> Option<Warning> {
         // The verdict comes first, because the outage replaces this warning for most sinks.
-        if probed.result == CheckResult::Failed(Reason::DomainExpired)
-            && cx.row(probed.slot).state() == State::Up
-        {
+        let has_expired = matches!(
+            probed.result,
+            CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
+        );
+        if has_expired && cx.row(probed.slot).state() == State::Up {
             return stored;
         }
         let (mut seen, now) = (probed.expiry, cx.wall());
@@ -189,11 +191,15 @@ impl Incidents {
         {
             seen = Some(ends);
         }
-        let valid_for = |it: Expiry| self.thresholds.warning_period(probed.slot, it.of);
+        let valid_for = |it: Expiry| self.thresholds.warning_period(probed, it.of);
         let found = seen.and_then(|it| Warning::of_expiry(it, now, valid_for(it)));
         let Some(Warning::Expiry(ends, steps)) = stored else {
             return found;
         };
+        if valid_for(ends).is_zero() {
+            // The warning was turned off, so it ends even if the check did not reach the certificate.
+            return found;
+        }
         let is_replaced = match found {
             // The check saw a different expiry, or none. Replace the warning if the check passed, or if the
             // new expiry is sooner. A failed check proves no renewal, because it may not have reached the

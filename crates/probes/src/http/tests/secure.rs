@@ -238,6 +238,30 @@ fn only_the_verified_path_counts_whatever_else_is_sent() {
 }
 
 #[test]
+fn the_lifetime_is_that_of_the_certificate_that_expires_first() {
+    let now = SystemTime::now();
+    let root = Authority::default();
+    for (issuer_days_left, lifetime_days) in [(50, 6), (5, 105), (2, 102)] {
+        let mut issuer = params("Test Middle");
+        issuer.not_before = (now - 100 * DAY).into();
+        issuer.not_after = (now + issuer_days_left * DAY).into();
+        let issuer = Authority::from_params(issuer, Some(&root));
+        let mut identity = issuer.leaf(|params| {
+            params.not_before = (now - DAY).into();
+            params.not_after = (now + 5 * DAY).into();
+        });
+        identity.chain.push(issuer.der);
+
+        let http = https(serve_https(identity.config()), trusting(&root));
+        let target = Target::of(Probe::Http(Box::new(http)), Shared::new());
+        for handshake in ["full", "resumed"] {
+            let lifetime = target.check().cert_lifetime;
+            assert_eq!(lifetime, Some(lifetime_days * DAY), "{handshake}");
+        }
+    }
+}
+
+#[test]
 fn a_servers_certificate_may_also_be_marked_as_an_authority() {
     let authority = Authority::default();
     let identity = authority.leaf(as_authority);

@@ -159,6 +159,10 @@ async fn ordinary_targets_need_no_yaml() {
             json!({ "tls": { "address": "192.0.2.1:587", "starttls": "smtp" }, "warn": { "cert_valid_for": "30d" } }),
         ),
         (
+            vec![("kind", "tls"), ("address", "192.0.2.1:25"), ("starttls", "smtp"), ("warn_certificate", "off")],
+            json!({ "tls": { "address": "192.0.2.1:25", "starttls": "smtp" }, "warn": { "cert_valid_for": "off" } }),
+        ),
+        (
             vec![("kind", "domain"), ("address", "a.example"), ("domain_expires", "2099-03-01")],
             json!({ "domain": { "name": "a.example", "expires": "2099-03-01" } }),
         ),

@@ -28,8 +28,8 @@ pub(super) fn card(details: &TargetDetails) -> Markup {
                 @if let Some(status) = reading.http_status { dt { "HTTP status" } dd { (status) } }
                 @if let Some(address) = reading.address { dt { "Address" } dd { (address) } }
                 @if let Some(report) = &details.path { (path(report, details.wall)) }
-                @if let Some(at) = reading.cert_expiry { (expiry("Certificate", at, details.wall)) }
-                @if let Some(at) = reading.domain_expiry { (expiry("Domain", at, details.wall)) }
+                @if let Some(at) = reading.cert_expiry { (expiry("Certificate", at, details)) }
+                @if let Some(at) = reading.domain_expiry { (expiry("Domain", at, details)) }
                 @if let Some(counters) = &details.counters { (progress(details, counters)) }
             }
         }
@@ -57,12 +57,11 @@ fn path(path: &health::PathReport, now: Wall) -> Markup {
     }
 }
 
-fn expiry(title: &str, ends: Wall, now: Wall) -> Markup {
-    let left = format::between(now, ends);
-    let soon = left < Duration::from_hours(14 * 24);
+fn expiry(title: &str, ends: Wall, details: &TargetDetails) -> Markup {
+    let left = format::between(details.wall, ends);
     html! {
         dt { (title) }
-        dd .unknown[soon && !left.is_zero()] .down[left.is_zero()] {
+        dd .unknown[details.expires_soon && !left.is_zero()] .down[left.is_zero()] {
             @if left.is_zero() { "expired " } @else { "expires in " (format::span(left)) ", " }
             (parts::moment(ends))
         }

@@ -162,7 +162,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("body", "Page must match the regex", "", "", Shape::Item(Item::Regex), http.expect.body.matches),
     ] },
     Section { title: "Certificate", inputs: &[
-        input!("warn_certificate", "Warn before it expires", "21d", "", TEXT, warn.cert_valid_for; SECURED),
+        input!("warn_certificate", "Warn before it expires", "Automatic", "Such as 30d, or off. By default, a quarter of its lifetime, at most 21 days.", TEXT, warn.cert_valid_for; SECURED),
         input!("insecure", "Accept any certificate, such as a self-signed one", "", "", Shape::Plain(Flag(false)), http.tls.verify, websocket.tls.verify, tls.verify),
     ] },
     Section { title: "Timing and dependencies", inputs: &[
