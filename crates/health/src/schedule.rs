@@ -8,6 +8,7 @@
 mod changes;
 mod checks;
 mod deadlines;
+mod dependencies;
 mod due_times;
 mod lapse;
 mod overload;
@@ -32,6 +33,7 @@ use crate::timing::{NodeClock, NodeTime, Slice};
 use crate::verdicts::Verdicts;
 pub(crate) use checks::Start;
 use deadlines::Deadlines;
+use dependencies::Dependencies;
 use due_times::Schedule;
 pub(crate) use due_times::{next_due, phase};
 pub(crate) use lapse::Lapse;
@@ -88,6 +90,7 @@ pub(crate) struct Scheduler {
     /// When the [`NodeClock`], on which checks are scheduled, last jumped to follow the wall clock.
     jumped: Time,
     streaks: Streaks,
+    dependencies: Dependencies,
     /// For each target that has moved to a new owner, when this node stops checking it.
     handovers: Deadlines,
     /// For each target that this node has recently stopped checking, the start of its last check. The time
@@ -175,6 +178,7 @@ impl Scheduler {
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
         }
+        self.dependencies.remove(slot);
         cx.active.deactivate(slot);
         // The next target in this slot must not inherit the time of this target's last check.
         let owned = Owned::default();

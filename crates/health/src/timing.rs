@@ -169,8 +169,6 @@ pub(crate) const CONFIRM_MAX: Duration = RETRY_AFTER.saturating_mul(2);
 pub(crate) const FAULT_GRACE: Duration = Duration::from_secs(15);
 /// The period over which skipped checks are counted.
 pub(crate) const OVERLOAD_WINDOW: Duration = Duration::from_secs(10);
-/// The outage of a flapping target gets its own alert once it has lasted this long.
-pub(crate) const FLAPPING_OUTAGE_MIN: Duration = Duration::from_mins(2);
 /// A pause without an expiry that is this old has probably been forgotten.
 pub(crate) const PAUSE_TOO_LONG: Duration = Duration::from_hours(7 * 24);
 /// A registry and a registrar may date the end of one term differently, by up to this time.
@@ -188,6 +186,15 @@ pub(crate) const OVERDUE: Duration = sum(BATCH_WAIT_MAX, GATHER);
 /// After this node last saw a failing target with no verdict, outages that peers find may join the message
 /// for this long.
 pub(crate) const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
+/// The longest time that an alert waits for the verdict on a dependency. The bound T allows a minute, which
+/// must also cover a takeover and [`BATCH_WAIT_MAX`].
+pub(crate) const DEPENDENCY_WAIT: Duration = BATCH_WAIT_MAX.saturating_mul(2);
+/// The changes of a notified group are sent once no further one has come for this long, for the same reason.
+pub(crate) const GROUP_QUIET: Duration = DEPENDENCY_WAIT;
+/// How long a group accepts further targets. One with an interval of five minutes is down by then.
+pub(crate) const JOIN_WITHIN: Duration = Duration::from_mins(20);
+/// The longest time that a recovery waits while others of its group keep recovering, as when a rack boots.
+pub(crate) const RECOVERIES_WAIT_MAX: Duration = Duration::from_mins(5);
 /// How often a delayed message is examined again.
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(250);
 /// The time for a reconnected node to learn its peers' results, and to send the alerts that have accumulated.

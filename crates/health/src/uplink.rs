@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
 use model::outcome::Probed;
-use model::{Connection, Distance, Proxy, Server, State, Subnet};
+use model::{Connection, Distance, Network, Proxy, Server, State, Subnet};
 
 pub(crate) use path::{Attempt, Path, Proof, Symptom};
 pub(crate) use witness::Contact;
@@ -30,7 +30,7 @@ pub use witness::Finding;
 
 use crate::timing::PATH_USED_FOR;
 pub(crate) use avoided::Avoided;
-use host::{Host, Network};
+use host::Host;
 use witness::Witness;
 
 /// A target that responds this often in a row while its path seems silent does not depend on that path.

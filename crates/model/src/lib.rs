@@ -9,6 +9,7 @@ mod calendar;
 pub mod definition;
 mod expiry;
 pub mod file;
+mod network;
 pub mod outcome;
 mod private;
 pub mod redact;
@@ -26,12 +27,13 @@ pub use definition::{
 };
 pub use expiry::{Asset, Expiry};
 pub use file::{Cause, File, Targets};
+pub use network::Network;
 pub use outcome::{
     Check, CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback,
 };
 pub use private::{Audience, Private};
 pub use scope::Scope;
-pub use status::{Event, State, Status, Transition};
+pub use status::{Event, Onset, State, Status, Transition};
 pub use transit::{Connection, Dial, Distance, PROMPT, Proxy, Server, Subnet, Transit, host_id};
 
 /// The newest wire version that this build supports.

@@ -3,11 +3,13 @@
 //! A status includes a count of transitions and the last eight of them. A client that polls rarely thus still
 //! sees a short outage, and the time of the last change (`since`) survives a restart.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use base::Wall;
 
 use crate::Private;
+use crate::alerting::Flapping;
 use crate::outcome::{InconclusiveReason, Reason};
 
 /// The four states of a target.
@@ -63,6 +65,17 @@ pub struct Transition {
     pub seq: u64,
 }
 
+/// When and where a probe began to fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Onset {
+    /// The last passed check, or when a target that has never passed was added.
+    pub passed_at: Wall,
+    /// The first of the consecutive failed checks.
+    pub failed_at: Wall,
+    /// The address that failed, if the probe contacted the target directly.
+    pub address: Option<IpAddr>,
+}
+
 /// A target's state with its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
@@ -81,6 +94,10 @@ pub struct Status {
     /// The end of a maintenance window, a silence or a dependency's outage that the owner has acted on. For a
     /// probe, a check has failed since. A job has until its next run after this time.
     pub resumed: Option<Wall>,
+    /// How the current outage began. Jobs have none, and releases before 0.4.0 do not store it.
+    pub onset: Option<Onset>,
+    /// Set if the target was flapping at its last transition.
+    pub flapping: Option<Flapping>,
 }
 
 impl Status {
@@ -153,7 +170,7 @@ impl Status {
             .copied()
             .chain([transition])
             .collect();
-        Self {
+        let mut next = Self {
             state: to,
             since: match (self.state, to) {
                 (State::Down, State::Down) => self.since,
@@ -164,7 +181,12 @@ impl Status {
             detail: detail.map(Private::from),
             recent,
             resumed: (self.resumed).filter(|_| matches!(to, State::Down | State::Unknown)),
-        }
+            onset: None,
+            flapping: None,
+        };
+        next.onset = self.onset.filter(|_| next.is_outage());
+        next.flapping = Flapping::after(self, &next, at);
+        next
     }
 }
 

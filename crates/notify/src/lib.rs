@@ -5,6 +5,7 @@
 //! decides when to notify and when to retry.
 
 mod bulletin;
+mod cause;
 pub mod config;
 mod content;
 mod endpoint;

@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::alerting::{Item, Kind, Subject};
-use model::{Phase, Reason, Scope};
+use model::{Network, Phase, Reason, Scope};
 
 use crate::layout::is_link;
 use crate::wording::{first_detail, has_reason};
@@ -23,16 +23,8 @@ const CERTIFICATE_FAILURES: [Reason; 7] = [
     Reason::CertInvalid,
 ];
 
-/// A property of all targets of a message.
-pub(crate) struct Shared {
-    /// For the title, such as `10.0.0.5:443 refuses connections`.
-    pub(crate) phrase: String,
-    /// For the variable `cause`, such as `All are on 10.0.0.5.`
-    pub(crate) sentence: String,
-}
-
-/// The most specific property that several targets share.
-pub(crate) fn shared(items: &[&Item]) -> Option<Shared> {
+/// The most specific property that several targets share, such as `10.0.0.5:443 refuses connections`.
+pub(crate) fn shared(items: &[&Item]) -> Option<String> {
     if items.len() < 2 {
         return None;
     }
@@ -57,7 +49,8 @@ pub(crate) fn shared(items: &[&Item]) -> Option<Shared> {
         .or_else(|| subnet(&subjects))
         .or_else(|| label(&subjects))
         .or_else(|| group(&subjects))
-        .or_else(|| reason(&subjects))
+        .or_else(|| server(&subjects))
+        .or_else(|| common_reason(&subjects).map(str::to_owned))
 }
 
 /// The value that `property` has for every element.
@@ -73,17 +66,16 @@ pub(crate) fn common<'a, T, V: PartialEq>(
     is_common.then_some(value)
 }
 
-fn gap(subjects: &[&Subject]) -> Option<Shared> {
+fn gap(subjects: &[&Subject]) -> Option<String> {
     let reason = common_reason(subjects)?;
     let phrase = match common(subjects, first_detail) {
         Some(detail) => format!("{reason}, {detail}"),
         None => reason.to_owned(),
     };
-    let sentence = format!("All cannot be checked: {reason}.");
-    Some(Shared { phrase, sentence })
+    Some(phrase)
 }
 
-fn address(subjects: &[&Subject]) -> Option<Shared> {
+fn address(subjects: &[&Subject]) -> Option<String> {
     let address = common(subjects, failed_address).filter(|it| is_one_network(subjects, *it))?;
     let place = match common(subjects, failed_socket) {
         Some(socket) => socket.to_string(),
@@ -96,11 +88,10 @@ fn address(subjects: &[&Subject]) -> Option<Shared> {
     } else {
         format!("connections to {place} fail")
     };
-    let sentence = format!("All are on {address}.");
-    Some(Shared { phrase, sentence })
+    Some(phrase)
 }
 
-fn host(subjects: &[&Subject]) -> Option<Shared> {
+fn host(subjects: &[&Subject]) -> Option<String> {
     // Without a scheme or a port, the address may be a program or a DNS question.
     let host = common(subjects, |it| {
         it.host().filter(|host| **host != *it.address)
@@ -109,17 +100,17 @@ fn host(subjects: &[&Subject]) -> Option<Shared> {
     Some(property(subjects, &format!("are on {host}")))
 }
 
-fn certificate(subjects: &[&Subject]) -> Option<Shared> {
+fn certificate(subjects: &[&Subject]) -> Option<String> {
     if !all_fail_with(subjects, &CERTIFICATE_FAILURES) {
         return None;
     }
     let reason = common_reason(subjects)?;
     // The detail identifies the certificate or its issuer. Advice follows after a semicolon.
     let finding = common(subjects, |it| first_detail(it)?.split("; ").next())?;
-    Some(failure(format!("{reason}, {}", finding.trim())))
+    Some(format!("{reason}, {}", finding.trim()))
 }
 
-fn dns_zone(subjects: &[&Subject]) -> Option<Shared> {
+fn dns_zone(subjects: &[&Subject]) -> Option<String> {
     if !all_fail_with(subjects, &NAME_FAILURES) {
         return None;
     }
@@ -137,11 +128,10 @@ fn dns_zone(subjects: &[&Subject]) -> Option<Shared> {
         Some(name) => format!("{name} does not resolve"),
         None => format!("their names in {zone} do not resolve"),
     };
-    let sentence = format!("All have names in {zone} that do not resolve.");
-    Some(Shared { phrase, sentence })
+    Some(phrase)
 }
 
-fn dependency(subjects: &[&Subject]) -> Option<Shared> {
+fn dependency(subjects: &[&Subject]) -> Option<String> {
     let mut candidates = subjects[0].dependencies();
     let name = candidates.find(|name| {
         subjects
@@ -151,18 +141,23 @@ fn dependency(subjects: &[&Subject]) -> Option<Shared> {
     Some(property(subjects, &format!("depend on {name}")))
 }
 
-fn subnet(subjects: &[&Subject]) -> Option<Shared> {
+fn subnet(subjects: &[&Subject]) -> Option<String> {
     // A host that refuses a connection proves that its network works.
     if !subjects.iter().all(|it| is_silent(it)) {
         return None;
     }
-    let network = common(subjects, |it| failed_address(it).map(network_of))?;
-    let length = if network.is_ipv4() { 24 } else { 64 };
-    is_one_network(subjects, network)
-        .then(|| property(subjects, &format!("are in {network}/{length}")))
+    let network = common(subjects, |it| failed_address(it).map(Network::of))?;
+    is_one_network(subjects, failed_address(subjects[0])?)
+        .then(|| property(subjects, &format!("are in {network}")))
 }
 
-fn label(subjects: &[&Subject]) -> Option<Shared> {
+/// The server that returns errors for all targets. The cause may lie behind it.
+fn server(subjects: &[&Subject]) -> Option<String> {
+    let address = common(subjects, |it| it.host().and(it.onset)?.address)?;
+    is_one_network(subjects, address).then(|| property(subjects, &format!("are on {address}")))
+}
+
+fn label(subjects: &[&Subject]) -> Option<String> {
     // Links and the labels of status pages do not describe the target.
     let (key, value) = subjects[0]
         .labels
@@ -172,28 +167,17 @@ fn label(subjects: &[&Subject]) -> Option<Shared> {
     Some(property(subjects, &format!("have {key}={value}")))
 }
 
-fn group(subjects: &[&Subject]) -> Option<Shared> {
+fn group(subjects: &[&Subject]) -> Option<String> {
     let group = common(subjects, |it| it.group.as_deref())?;
     Some(property(subjects, &format!("are in group {group}")))
 }
 
-fn reason(subjects: &[&Subject]) -> Option<Shared> {
-    common_reason(subjects).map(|reason| failure(reason.to_owned()))
-}
-
-fn failure(phrase: String) -> Shared {
-    let sentence = format!("All fail with: {phrase}.");
-    Shared { phrase, sentence }
-}
-
 /// A property that does not say how the targets fail, so its phrase adds their common reason.
-fn property(subjects: &[&Subject], predicate: &str) -> Shared {
-    let phrase = match common_reason(subjects) {
+fn property(subjects: &[&Subject], predicate: &str) -> String {
+    match common_reason(subjects) {
         Some(reason) => format!("{reason}, all {predicate}"),
         None => format!("all {predicate}"),
-    };
-    let sentence = format!("All {predicate}.");
-    Shared { phrase, sentence }
+    }
 }
 
 fn common_reason<'a>(subjects: &[&'a Subject]) -> Option<&'a str> {
@@ -262,11 +246,4 @@ fn unresolved_name(subject: &Subject) -> Option<&str> {
 /// Two sites may use the same private addresses.
 fn is_one_network(subjects: &[&Subject], address: IpAddr) -> bool {
     Scope::of(address) == Scope::Public || common(subjects, |it| Some(&it.zones)).is_some()
-}
-
-fn network_of(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(it) => IpAddr::V4((it.to_bits() & (u32::MAX << 8)).into()),
-        IpAddr::V6(it) => IpAddr::V6((it.to_bits() & (u128::MAX << 64)).into()),
-    }
 }

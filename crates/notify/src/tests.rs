@@ -28,10 +28,11 @@ use testkit::fixtures::{
 };
 use testkit::http::Server;
 
+use crate::cause::cause;
 use crate::layout::text;
 use crate::samples::{of_every_state, test_message};
 use crate::template::Template;
-use crate::wording::{cause, format_duration, state, title};
+use crate::wording::{format_duration, state, title};
 use crate::*;
 
 fn origin() -> Origin {

@@ -11,6 +11,7 @@ use model::State;
 use model::alerting::{Act, Condition, End, Fault, IncidentKind, Item, Kind, Message, Subject};
 use serde_json::{Value, json};
 
+use crate::cause::cause;
 use crate::layout::{by_reason, shortened, text};
 use crate::samples::is_test;
 use crate::shared::{common, shared};
@@ -268,7 +269,7 @@ pub(crate) fn title(items: &[Item], now: Wall) -> String {
     let has_nodes = items.iter().any(|item| item.subject.is_node);
     match shared(&items).filter(|_| !has_nodes) {
         Some(shared) => {
-            let phrase = shortened(&shared.phrase, TITLE_SHARED);
+            let phrase = shortened(&shared, TITLE_SHARED);
             format!(
                 "{summary}: {phrase} ({})",
                 names(&items, TITLE_NAMES_AFTER_SHARED)
@@ -571,9 +572,4 @@ pub(crate) fn format_time(at: Wall, zone: &TimeZone) -> String {
     let at = Timestamp::from_millisecond(at.0).unwrap_or_default();
     let local = at.to_zoned(zone.clone());
     local.strftime("%Y-%m-%d %H:%M:%S %Z").to_string()
-}
-
-/// Describes a property that all targets share, which suggests a common cause.
-pub(crate) fn cause(items: &[Item]) -> Option<String> {
-    shared(&distinct(items)).map(|it| it.sentence)
 }

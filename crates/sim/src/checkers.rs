@@ -14,6 +14,7 @@ mod journal;
 mod limits;
 mod links;
 mod pairing;
+mod recoveries;
 mod routing;
 mod schedule;
 mod states;

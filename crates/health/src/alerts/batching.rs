@@ -166,6 +166,10 @@ impl Alerts {
                 self.clear_failures(sink, delivery, now);
             }
         }
+        let groups = std::mem::take(&mut due.groups);
+        if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
+            self.wake_at(now, wall, next);
+        }
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
@@ -274,8 +278,7 @@ impl Alerts {
         fails: &dyn Fn() -> bool,
     ) {
         let new = |act| {
-            let is_new =
-                |a: &&Alert| a.act == act && !was_attempted(a) && delivery.retries.get(a).is_none();
+            let is_new = |a: &&Alert| a.act == act && delivery.is_unattempted(a);
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
         let (begins, ends) = (new(Act::Begins), new(Act::Ends));
@@ -291,12 +294,14 @@ impl Alerts {
             // Each node that takes over as sender restarts the batching timer, which could delay an alert
             // again and again. Stop batching once an outage alert has been due for `OVERDUE`.
             let is_overdue = |Alert { id, record, .. }: &&Alert| {
-                record.kind == Kind::Outage
-                    && after(record.began, sink.after + OVERDUE) <= wall
-                    && self
-                        .subjects
-                        .get(id)
-                        .is_some_and(|it| !it.is_unchecked && !it.is_node)
+                let Some(subject) = self.subjects.get(id) else {
+                    return false;
+                };
+                // An outage that continues a gap has the gap's start, but is due only since its verdict.
+                let due = after(record.began, sink.after).max(subject.since);
+                let is_verdict =
+                    record.kind == Kind::Outage && !subject.is_unchecked && !subject.is_node;
+                is_verdict && after(due, OVERDUE) <= wall
             };
             due.is_incomplete
                 || due.awaits_checks && waited < RECHECK
@@ -340,7 +345,7 @@ impl Alerts {
                 self.wake_at(now, wall, at);
                 continue;
             }
-            let is_new = retry.is_none() && !was_attempted(&alert);
+            let is_new = delivery.is_unattempted(&alert);
             let is_blocked = is_new && blocked.contains(&incident(&alert));
             let waits = if record.kind.is_fault() {
                 faults_wait
@@ -417,13 +422,6 @@ impl Alerts {
         self.failing
             .is_some_and(|at| now.since(at) < PEER_VERDICT_WAIT)
     }
-}
-
-/// Whether an alert's delivery record shows an earlier attempt to send it, possibly by another node.
-fn was_attempted(alert @ Alert { act, record, .. }: &Alert) -> bool {
-    alert.doubt().is_some()
-        || !record.reached.is_empty()
-        || *act == Act::Begins && record.group != 0 && !record.is_delivered
 }
 
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached

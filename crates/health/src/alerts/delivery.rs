@@ -170,6 +170,16 @@ impl Delivery {
         records.any(|it| it.is_delivered && it.kind == Kind::Outage)
     }
 
+    /// Whether no node is known to have attempted to send an alert.
+    pub(super) fn is_unattempted(&self, alert: &Alert) -> bool {
+        let record = &alert.record;
+        let is_unconfirmed = alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
+        !is_unconfirmed
+            && record.reached.is_empty()
+            && alert.doubt().is_none()
+            && self.retries.get(alert).is_none()
+    }
+
     pub(super) fn record(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
         records.find(|record| record.key() == alert.record.key())

@@ -166,7 +166,10 @@ impl Alerts {
         &self,
         delivery: &mut Delivery,
         Alert {
-            id, act, record, ..
+            id,
+            act,
+            record,
+            is_first,
         }: &Alert,
         wall: Wall,
     ) -> Item {
@@ -196,6 +199,7 @@ impl Alerts {
             is_gap,
             times: record.times,
             group: record.group,
+            joins_group: *is_first && open.is_some(),
             closes_group: *act == Act::Ends && is_last,
             ended: (*act == Act::Ends).then_some((at, end)),
             held_by: (*act == Act::Begins)

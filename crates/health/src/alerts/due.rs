@@ -11,13 +11,15 @@ use model::{Reason, State};
 
 use super::cursor::{Cursor, following};
 use super::delivery::{Alert, Delivery};
+use super::groups::Groups;
 use super::record::DeliveryRecord;
 use super::silences::{Coverage, Silences};
 use super::{
-    Act, CERTAIN, FLAPS, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject, after, is_node,
+    Act, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject,
+    after, is_node,
 };
 use crate::defect::Defect;
-use crate::timing::{CLOCK_AHEAD, FLAPPING_OUTAGE_MIN, RESTORED_AFTER};
+use crate::timing::{CLOCK_AHEAD, DEPENDENCY_WAIT, RESTORED_AFTER};
 
 /// The inputs for working out which alerts are due for one sink.
 pub(super) struct Evaluation<'a> {
@@ -35,6 +37,7 @@ pub(super) struct Evaluation<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Due {
     pub(super) alerts: Vec<Alert>,
+    pub(super) groups: Groups,
     /// When the next alert becomes due without further input.
     pub(super) next: Option<Wall>,
     /// Some incidents have not been matched against the silences yet.
@@ -43,7 +46,7 @@ pub(super) struct Due {
     pub(super) are_silences_old: bool,
     /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
-    /// Some target is being checked again, because a silence has ended or a dependency has recovered.
+    /// Some alert waits for a check; see [`Subject::awaits_check`].
     pub(super) awaits_checks: bool,
     /// The last ids that the search has visited: `subject` in `Evaluation::subjects`, and `record` in
     /// `Delivery::records`. The next slice of the search continues after these ids.
@@ -51,6 +54,8 @@ pub(super) struct Due {
     record: Option<Arc<str>>,
     /// The current slice's additions to `Delivery::held`.
     held: Vec<(Arc<str>, Arc<str>)>,
+    /// The outages whose alerts become due within [`DEPENDENCY_WAIT`], when the sink's `after` ends.
+    imminent: BTreeSet<Arc<str>>,
     has_dependents: bool,
     has_all_problems: bool,
     /// The sink is outside its hours.
@@ -96,6 +101,7 @@ impl Evaluation<'_> {
             }
             self.due.has_all_problems = true;
             self.suppress_dependents(delivery);
+            self.due.groups = Groups::new(&self.due.alerts);
         }
         self.recoveries_and_repeats(delivery, slice)
     }
@@ -151,7 +157,7 @@ impl Evaluation<'_> {
     ) -> Option<DeliveryRecord> {
         // After a partition, one incident may have a record from each side. Prefer a delivered record, then
         // the most severe, then the latest.
-        let known = records.iter().filter(|record| record.is(incident));
+        let known = records.iter().filter(|record| record.is(subject, incident));
         let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
         if incident.level == PENDING || !self.is_for_sink(subject, incident) {
             let is_sent = known.is_some_and(|it| it.is_delivered);
@@ -162,18 +168,14 @@ impl Evaluation<'_> {
         let record = match known {
             Some(known) => self.again(known, incident, may_begin)?,
             None if !may_begin => return None,
-            None => self.first(incident)?,
+            None => self.first(id, subject, incident)?,
         };
         let is_withheld = match incident.kind {
-            Kind::Outage => {
-                self.flaps(delivery, id, subject)
-                    && !self.has_lasted(incident.began, FLAPPING_OUTAGE_MIN)
-            }
             Kind::Flapping => !self.flaps(delivery, id, subject),
-            Kind::Domain => {
+            Kind::Certificate | Kind::Domain => {
                 incident.began <= self.wall && self.gets_expiry_as_outage(delivery, id, subject)
             }
-            Kind::Certificate | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => false,
+            Kind::Outage | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => false,
         };
         if is_withheld {
             return None;
@@ -203,19 +205,51 @@ impl Evaluation<'_> {
             || delivery.retries.has_alert(id, incident.kind, began)
     }
 
-    fn first(&mut self, incident: &Incident) -> Option<DeliveryRecord> {
+    fn first(
+        &mut self,
+        id: &Arc<str>,
+        subject: &Subject,
+        incident: &Incident,
+    ) -> Option<DeliveryRecord> {
         let delay = self.sink.after;
         let is_due = match incident.kind {
             Kind::Certificate | Kind::Domain => {
                 delay.is_zero() || self.is_due(delayed_warning(incident.began, delay))
             }
-            Kind::Outage
-            | Kind::Flapping
-            | Kind::Condition(_)
-            | Kind::LongPause
-            | Kind::Fault(_) => self.has_lasted(incident.began, delay),
+            Kind::Outage => self.is_outage_due(id, subject, incident),
+            Kind::Flapping | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => {
+                self.has_lasted(incident.began, delay)
+            }
         };
         is_due.then(|| DeliveryRecord::new(incident, self.wall))
+    }
+
+    /// Whether the sink's `after` has passed. The outages of a flapping target add up.
+    fn is_outage_due(&mut self, id: &Arc<str>, subject: &Subject, outage: &Incident) -> bool {
+        let mut delay = self.sink.after;
+        if !subject.is_unchecked
+            && let Some(flapping) = self.flapping(id, subject)
+        {
+            delay = delay.saturating_sub(flapping.downtime);
+        }
+        if self.has_lasted(outage.began, delay) {
+            return true;
+        }
+        if after(outage.began, delay) <= after(self.wall, DEPENDENCY_WAIT) && !subject.is_node {
+            self.due.imminent.insert(Arc::clone(id));
+        }
+        false
+    }
+
+    /// The target's flapping, unless one of its last outages began during a silence or maintenance.
+    fn flapping(&mut self, id: &Arc<str>, subject: &Subject) -> Option<Flapping> {
+        let flapping = subject.flapping?;
+        for began in subject.outages.starts().take(FLAPS) {
+            if let Coverage::Silenced(_) = self.coverage(id, subject, Kind::Outage, Some(began)) {
+                return None;
+            }
+        }
+        Some(flapping)
     }
 
     /// Decides whether to resend an incident that has the delivery record `known`. If a retry or reminder is
@@ -253,7 +287,7 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Whether the sink learns of a domain's expiry through an outage, so that a warning would repeat it. The
+    /// Whether the sink learns of an expiry through an outage, so that a warning would repeat it. The
     /// warning stays open, because its end would announce a renewal.
     fn gets_expiry_as_outage(
         &mut self,
@@ -265,17 +299,21 @@ impl Evaluation<'_> {
             // The verdict is pending. A domain whose renewal is merely unpaid will be up.
             return subject.state == State::Unknown;
         };
-        if *subject.reason != Reason::DomainExpired.description() {
+        let expiries = [Reason::CertExpired, Reason::DomainExpired];
+        if !expiries
+            .iter()
+            .any(|it| *subject.reason == it.description())
+        {
             return false;
         }
-        let is_sent = delivery.records(id).iter().any(|it| it.is(outage));
+        let is_sent = delivery.records(id).iter().any(|it| it.is(subject, outage));
         is_sent
             || outage.level == PENDING
             || self.is_for_sink(subject, outage)
                 && self.coverage(id, subject, Kind::Outage, None) == Coverage::Clear
     }
 
-    /// Whether the sink gets one flapping alert for this target instead of an alert for each outage.
+    /// Whether the sink gets the warning that this target is flapping.
     fn flaps(&mut self, delivery: &Delivery, id: &Arc<str>, subject: &Subject) -> bool {
         let Some(incident) = subject.incident(Kind::Flapping) else {
             return false;
@@ -284,7 +322,7 @@ impl Evaluation<'_> {
         let counts = delivery
             .records(id)
             .iter()
-            .any(|record| record.is(incident))
+            .any(|record| record.is(subject, incident))
             || is_clear(Kind::Flapping, None) && {
                 let downs = subject.downs.iter();
                 downs
@@ -319,10 +357,11 @@ impl Evaluation<'_> {
             // The result of a dependency's check decides whether its dependents need an alert.
             subject.awaits_check
                 || sending.contains(id)
+                || self.due.imminent.contains(id)
                 || delivery
                     .records(id)
                     .iter()
-                    .any(|record| record.is_delivered && record.is(outage))
+                    .any(|record| record.is_delivered && record.is(subject, outage))
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
         };
         let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
@@ -358,6 +397,9 @@ impl Evaluation<'_> {
             let subject = subjects.get(id).map(Arc::as_ref);
             last = Some(id);
             for record in records {
+                if let Some(subject) = subject.filter(|_| record.kind == Kind::Outage) {
+                    self.due.groups.add(record, subject);
+                }
                 let open: &mut Option<Kind> = groups.entry(record.group).or_default();
                 if !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record) {
                     let mut record = record.clone();
@@ -383,25 +425,46 @@ impl Evaluation<'_> {
     }
 
     /// Whether the incident of a record is still open.
-    fn lasts(&self, id: &Arc<str>, subject: Option<&Subject>, record: &DeliveryRecord) -> bool {
+    fn lasts(&mut self, id: &Arc<str>, subject: Option<&Subject>, record: &DeliveryRecord) -> bool {
         let Some(subject) = subject else {
             // This process may have just started and not know the node or target yet. Keep the incident open
             // if `id` is a node, or if a pending config revision may define the target.
             return is_node(id) || self.awaits_targets;
         };
-        subject.incidents.iter().any(|incident| record.is(incident))
+        subject
+            .incidents
+            .iter()
+            .any(|incident| record.is(subject, incident))
             || match record.kind {
                 // A flapping incident lasts while the target is down or has not been stable long enough.
                 Kind::Flapping => {
                     subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
                 }
-                Kind::Outage
-                | Kind::Certificate
+                Kind::Outage => self.awaits_stability(id, subject, record),
+                Kind::Certificate
                 | Kind::Domain
                 | Kind::Condition(_)
                 | Kind::LongPause
                 | Kind::Fault(_) => false,
             }
+    }
+
+    /// Whether the alert about an earlier outage stays open, because its target is flapping.
+    fn awaits_stability(
+        &mut self,
+        id: &Arc<str>,
+        subject: &Subject,
+        record: &DeliveryRecord,
+    ) -> bool {
+        if record.level < CERTAIN || subject.flapping.is_none_or(|it| record.began < it.floor) {
+            return false;
+        }
+        // A lasting outage or a gap has its own alert, but a recovery of the earlier one would be false.
+        if subject.state != State::Up {
+            return true;
+        }
+        self.flapping(id, subject)
+            .is_some_and(|it| !self.has_lasted(it.changed_at, FLAPS_FOR))
     }
 }
 

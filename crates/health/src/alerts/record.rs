@@ -7,7 +7,7 @@ use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::doubt::Doubt;
-use super::{Incident, Kind};
+use super::{Incident, Kind, Subject};
 
 /// The delivery record of one incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) at: Wall,
     /// How often the incident was delivered.
     pub(crate) times: u16,
-    /// Identifies the message that first reported the incident; 0 until that message is built.
+    /// Identifies the incident's group by its first message; 0 until the incident has a group.
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
@@ -58,9 +58,9 @@ impl DeliveryRecord {
         (self.kind, self.began, self.group)
     }
 
-    /// Whether this record is about `incident`.
-    pub(crate) fn is(&self, incident: &Incident) -> bool {
-        self.kind == incident.kind && self.began >= incident.floor
+    /// Whether this record is about `incident` of `subject`.
+    pub(crate) fn is(&self, subject: &Subject, incident: &Incident) -> bool {
+        self.kind == incident.kind && self.began >= subject.floor(incident)
     }
 
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {

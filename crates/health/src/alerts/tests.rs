@@ -1,8 +1,10 @@
 //! Tests of the alerts state machine over hours of virtual time. Many cover problems that users
 //! have reported with other tools.
 
+mod acknowledgements;
 mod delivery;
 mod doubt;
+mod flapping;
 mod hours;
 mod suppression;
 
@@ -446,22 +448,6 @@ fn a_certificate_warning_is_sent_once_at_each_threshold_before_the_expiry() {
 }
 
 #[test]
-fn a_flapping_target_causes_one_alert_and_one_recovery() {
-    let mut harness = Harness::new();
-    let flaps = |subject: &mut Subject| mark_flapping(subject, Wall(1_000));
-    for _ in 0..10 {
-        harness.set_state_with("web", State::Down, flaps);
-        harness.run_minutes(1);
-        harness.set_state_with("web", State::Up, flaps);
-        harness.run_minutes(1);
-    }
-    assert_eq!(harness.received.len(), 1);
-    assert_eq!(harness.received.remove(0).items[0].kind, Kind::Flapping);
-    harness.run_minutes(12);
-    assert_eq!(harness.received(), ["Ends 1 web"]);
-}
-
-#[test]
 fn a_sink_with_a_delay_receives_an_outage_only_after_that_delay() {
     let mut harness = Harness::delayed(30);
     harness.stays("web", State::Down, 29);
@@ -483,26 +469,6 @@ fn the_recovery_is_sent_if_the_response_to_the_alert_was_lost() {
     harness.answer = Answer::Delivered;
     harness.stays("web", State::Up, 2);
     assert_eq!(harness.received(), ["Ends 0 web"]);
-}
-
-#[test]
-fn a_flapping_target_that_stays_down_causes_an_outage_alert() {
-    let mut harness = Harness::new();
-    let flapping = flapping_since(harness.wall());
-    harness.set_state_with("web", State::Down, |subject| {
-        let mut incidents = subject.incidents.to_vec();
-        incidents.push(flapping);
-        subject.incidents = incidents.into();
-        subject.downs = [subject.since; 3].into();
-    });
-    harness.run_minutes(1);
-    assert_eq!(harness.received().len(), 1, "the flapping alert");
-    harness.run_minutes(2);
-    let received = harness.received.last().expect("a message");
-    assert_eq!(
-        (received.items.len(), received.items[0].kind),
-        (1, Kind::Outage)
-    );
 }
 
 #[test]

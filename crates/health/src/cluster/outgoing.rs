@@ -106,6 +106,18 @@ impl Cluster {
         }
     }
 
+    /// Sends a target's streak to the owner of its `dependency`, unless that node gets it as a standby.
+    pub(crate) fn send_dependent_streak(&mut self, slot: Slot, streak: &Streak, dependency: Slot) {
+        let Some(owner) = self.ownership.owners(dependency).next() else {
+            return;
+        };
+        let has_it = owner.name == self.members.name
+            || self.ownership.owners(slot).any(|it| it.name == owner.name);
+        if !has_it && let Some(id) = self.members.living(&owner.name) {
+            self.send_section(id, &Section::Streak(streak.clone()));
+        }
+    }
+
     /// Sends a target's streak to the member `to`, if that member is the target's owner or standby.
     pub(crate) fn repeat_streak(&mut self, slot: Slot, streak: Streak, to: NodeId) {
         let is_it = |it: &ownership::Member| self.members.living(&it.name) == Some(to);

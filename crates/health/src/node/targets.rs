@@ -315,6 +315,10 @@ impl Node {
         self.scheduler(|it, cx| {
             it.status_stored(cx, slot, (!is_behind).then_some(state), seen == 0)
         });
+        if entry.status.is_outage() && !shown.status.is_outage() {
+            let cx = &mut self.shared.context();
+            self.scheduler.check_dependencies(cx, &self.verdicts, slot);
+        }
         if self.owns(slot) {
             self.scheduler.update_failing(&self.shared.active, slot);
             self.verdicts(|it, cx| it.collapse(cx, slot));

@@ -125,6 +125,7 @@ impl Node {
         self.incidents.review(cx, &self.verdicts);
         self.apply_effects();
         self.scheduler(Scheduler::except_hanging);
+        self.scheduler(Scheduler::review_dependencies);
         self.origins
             .retire_earlier(&mut self.shared.cluster, self.shared.now);
         self.scheduler(Scheduler::expire_streaks);
@@ -245,6 +246,12 @@ impl Node {
             }
             Effect::Streak(streak) => {
                 self.verdicts.streak_received(cx, &streak);
+                if let Some(target) = cx.known(&streak.target).filter(|_| streak.failures > 0)
+                    && !cx.row(target.slot).is_outage()
+                {
+                    self.scheduler
+                        .check_dependencies(cx, &self.verdicts, target.slot);
+                }
                 self.scheduler.receive_streak(cx, streak);
             }
             Effect::StatsRequest(from, request) => self

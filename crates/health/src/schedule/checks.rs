@@ -165,6 +165,8 @@ impl Scheduler {
                 self.totals.skipped += 1;
                 self.overload.skipped();
             }
+        } else if self.dependencies.replace_check(now, slot, active) {
+            // The target is being checked at the pace of a failing dependent.
         } else if self.pace.has_capacity(now.since(due)) {
             // If the target is also queued for its first check, this check replaces that queue entry.
             active.waits = false;

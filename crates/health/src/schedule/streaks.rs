@@ -426,12 +426,13 @@ impl Scheduler {
             if is_owner {
                 self.save_streak(cx, verdicts, row);
             }
+            let streak = current_streak(row, &cx.active[slot.index()]);
+            self.inform_dependencies(cx, verdicts, slot, &streak);
             if !cx.is_alone {
-                let streak = current_streak(row, &cx.active[slot.index()]);
                 // If the target is restricted to zones, its standbys may fail together with its owner.
-                // `is_local` makes `send_streak` send the streak to the nodes that send alerts too.
                 let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
-                cx.cluster.send_streak(slot, &streak, is_local);
+                let to_senders = is_local || self.dependencies.contains(slot);
+                cx.cluster.send_streak(slot, &streak, to_senders);
             }
         }
     }

@@ -2,9 +2,12 @@
 //!
 //! Records consist of tagged fields, like definitions. Unknown fields from newer releases are skipped.
 
+use std::net::IpAddr;
+
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Origin, Version, Wall};
-use model::{Event, Reason, State, Status, Transition};
+use base::{Duration, Origin, Version, Wall};
+use model::alerting::Flapping;
+use model::{Event, Onset, Reason, State, Status, Transition};
 
 use super::streak::Counters;
 
@@ -84,7 +87,7 @@ pub(crate) fn decode_event(bytes: &[u8]) -> Result<Event, DecodeError> {
     })
 }
 
-/// Encodes a status as the fields with tags 1 to 6. Callers may append fields with tags of 7 and above.
+/// Encodes a status as the fields with tags 1 to 6 and 12 to 14. Callers may append the tags 7 to 11.
 pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     w.field_number(1, state_number(status.state));
     w.field(2, |w| w.signed(status.since.0));
@@ -99,6 +102,52 @@ pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     if let Some(at) = status.resumed {
         w.field(12, |w| w.signed(at.0));
     }
+    if let Some(onset) = &status.onset {
+        w.field(13, |w| put_onset(w, onset));
+    }
+    if let Some(flapping) = &status.flapping {
+        w.field(14, |w| put_flapping(w, flapping));
+    }
+}
+
+fn put_onset(w: &mut Writer, onset: &Onset) {
+    w.signed(onset.failed_at.0);
+    w.signed(onset.failed_at.0.wrapping_sub(onset.passed_at.0));
+    match onset.address {
+        Some(IpAddr::V4(address)) => w.bytes(&address.octets()),
+        Some(IpAddr::V6(address)) => w.bytes(&address.octets()),
+        None => w.bytes(&[]),
+    }
+}
+
+fn get_onset(mut r: Reader<'_>) -> Result<Onset, DecodeError> {
+    let failed_at = Wall(r.signed()?);
+    let passed_at = Wall(failed_at.0.wrapping_sub(r.signed()?));
+    let octets = r.bytes()?;
+    let ipv4 = <[u8; 4]>::try_from(octets).map(IpAddr::from);
+    let ipv6 = <[u8; 16]>::try_from(octets).map(IpAddr::from);
+    Ok(Onset {
+        passed_at,
+        failed_at,
+        address: ipv4.or(ipv6).ok(),
+    })
+}
+
+fn put_flapping(w: &mut Writer, flapping: &Flapping) {
+    w.signed(flapping.floor.0);
+    w.signed(flapping.changed_at.0);
+    for span in [flapping.downtime, flapping.longest] {
+        w.number(u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
+    }
+}
+
+fn get_flapping(mut r: Reader<'_>) -> Result<Flapping, DecodeError> {
+    Ok(Flapping {
+        floor: Wall(r.signed()?),
+        changed_at: Wall(r.signed()?),
+        downtime: Duration::from_millis(r.number()?),
+        longest: Duration::from_millis(r.number()?),
+    })
 }
 
 pub(crate) fn encode_status(status: &Status, counters: &Counters) -> Vec<u8> {
@@ -143,6 +192,8 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
                 counters.window = field.number()?;
             }
             12 => status.resumed = Some(Wall(field.signed()?)),
+            13 => status.onset = Some(get_onset(field)?),
+            14 => status.flapping = Some(get_flapping(field)?),
             _ => {}
         }
     }

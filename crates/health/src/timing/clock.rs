@@ -59,10 +59,10 @@ impl NodeClock {
         Time(at.saturating_sub(self.offset).max(0).unsigned_abs())
     }
 
-    /// Converts a monotonic time to the wall clock, for display.
-    pub(crate) fn wall(&self, now: Time) -> Wall {
+    /// Converts a monotonic time to the wall clock. It may precede the last reading.
+    pub(crate) fn wall(&self, at: Time) -> Wall {
         self.last_reading.map_or(Wall(0), |(then, wall)| {
-            wall.plus_micros(i64::try_from(now.since(then).as_micros()).unwrap_or(i64::MAX))
+            wall.plus_micros(signed(at) - signed(then))
         })
     }
 }

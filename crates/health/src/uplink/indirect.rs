@@ -7,9 +7,9 @@
 use std::net::{IpAddr, SocketAddr};
 
 use base::Time;
-use model::{Connection, Distance, Server};
+use model::{Connection, Distance, Network, Server};
 
-use super::host::{Host, Network};
+use super::host::Host;
 use super::witness::Witness;
 use super::{Contact, Finding, NOWHERE, Path, PathId, Uplink, is_link, is_outward};
 

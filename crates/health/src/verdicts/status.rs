@@ -74,7 +74,8 @@ impl Verdicts {
             self.awaited.insert(slot);
             return;
         }
-        let status = newest.changed(to, at, why.0, why.1, 0);
+        let mut status = newest.changed(to, at, why.0, why.1, 0);
+        status.onset = self.take_onset(cx, slot, &status);
         self.write_entry(cx, slot, status, votes);
     }
 

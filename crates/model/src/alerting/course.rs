@@ -3,9 +3,10 @@
 //! One alert covers a gap and the outage that follows it. Its wording depends on the target's status alone,
 //! so it is the same whichever node sends it.
 
-use base::Wall;
+use base::{Duration, Wall};
 
 use super::subject::{CERTAIN, Subject};
+use crate::between;
 use crate::outcome::Reason;
 use crate::status::{State, Status};
 
@@ -90,6 +91,17 @@ impl RecentOutages {
         }
         spans.extend(began.map(|began| span(began, Wall(i64::MAX))));
         Self(spans.into())
+    }
+
+    /// When each outage began, latest first.
+    pub fn starts(&self) -> impl Iterator<Item = Wall> {
+        self.0.iter().rev().map(|span| span.began)
+    }
+
+    /// How much of each outage lies between two times.
+    pub(super) fn lengths(&self, from: Wall, until: Wall) -> impl Iterator<Item = Duration> {
+        let overlap = move |span: &Span| between(span.began.max(from), span.until.min(until));
+        self.0.iter().map(overlap)
     }
 }
 

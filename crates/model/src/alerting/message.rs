@@ -49,8 +49,10 @@ pub struct Item {
     pub is_gap: bool,
     /// How many times this incident was sent before.
     pub times: u16,
-    /// The id of the group of incidents that were first reported together, in one message.
+    /// The id of the group: the incidents that were first reported together, and those that joined them.
     pub group: u64,
+    /// Whether this alert adds its target to a group that the sink already knows.
+    pub joins_group: bool,
     /// Whether this recovery ends the last open incident with this `group`.
     pub closes_group: bool,
     /// When the incident ended, and how.

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use base::{Duration, Wall};
 
 use super::course::RecentOutages;
+use super::flapping::Flapping;
 use super::kind::{Fault, Kind};
 use super::warning::{FLAPS_FOR, Warning, flaps};
-use crate::definition::{Definition, ProbeKinds};
+use crate::definition::{Definition, Locations, ProbeKinds, Zones};
 use crate::outcome::Reason;
-use crate::status::{State, Status, Transition};
+use crate::status::{Onset, State, Status, Transition};
 
 /// A target or node that alerts are about.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,8 +30,17 @@ pub struct Subject {
     pub is_overall: bool,
     /// Whether no node can check the target. If so, `reason` and `detail` give the cause.
     pub is_unchecked: bool,
-    /// Whether the target is being checked again, because a silence has ended or a dependency has recovered.
+    /// Whether the target sends heartbeats.
+    pub is_job: bool,
+    /// Whether the alert waits for a check: of a dependency, or of the target after a silence has ended or a
+    /// dependency has recovered.
     pub awaits_check: bool,
+    /// See [`Status::resumed`].
+    pub resumed: Option<Wall>,
+    /// When and where the last outage began.
+    pub onset: Option<Onset>,
+    /// The zones of the target's `from`, unless each checks it separately.
+    pub zones: Option<Zones>,
     /// The target's group.
     pub group: Option<Arc<str>>,
     /// The target's labels.
@@ -60,12 +70,18 @@ pub struct Subject {
     /// The time within which a check notices that the target has failed: the interval, plus the timeout, plus
     /// 1 s. Targets that fail at the same moment therefore all have a failed check within this time.
     pub falls_in: Duration,
+    /// The longest time from the target's failure until all nodes show it as down.
+    pub down_within: Duration,
     /// How long the target takes to be marked as up once it is reachable again.
     pub rises_in: Duration,
     /// The times at which the target went down; empty unless it is flapping.
     pub downs: Box<[Wall]>,
     /// When to look at a flapping target again. It stops flapping then, unless its state changes first.
     pub look_at: Option<Wall>,
+    /// See [`Status::flapping`].
+    pub flapping: Option<Flapping>,
+    /// Until when the current outage continues the alert about the flapping; `None` if it has its own.
+    pub continues_until: Option<Wall>,
     /// Whether the target's definition was deleted.
     pub is_gone: bool,
 }
@@ -105,6 +121,8 @@ pub const UNCERTAIN: u8 = 1;
 pub const CERTAIN: u8 = 2;
 /// The [`Subject::reason`] of a target that cannot be checked because this node has lost its uplink.
 pub const NO_UPLINK: &str = "no uplink";
+/// The reason if the internet responds, but no host of the target's network does.
+pub const SILENT_NETWORK: &str = "network unreachable";
 
 impl Subject {
     /// Creates the subject for a target. `warnings` are the warnings that the target's owner has found.
@@ -137,6 +155,11 @@ impl Subject {
         }
         let last = status.recent.last().map_or(status.since, |last| last.at);
         let rises = definition.interval * u32::from(definition.rule.rise);
+        let zones = match &definition.from {
+            Some(Locations::Only(zones)) => Some(Arc::clone(zones)),
+            Some(Locations::Each(..)) | None => None,
+        };
+        let lasts_from = status.flapping.map(|it| after(it.changed_at, it.lasting()));
         Self {
             name: Arc::clone(&definition.name),
             title: definition.title.clone(),
@@ -144,7 +167,11 @@ impl Subject {
             is_zone: false,
             is_overall: definition.is_overall(),
             is_unchecked: status.reason == Reason::NoLiveNode,
+            is_job: definition.probe.is_push(),
             awaits_check: false,
+            resumed: status.resumed,
+            onset: status.onset,
+            zones,
             group: definition.group.clone(),
             labels: definition.labels.clone(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
@@ -165,9 +192,14 @@ impl Subject {
             incidents: incidents.into(),
             outages: RecentOutages::of(status),
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
+            down_within: definition.verdict_time()
+                + definition.timeout * 2
+                + Duration::from_secs(2),
             rises_in: rises + definition.timeout + Duration::from_secs(1),
             downs: downs.into(),
             look_at: flaps.map(|_| after(last, FLAPS_FOR)),
+            flapping: status.flapping,
+            continues_until: lasts_from.filter(|at| status.is_outage() && now < *at),
             is_gone: false,
         }
     }
@@ -176,6 +208,31 @@ impl Subject {
     #[must_use]
     pub fn title(&self) -> &str {
         self.title.as_deref().unwrap_or(&self.name)
+    }
+
+    /// The host in the probe's address, which is a URL or `host:port`.
+    #[must_use]
+    pub fn host(&self) -> Option<&str> {
+        let address = &*self.address;
+        let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+        let rest = rest.split(['/', '?']).next()?;
+        let rest = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
+        let host = match rest.strip_prefix('[') {
+            Some(v6) => v6.split_once(']')?.0,
+            None => rest.rsplit_once(':').map_or(rest, |(host, _)| host),
+        };
+        (!host.is_empty() && !host.contains('$')).then_some(host)
+    }
+
+    /// The earliest start of an alert or acknowledgement that applies to `incident`. The short outages of a
+    /// flapping target share both.
+    #[must_use]
+    pub fn floor(&self, incident: &Incident) -> Wall {
+        let continues = incident.kind == Kind::Outage && self.continues_until.is_some();
+        match self.flapping {
+            Some(flapping) if continues => flapping.floor.min(incident.floor),
+            _ => incident.floor,
+        }
     }
 
     /// Adds an outage for a target that no node has been able to check since `began`. Also makes the target
@@ -247,9 +304,9 @@ impl Subject {
         self
     }
 
-    /// Whether the target cannot be checked because this node's uplink is lost.
+    /// Whether the target cannot be checked because this node has lost the path to it.
     pub fn lacks_uplink(&self) -> bool {
-        self.is_unchecked && *self.reason == *NO_UPLINK
+        self.is_unchecked && [NO_UPLINK, SILENT_NETWORK].contains(&&*self.reason)
     }
 
     /// What messages call the targets that this subject depends on, without nodes and zones.
@@ -279,7 +336,11 @@ impl Subject {
             is_zone: zone.is_some(),
             is_overall: false,
             is_unchecked: false,
+            is_job: false,
             awaits_check: false,
+            resumed: None,
+            onset: None,
+            zones: None,
             group: None,
             labels: Box::default(),
             depends_on: Box::default(),
@@ -294,9 +355,12 @@ impl Subject {
             incidents: [incident].into(),
             outages: RecentOutages::default(),
             falls_in: Duration::ZERO,
+            down_within: Duration::ZERO,
             rises_in: Duration::ZERO,
             downs: Box::default(),
             look_at: None,
+            flapping: None,
+            continues_until: None,
             is_gone: false,
         }
     }
@@ -326,6 +390,7 @@ impl Subject {
             incidents: Box::default(),
             since: now,
             look_at: None,
+            flapping: None,
             is_gone: true,
             ..self
         }

@@ -147,13 +147,14 @@ pub fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
             (_, State::Up) => is_same_outage = false,
             (State::Down, _) | (_, State::Paused | State::Unknown) => {}
             (_, State::Down) => {
-                if !std::mem::take(&mut is_same_outage) && last.at.0 - t.at.0 < window {
+                if !std::mem::take(&mut is_same_outage) && last.at.0.saturating_sub(t.at.0) < window
+                {
                     downs.push(t.at);
                 }
             }
         }
     }
-    let is_calm = now.0 - last.at.0 >= window;
+    let is_calm = now.0.saturating_sub(last.at.0) >= window;
     (downs.len() >= FLAPS && !is_calm).then_some(downs)
 }
 

@@ -71,13 +71,18 @@ fn the_title_states_what_was_observed_of_all_targets() {
             "b:22|10.0.0.6|unreachable",
             "all are in 10.0.0.0/24",
         ),
-        (UNAVAILABLE, UNAVAILABLE, "status 503"),
+        (UNAVAILABLE, UNAVAILABLE, "status 503, all are on 10.0.0.5"),
+        (UNAVAILABLE, "http://b/|10.0.0.6|status 503", "status 503"),
         (
             expired,
             expired,
             "certificate expired, CN=a expired on 2026-01-01",
         ),
-        (expired, &expired.replace("=a", "=b"), "certificate expired"),
+        (
+            expired,
+            &expired.replace("=a", "=b"),
+            "certificate expired, all are on 10.0.0.5",
+        ),
         (unknown, unknown, "a.shop.co.uk does not resolve"),
         (
             unknown,
@@ -109,7 +114,6 @@ fn a_property_of_the_definitions_is_named_only_if_all_have_it() {
             title.contains(&format!(": status 503, all {expected} (t0, ")),
             "{title}"
         );
-        assert_eq!(cause(items), Some(format!("All {expected}.")));
     };
     edit(&mut items, |it| it.group = Some("web".into()));
     edit(&mut items[..19], |it| {

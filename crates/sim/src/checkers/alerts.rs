@@ -34,8 +34,6 @@ pub(super) const LIMIT: Duration = Duration::from_secs(70);
 const RESTART_MAX: Duration = Duration::from_secs(10);
 /// A job that reports a failure stays down until its alert is sent, for at most this long.
 pub(super) const JOB_HOLD: Duration = Duration::from_secs(20);
-/// While a `TargetFlapping` alert is open, the alert about an outage is due this much later.
-const FLAPPING_HOLD: Duration = Duration::from_mins(2);
 
 impl Truth<'_> {
     /// Fills the holes that short restarts of the node leave in `spans`. A hole is filled only if `spans`
@@ -220,15 +218,14 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             let rejected = truth.rejects(Action::RejectProblems, sink, name);
             let zone = zone_is_notified(&incidents, sink, edition);
             let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
-            let (covered, flapping) = (of(TARGET_DOWN) | &edits, of(FLAPPING));
+            let covered = of(TARGET_DOWN) | &edits;
             // A recovery may arrive when the target is already down again, so the bounds start again.
             let recoveries = truth.alerts().filter(|(request, it)| {
                 let is_recovery = it.state == State::Down && it.end.is_some();
                 request.sink == sink && *it.name == *name && is_recovery
             });
             let recoveries = Spans::after(recoveries.map(|it| it.0.at), SECOND / 1_000);
-            let unsent =
-                |due: Spans| ((due.clone() - &flapping) | &due.held(FLAPPING_HOLD)) - &covered;
+            let unsent = |due: Spans| due - &covered;
             let (mut missing, mut reported) = (Vec::new(), None);
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
@@ -274,7 +271,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 violations.add(invariant, at, (Some(node), Some(target)), message);
             }
             honest_switch(truth, (target, sink), &missing, violations);
-            let excused = of(TARGET_DOWN) | &flapping | &suppressed | &rejected;
+            let excused = of(TARGET_DOWN) | &suppressed | &rejected;
             failed_runs_are_notified(truth, (target, sink), &excused, violations);
         }
     }

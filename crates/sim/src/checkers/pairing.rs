@@ -8,6 +8,7 @@ use base::Time;
 use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, WARNINGS, ZONE_UNREACHABLE};
 use super::faults::is_fault;
 use super::limits::RESTART_MAX;
+use super::recoveries::LASTING_OUTAGE;
 use super::truth::{SECOND, Truth};
 use super::{About, Invariant, Violations, seconds};
 use crate::environment::Path;
@@ -92,12 +93,14 @@ fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut
     );
     let (t, b) = target.map_or((LIMIT, LIMIT), |it| (truth.limit(it), truth.bound(it)));
     let (bounds, mut missing, mut late) = (truth.bounds(t, b), Spans::default(), Spans::default());
+    let postponed = truth.postponed(incident);
     for span in incident.open().iter() {
         // A node beyond a partition may open the incident again, which the other side cannot know.
         let is_apart = !truth.united.contains(span.0);
         let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
         let opening = problems.find(|it| is_apart && it.0.at == span.0);
         for over in can_be_closed(truth, incident, opening.map_or(first, |it| it.0)) {
+            let over = over - &postponed;
             let open = Spans::from_iter([span]);
             missing = missing | &(bounds.past_b(&over) & &open);
             late = late | &(bounds.past_t(&over) & &open);
@@ -345,6 +348,15 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
             continue;
         };
         let target = truth.target_of(alert.alertname, &alert.name);
+        let has_stopped_flapping = |target| {
+            let down = truth.any_shows(target, |it| it.state != State::Up);
+            let began = request.at - LASTING_OUTAGE + SECOND * 2;
+            let lasting = down.around(began).is_some_and(|(from, _)| from > then.at);
+            lasting && truth.flapping(target).contains(began)
+        };
+        if alert.end.is_none() && target.is_some_and(has_stopped_flapping) {
+            continue;
+        }
         let senders = senders.iter().chain([&then.node]);
         let faults = Spans::from_iter(senders.map(|&it| may_repeat(truth, request.node, it)))
             | &truth.sink_faults(request.sink)

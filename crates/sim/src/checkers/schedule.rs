@@ -32,6 +32,15 @@ impl Truth<'_> {
         groups
     }
 
+    /// Returns the times when the target may be checked early, because a dependent has begun to fail.
+    fn failing_dependents(&self, target: usize) -> Spans {
+        let dependents = self
+            .editions()
+            .filter(|(_, it)| it.depends_on.selects(self.name(target)));
+        let failing = |(it, _)| self.healthy(it).complement().recently(self.limit(it));
+        dependents.map(failing).collect()
+    }
+
     /// Whether a node may be too crowded to start checks on time, due to low `concurrency` or many targets.
     fn is_crowded(&self) -> bool {
         self.env
@@ -153,6 +162,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         .extended_by(&sinks_down.recently(SECOND * 8));
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
+    let lost =
+        lost | &truth.during(|it| matches!(it, Action::NoVpn | Action::NoIpv6 | Action::NoProxy));
     let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15);
     let imperfect: Spans = truth.nodes().map(|it| truth.lossy_link(it.0)).collect();
     let takeover = truth.detection_times()[2] + CATCH_UP;
@@ -176,7 +187,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // checks it, and later takes it back.
         let yields = lost.extended_by(&truth.disturbed);
         let unsettled = yields.recently(truth.bound(target) + takeover) | &unsettled;
-        let rechecks = truth.rechecks(target, edition);
+        let rechecks = truth.rechecks(target, edition) | &truth.failing_dependents(target);
         let steady = ((healthy.clone() & &truth.united) - &imperfect - &unsettled)
             .held(interval * 2 + CATCH_UP)
             - &rechecks;

@@ -18,6 +18,7 @@ mod links;
 mod listed;
 mod machines;
 mod model;
+mod pages;
 mod paths;
 mod recency;
 mod scale;

@@ -131,7 +131,10 @@ impl Holds {
                 .filter(|it| is_partial(it.kind));
             warnings.for_each(|it| it.level = PENDING);
         }
-        match self.all.get(&slot).filter(|it| it.is_active) {
+        let hold = self.all.get(&slot);
+        // The owner releases an alert before it has written `resumed`.
+        subject.resumed = subject.resumed.max(hold.map(|it| it.end));
+        match hold.filter(|it| it.is_active) {
             Some(hold) => Subject {
                 awaits_check: !hold.is_for_run(),
                 ..subject.pending()

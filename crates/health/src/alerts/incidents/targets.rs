@@ -43,6 +43,10 @@ impl Incidents {
         }
         // A backlog may still hold the targets of the last review. Adding them again could keep it from ending.
         let has_backlog = self.backlog_at.is_some() && !self.touched.is_empty();
+        if !has_backlog {
+            self.touched
+                .extend(std::mem::take(&mut self.waiting_dependents));
+        }
         let watches = self.watches.iter().map(|(slot, it)| (*slot, it.until));
         for (slot, until) in watches.filter(|(slot, _)| cx.targets.rows().get(*slot).is_some()) {
             if until.is_some_and(|until| needs_check(cx, slot, until - CONFIRM_MAX)) {
@@ -205,6 +209,10 @@ impl Incidents {
         });
         let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
         let (why, floor) = ((cause.reason, cause.detail), gap_floor(&row));
+        if !subject.depends_on.is_empty() && verdicts.awaits_dependency(cx, &row) {
+            subject.awaits_check = true;
+            self.waiting_dependents.insert(slot);
+        }
         let subject = match condition {
             Condition::Clear => return Some(subject),
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
@@ -214,13 +222,14 @@ impl Incidents {
             }
             Condition::Gap(since) | Condition::PendingGap(since) => {
                 // After a restart, keep the original start, so that the sinks' `after` delays do not reset.
-                let since = since.min(facts.notified.unwrap_or(since));
+                let notified = facts.notified.filter(|_| !facts.has_changed);
+                let since = since.min(notified.unwrap_or(since));
                 subject.unchecked((since, floor), why, zones.map_or(&[], |zones| zones))
             }
             Condition::AwaitingResult => subject.unchecked((wall, floor), why, &[]),
         };
         let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
-        Some(if is_certain {
+        Some(if is_certain && !subject.awaits_check {
             subject
         } else {
             subject.pending()

@@ -19,7 +19,7 @@ const OWNER_AHEAD: i64 = 60_000;
 /// The reason why a target's alert is held.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hold {
-    end: Wall,
+    pub(super) end: Wall,
     /// When this node learned of the end.
     since: Time,
     wait: Wait,

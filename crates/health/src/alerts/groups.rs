@@ -1,0 +1,228 @@
+//! Keeps failures with one cause in one group, and reports the changes of a group in few messages.
+//!
+//! Targets with a long interval go down minutes after their cause was notified. Such a target joins the
+//! open group, so that a pager does not ring again. An unrelated failure that joined would wake nobody,
+//! so any doubt opens a new group.
+//!
+//! Each evaluation derives the groups from delivery records and statuses, so a new sender continues
+//! where the last one stopped. Start reading at [`Groups::arrange`].
+
+mod ties;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+use model::State;
+
+use super::delivery::{Alert, Delivery};
+use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
+use crate::timing::{
+    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GROUP_QUIET, JOIN_WITHIN, RECOVERIES_WAIT_MAX,
+};
+use ties::{Tie, ties};
+
+/// A smaller group causes few messages even if its targets recover one by one.
+const LARGE_GROUP: usize = 5;
+
+/// The groups of outages that one sink knows.
+#[derive(Debug, Default)]
+pub(super) struct Groups {
+    all: BTreeMap<u64, Group>,
+    /// The latest alert about each possible cause, with its group.
+    by_tie: BTreeMap<Tie, (Wall, u64)>,
+    /// Whether any alert could join a group. If not, `by_tie` is not needed.
+    has_candidates: bool,
+}
+
+#[derive(Debug, Default)]
+struct Group {
+    size: usize,
+    /// When the first alert was sent, or would have been without the sink's `after` and `hours`.
+    opened: Option<Wall>,
+    /// The first failed check of any member.
+    failed_at: Option<Wall>,
+    /// Some member has a gap or an unconfirmed outage, and may still go down.
+    has_undecided: bool,
+    /// The waiting alerts of targets that have joined, or that prove to be down.
+    alerts: Option<Wait>,
+    recoveries: Option<Wait>,
+}
+
+/// Changes that wait until no further one has come for [`GROUP_QUIET`].
+#[derive(Clone, Copy, Debug)]
+struct Wait {
+    last_change: Wall,
+    deadline: Wall,
+}
+
+impl Wait {
+    fn and(self, other: Option<Self>) -> Self {
+        let other = other.unwrap_or(self);
+        Self {
+            last_change: self.last_change.max(other.last_change),
+            deadline: self.deadline.min(other.deadline),
+        }
+    }
+
+    /// When the wait ends, unless it is over. A change that a wrong clock has dated does not wait.
+    fn end(self, wall: Wall) -> Option<Wall> {
+        let end = after(self.last_change, GROUP_QUIET).min(self.deadline);
+        let is_plausible = self.last_change <= after(wall, CLOCK_TOLERANCE);
+        (is_plausible && wall < end).then_some(end)
+    }
+}
+
+impl Groups {
+    pub(super) fn new(due: &[Alert]) -> Self {
+        Self {
+            has_candidates: due
+                .iter()
+                .any(|it| it.is_first && it.record.kind == Kind::Outage),
+            ..Self::default()
+        }
+    }
+
+    /// Adds the delivery record of an outage.
+    pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
+        let began = subject
+            .outage_start(record.began, record.level)
+            .unwrap_or(record.began);
+        let due = subject.resumed.map_or(began, |at| at.max(began));
+        let sent = record.at.min(after(due, BATCH_WAIT_MAX));
+
+        let group = self.all.entry(record.group).or_default();
+        group.size += 1;
+        group.opened = earlier(group.opened, Some(sent));
+        group.failed_at = earlier(group.failed_at, subject.onset.map(|it| it.failed_at));
+        group.has_undecided |= subject
+            .incident(Kind::Outage)
+            .is_some_and(|it| it.level.max(record.level) < CERTAIN);
+        if self.has_candidates {
+            let alert = (sent, record.group);
+            for tie in ties(subject) {
+                let latest = self.by_tie.entry(tie).or_insert(alert);
+                *latest = alert.max(*latest);
+            }
+        }
+    }
+
+    /// Assigns new outages to open groups, and removes the alerts that wait for more changes of their
+    /// group. Returns when the first of those waits ends.
+    pub(super) fn arrange(
+        mut self,
+        sink: &Sink,
+        delivery: &Delivery,
+        subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
+        alerts: &mut Vec<Alert>,
+        wall: Wall,
+    ) -> Option<Wall> {
+        // Alertmanager groups alerts by its own rules.
+        if self.all.is_empty() || sink.repeat.is_some() {
+            return None;
+        }
+        let changes = alerts.extract_if(.., |alert| {
+            let Some(subject) = subjects.get(&alert.id) else {
+                return false;
+            };
+            if alert.record.kind != Kind::Outage || !delivery.is_unattempted(alert) {
+                return false;
+            }
+            if alert.is_first {
+                alert.record.group = self.find(subject, sink.after, wall).unwrap_or(0);
+            }
+            let group = self.all.get_mut(&alert.record.group);
+            group.is_some_and(|it| it.collect(alert, subject, sink.after))
+        });
+        let changes: Vec<Alert> = changes.collect();
+
+        let mut next = None;
+        for alert in changes {
+            let id = alert.record.group;
+            let is_open = delivery.groups.get(&id).is_some_and(Option::is_some);
+            match self.all[&id].wait_until(alert.act, is_open, wall) {
+                Some(end) => next = earlier(next, Some(end)),
+                None => alerts.push(alert),
+            }
+        }
+        next
+    }
+
+    /// The group that a target joins: it shares a possible cause, and has not passed since the first alert.
+    fn find(&self, subject: &Subject, delay: Duration, wall: Wall) -> Option<u64> {
+        // A gap states its cause, so the time of the last pass adds nothing.
+        let passed_at = if subject.is_unchecked {
+            None
+        } else {
+            Some(subject.onset?.passed_at)
+        };
+        let failing_from = passed_at.max(subject.resumed);
+        ties(subject).iter().find_map(|tie| {
+            let (_, id) = *self.by_tie.get(tie)?;
+            let opened = self.all[&id].opened?;
+            let is_recent = opened <= after(wall, CLOCK_TOLERANCE)
+                && wall <= after(opened, delay + JOIN_WITHIN);
+            (is_recent && failing_from.is_none_or(|at| at <= opened)).then_some(id)
+        })
+    }
+}
+
+impl Group {
+    /// Notes a due alert about a member, and returns whether it may wait for others.
+    fn collect(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
+        let record = &alert.record;
+        if alert.act == Act::Ends {
+            // The next alert of a target that has failed again must follow this recovery.
+            let has_recovered =
+                subject.state == State::Up && !subject.is_gone && subject.since >= record.began;
+            if has_recovered {
+                let wait = Wait {
+                    last_change: subject.since,
+                    deadline: after(subject.since, RECOVERIES_WAIT_MAX),
+                };
+                self.recoveries = Some(wait.and(self.recoveries));
+            }
+            return has_recovered;
+        }
+
+        let proves_down = record.times == 0 && self.has_undecided;
+        let Some(onset) = subject.onset.filter(|_| alert.is_first || proves_down) else {
+            return false;
+        };
+        let delay = if alert.is_first {
+            delay
+        } else {
+            Duration::ZERO
+        };
+        let failed_at = self
+            .failed_at
+            .map_or(onset.failed_at, |at| at.min(onset.failed_at));
+        let last_change = after(record.began, delay).max(subject.since);
+        // By then, the cause has brought down all targets with the same settings, unless checks were missed.
+        let mut deadline = after(failed_at, subject.down_within + delay);
+        if deadline < last_change {
+            deadline = after(last_change, subject.falls_in.min(BATCH_WAIT_MAX));
+        }
+        let wait = Wait {
+            last_change,
+            deadline,
+        };
+        self.alerts = Some(wait.and(self.alerts));
+        true
+    }
+
+    /// Until when the collected alerts or recoveries wait. `is_open` says that a member still fails.
+    fn wait_until(&self, act: Act, is_open: bool, wall: Wall) -> Option<Wall> {
+        match act {
+            Act::Begins if is_open || self.recoveries.is_none() => self.alerts?.end(wall),
+            Act::Ends if is_open && self.size >= LARGE_GROUP => self.recoveries?.end(wall),
+            // These recoveries would close the group, so the targets that have joined it go first.
+            Act::Ends if !is_open && self.alerts.is_some() => self.recoveries?.end(wall),
+            Act::Begins | Act::Ends | Act::Repeats => None,
+        }
+    }
+}
+
+fn earlier(one: Option<Wall>, other: Option<Wall>) -> Option<Wall> {
+    one.into_iter().chain(other).min()
+}

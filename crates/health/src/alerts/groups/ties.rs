@@ -1,0 +1,75 @@
+//! What two failing targets must share to have one cause.
+
+use std::sync::Arc;
+
+use model::{Network, Reason, Scope, Zones};
+
+use crate::alerts::{SILENT_NETWORK, Subject};
+
+/// The failures that can affect all names of a domain, wherever they are served.
+const DOMAIN_FAILURES: [Reason; 3] = [
+    Reason::NameNotFound,
+    Reason::NameServer,
+    Reason::CertExpired,
+];
+
+/// A possible cause of a target's failure.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tie {
+    /// The target itself, or a dependency.
+    Target(Arc<str>),
+    /// The host in the probe's address, if the check has not resolved it.
+    Host(Box<str>, Option<Zones>),
+    /// Two sites may use the same private subnet, so this includes the target's `from`.
+    Subnet(Network, Option<Zones>),
+    /// A domain, and one of the [`DOMAIN_FAILURES`].
+    Domain(Box<str>, Arc<str>),
+    /// The reason of a gap, and its detail unless that is about the target's own host.
+    Gap(Arc<str>, Option<Arc<str>>),
+}
+
+pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
+    if subject.is_node || subject.is_job {
+        return Vec::new();
+    }
+    if subject.is_unchecked {
+        let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
+        // The networks behind one lost VPN each have their own detail.
+        let is_network = *subject.reason == *SILENT_NETWORK;
+        let detail = subject
+            .detail
+            .clone()
+            .filter(|it| !is_network && !names_target(it));
+        return vec![Tie::Gap(Arc::clone(&subject.reason), detail)];
+    }
+
+    let mut ties = vec![Tie::Target(Arc::clone(&subject.name))];
+    ties.extend(subject.depends_on.iter().cloned().map(Tie::Target));
+    if let Some(address) = subject.onset.and_then(|it| it.address) {
+        let is_public = Scope::of(address) == Scope::Public;
+        let zones = subject.zones.clone().filter(|_| !is_public);
+        ties.push(Tie::Subnet(Network::of(address), zones));
+    } else if let Some(host) = subject.host().filter(|_| subject.address.contains(':')) {
+        // Without a scheme or a port, the address may be a plugin that checks many hosts.
+        ties.push(Tie::Host(host.into(), subject.zones.clone()));
+    }
+    if DOMAIN_FAILURES
+        .iter()
+        .any(|it| it.description() == *subject.reason)
+        && let Some(host) = subject.host()
+    {
+        ties.push(Tie::Domain(
+            domain(host).into(),
+            Arc::clone(&subject.reason),
+        ));
+    }
+    ties
+}
+
+/// A name without its first label, unless only a top-level domain would remain.
+fn domain(host: &str) -> &str {
+    match host.split_once('.') {
+        Some((_, parent)) if parent.contains('.') => parent,
+        _ => host,
+    }
+}

@@ -1,0 +1,143 @@
+//! Checks the dependencies of a failing target at that target's pace, until they pass or are down.
+//!
+//! A gateway that is checked less often than the shop behind it would otherwise go down after the shop's
+//! alert. The gateway's owner learns of the failure from the shop's streak and status.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Slot, Time};
+use model::Push;
+
+use super::Scheduler;
+use crate::cluster::Streak;
+use crate::context::Context;
+use crate::targets::ActiveCheck;
+use crate::timing::{RECHECK, TICK};
+use crate::verdicts::Verdicts;
+
+/// The owned targets that have a failing dependent, and no result since.
+#[derive(Debug, Default)]
+pub(super) struct Dependencies(BTreeMap<Slot, Request>);
+
+#[derive(Clone, Copy, Debug)]
+struct Request {
+    /// When this node learned of a dependent's last failure.
+    since: Time,
+    /// The time between two checks while the dependency fails.
+    pace: Duration,
+}
+
+impl Request {
+    fn needs_extra_checks(&self, dependency: &ActiveCheck) -> bool {
+        dependency.interval > self.pace.min(RECHECK)
+    }
+}
+
+impl Dependencies {
+    pub(super) fn contains(&self, slot: Slot) -> bool {
+        self.0.contains_key(&slot)
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot) {
+        self.0.remove(&slot);
+    }
+
+    /// Whether a scheduled check is skipped. If it counted besides the extra checks, a failure that is
+    /// too short for either target's `fall` could be an outage.
+    pub(super) fn replace_check(&self, now: Time, slot: Slot, active: &ActiveCheck) -> bool {
+        let is_early = |it: &Request| {
+            it.needs_extra_checks(active) && now.since(active.last_start) + TICK < it.pace
+        };
+        active.counters.failures > 0 && self.0.get(&slot).is_some_and(is_early)
+    }
+}
+
+impl Scheduler {
+    /// Passes the streak of an owned target to the owners of its dependencies.
+    pub(super) fn inform_dependencies(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        streak: &Streak,
+    ) {
+        if cx.row(slot).is_outage() {
+            return;
+        }
+        for dependency in verdicts.dependency_checks(cx, slot) {
+            if !cx.owns(dependency) {
+                cx.cluster.send_dependent_streak(slot, streak, dependency);
+            } else if streak.failures > 0 {
+                self.request_checks(cx, dependency, slot);
+            }
+        }
+    }
+
+    /// Begins to check the owned dependencies of a target that has failed a check or has gone down.
+    pub(crate) fn check_dependencies(
+        &mut self,
+        cx: &mut Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+    ) {
+        for dependency in verdicts.dependency_checks(cx, slot) {
+            if cx.owns(dependency) {
+                self.request_checks(cx, dependency, slot);
+            }
+        }
+    }
+
+    fn request_checks(&mut self, cx: &mut Context<'_>, dependency: Slot, dependent: Slot) {
+        let row = cx.row(dependent);
+        if row.probe_tag() == Push::TAG {
+            return;
+        }
+        let active = &cx.active[dependency.index()];
+        let (interval, _) = row.pace();
+        let mut pace = interval.min(active.interval);
+        if row.is_outage() {
+            // The dependent's alert is waiting, so a larger `fall` of the dependency must not take long.
+            pace = pace.min(RECHECK);
+        }
+
+        match self.dependencies.0.get(&dependency) {
+            Some(earlier) => pace = pace.min(earlier.pace),
+            // The nodes that send alerts have not received the failures so far.
+            None if active.counters.failures > 0 => self.streak_changed(cx, dependency),
+            None => {}
+        }
+        let since = cx.now;
+        self.dependencies
+            .0
+            .insert(dependency, Request { since, pace });
+    }
+
+    /// Queues the extra checks that are due. Call it once a second.
+    pub(crate) fn review_dependencies(&mut self, cx: &mut Context<'_>) {
+        let mut due = Vec::new();
+        self.dependencies.0.retain(|slot, request| {
+            if !cx.owns(*slot) || cx.row(*slot).is_outage() || cx.row(*slot).is_paused() {
+                return false;
+            }
+            let active = &cx.active[slot.index()];
+            if active.in_flight {
+                return true;
+            }
+            let pause = if active.counters.failures > 0 {
+                request.pace
+            } else if active.last_start < request.since {
+                request.pace.min(RECHECK)
+            } else {
+                // The end of a streak must reach the same nodes as its failures.
+                return active.dirty;
+            };
+            if request.needs_extra_checks(active) && cx.now.since(active.last_start) >= pause {
+                due.push(*slot);
+            }
+            true
+        });
+        for slot in due {
+            self.catch_up(cx.active, slot);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Notes when and where a target began to fail, for the status of its outage.
+
+use base::{Slot, Wall};
+use model::outcome::Probed;
+use model::{CheckResult, Onset, State, Status};
+
+use super::Verdicts;
+use crate::context::Context;
+
+impl Verdicts {
+    /// Notes the result of a regular check. Call this before the result is counted.
+    pub(crate) fn note_onset(&mut self, cx: &Context<'_>, probed: &Probed) {
+        let slot = probed.slot;
+        let reason = match probed.result {
+            CheckResult::Failed(reason) => reason,
+            CheckResult::Inconclusive(_) => return,
+            CheckResult::Passed => {
+                self.onsets.remove(&slot);
+                return;
+            }
+        };
+        let row = cx.row(slot);
+        let counters = cx.active[slot.index()].counters;
+        let is_known = counters.state == State::Down && !reason.is_other_kind(row.reason());
+        if is_known || row.probe_tag() == model::Push::TAG {
+            return;
+        }
+
+        if counters.failures == 0 {
+            self.onsets.remove(&slot);
+        }
+        let onset = self.onsets.entry(slot).or_insert_with(|| begin(cx, slot));
+        // The address of a proxy or a resolver says nothing about the target.
+        let is_direct = probed.transit.proxy.is_none() && !probed.transit.is_forwarded;
+        onset.address = probed.address.filter(|_| is_direct);
+    }
+
+    /// The onset to store in a target's new status.
+    pub(super) fn take_onset(
+        &mut self,
+        cx: &Context<'_>,
+        slot: Slot,
+        status: &Status,
+    ) -> Option<Onset> {
+        let noted = self.onsets.remove(&slot);
+        if !status.is_outage() {
+            return None;
+        }
+        let Some(noted) = noted.or_else(|| self.onset_in_zones(cx, slot)) else {
+            return status.onset;
+        };
+        Some(Onset {
+            address: noted.address,
+            ..status.onset.unwrap_or(noted)
+        })
+    }
+
+    /// Combines the onsets of a target's per-zone checks.
+    fn onset_in_zones(&self, cx: &Context<'_>, slot: Slot) -> Option<Onset> {
+        let checks = self.overalls.zone_checks(slot).iter();
+        let onsets = checks.filter_map(|check| cx.row(*check).status().onset);
+        onsets.reduce(|one, other| Onset {
+            passed_at: one.passed_at.max(other.passed_at),
+            failed_at: one.failed_at.min(other.failed_at),
+            address: one.address.filter(|_| one.address == other.address),
+        })
+    }
+}
+
+/// The onset of a target that fails on this node for the first time. Checks that another node or
+/// process has made are assumed to have been on schedule.
+fn begin(cx: &Context<'_>, slot: Slot) -> Onset {
+    let active = &cx.active[slot.index()];
+    let interval = i64::try_from(active.interval.as_millis()).expect("at most a day");
+    let inherited = interval * i64::from(active.counters.failures);
+    let failed_at = Wall(cx.clock.wall(active.last_start).0 - inherited);
+
+    let passed_at = match active.passed.get().and_then(|it| it.time()) {
+        Some(passed_here) => cx.clock.wall(passed_here),
+        None => Wall(failed_at.0 - interval),
+    };
+    Onset {
+        passed_at: passed_at.max(cx.row(slot).since()),
+        failed_at,
+        address: None,
+    }
+}

@@ -1,0 +1,66 @@
+//! The times for which the manual lets an outage's alert stay open although the target is up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::{Duration, Time};
+
+use super::alerts::TARGET_DOWN;
+use super::pairing::Incident;
+use super::truth::Truth;
+use crate::record::State;
+use crate::spans::Spans;
+
+/// Three outages within this time are flapping, and a target that is up for as long is stable.
+const FLAPPING_WINDOW: Duration = Duration::from_mins(10);
+/// A flapping target's outage of this length may be notified again.
+pub(super) const LASTING_OUTAGE: Duration = Duration::from_mins(2);
+/// The recoveries of a group with this many targets wait for each other.
+const LARGE_GROUP: usize = 5;
+
+impl Truth<'_> {
+    /// Returns the times from a target's third outage in ten minutes until it is stable.
+    pub(super) fn flapping(&self, target: usize) -> Spans {
+        let mut starts: BTreeMap<u32, Time> = BTreeMap::new();
+        for event in self.record.nodes.iter().flat_map(|it| &it.events) {
+            if event.target == target && event.to == Some(State::Down) && !event.was_down {
+                let start = starts.entry(event.number).or_insert(event.at);
+                *start = event.at.min(*start);
+            }
+        }
+        let starts: Vec<Time> = starts.into_values().collect();
+        let thirds = starts
+            .windows(3)
+            .filter(|it| it[2].since(it[0]) <= FLAPPING_WINDOW);
+        let down = self.any_shows(target, |it| it.state == State::Down);
+        Spans::after(thirds.map(|it| it[2]), FLAPPING_WINDOW)
+            .extended_by(&down.recently(FLAPPING_WINDOW))
+    }
+
+    /// Returns the times at which the bounds for an incident's recovery begin again.
+    pub(super) fn postponed(&self, incident: &Incident<'_>) -> Spans {
+        let target = self.env.target(incident.name);
+        let Some(target) = target.filter(|_| incident.alertname == TARGET_DOWN) else {
+            return Spans::default();
+        };
+        self.flapping(target) | &self.recoveries_in_group(incident, target)
+    }
+
+    /// Returns the moments at which other targets of a large group recover.
+    fn recoveries_in_group(&self, incident: &Incident<'_>, target: usize) -> Spans {
+        let (opening, _) = incident.alerts[0];
+        let alerts = self
+            .alerts()
+            .filter(|(it, _)| it.sink == opening.sink && it.group == opening.group);
+        let members: BTreeSet<usize> = alerts
+            .filter_map(|(_, it)| self.env.target(&it.name))
+            .collect();
+        if members.len() < LARGE_GROUP {
+            return Spans::default();
+        }
+        let events = self.record.nodes.iter().flat_map(|it| &it.events);
+        let recoveries = events.filter(|it| {
+            it.to == Some(State::Up) && it.target != target && members.contains(&it.target)
+        });
+        Spans::after(recoveries.map(|it| it.at), Duration::from_millis(1))
+    }
+}
