@@ -18,7 +18,7 @@ use model::State;
 use super::delivery::{Alert, Delivery};
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
 use crate::timing::{
-    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GROUP_QUIET, JOIN_WITHIN, RECOVERIES_WAIT_MAX,
+    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GATHER, GROUP_QUIET, JOIN_WITHIN, RECOVERIES_WAIT_MAX,
 };
 use ties::{Tie, ties};
 
@@ -49,10 +49,12 @@ struct Group {
     recoveries: Option<Wait>,
 }
 
-/// Changes that wait until no further one has come for [`GROUP_QUIET`].
+/// Changes that wait until no further one has come for a while.
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     last_change: Wall,
+    /// When the wait ends if nothing else changes.
+    quiet_at: Wall,
     deadline: Wall,
 }
 
@@ -61,13 +63,14 @@ impl Wait {
         let other = other.unwrap_or(self);
         Self {
             last_change: self.last_change.max(other.last_change),
+            quiet_at: self.quiet_at.max(other.quiet_at),
             deadline: self.deadline.min(other.deadline),
         }
     }
 
     /// When the wait ends, unless it is over. A change that a wrong clock has dated does not wait.
     fn end(self, wall: Wall) -> Option<Wall> {
-        let end = after(self.last_change, GROUP_QUIET).min(self.deadline);
+        let end = self.quiet_at.min(self.deadline);
         let is_plausible = self.last_change <= after(wall, CLOCK_TOLERANCE);
         (is_plausible && wall < end).then_some(end)
     }
@@ -178,6 +181,8 @@ impl Group {
             if has_recovered {
                 let wait = Wait {
                     last_change: subject.since,
+                    // Machines that boot together are found up to an interval apart.
+                    quiet_at: after(subject.since, GROUP_QUIET.max(subject.falls_in)),
                     deadline: after(subject.since, RECOVERIES_WAIT_MAX),
                 };
                 self.recoveries = Some(wait.and(self.recoveries));
@@ -199,12 +204,13 @@ impl Group {
             .map_or(onset.failed_at, |at| at.min(onset.failed_at));
         let last_change = after(record.began, delay).max(subject.since);
         // By then, the cause has brought down all targets with the same settings, unless checks were missed.
-        let mut deadline = after(failed_at, subject.down_within + delay);
+        let mut deadline = after(failed_at, subject.down_within + GATHER + delay);
         if deadline < last_change {
             deadline = after(last_change, subject.falls_in.min(BATCH_WAIT_MAX));
         }
         let wait = Wait {
             last_change,
+            quiet_at: after(last_change, GROUP_QUIET),
             deadline,
         };
         self.alerts = Some(wait.and(self.alerts));

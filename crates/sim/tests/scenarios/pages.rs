@@ -222,6 +222,18 @@ fn a_rack_that_fails_and_boots_is_one_incident_and_at_most_five_messages() {
 }
 
 #[test]
+fn recoveries_that_are_an_interval_apart_are_one_message() {
+    let targets = "target early count=20 subnet=rack interval=120s
+        target late subnet=rack
+        130s..600s refuse early*
+        130s..920s refuse late";
+    let run = run(1_000, &["node n1", PAGER, targets]);
+    let mut recoveries = messages(&run);
+    recoveries.retain(|it| it.alerts[0].end.is_some());
+    assert_eq!(recoveries.len(), 1);
+}
+
+#[test]
 fn slow_targets_do_not_ring_again_when_the_fast_ones_have_recovered() {
     let targets = "target fast subnet=rack\ntarget slow count=20 subnet=rack interval=60s fall=2";
     let run = run(450, &["node n1", PAGER, targets, "130s..230s refuse *"]);
