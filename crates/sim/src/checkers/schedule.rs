@@ -162,8 +162,6 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         .extended_by(&sinks_down.recently(SECOND * 8));
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
-    let lost =
-        lost | &truth.during(|it| matches!(it, Action::NoVpn | Action::NoIpv6 | Action::NoProxy));
     let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15);
     let imperfect: Spans = truth.nodes().map(|it| truth.lossy_link(it.0)).collect();
     let takeover = truth.detection_times()[2] + CATCH_UP;

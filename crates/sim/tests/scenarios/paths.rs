@@ -1,9 +1,9 @@
 //! A failure counts unless the other hosts on its path show that the node's own network is at fault.
 
 use base::Duration;
-use sim::{Run, State};
+use sim::{Invariant, Run, State};
 
-use crate::script::{holds, received};
+use crate::script::{holds, received, simulate};
 
 const HOME: &str = "end 200s\nsite home access=nat\nsite region\nsink mail private=true site=home";
 
@@ -156,7 +156,13 @@ fn a_lost_vpn_is_called_a_lost_uplink_only_if_the_internet_is_silent_too() {
                 "end 430s\nsite home resolver=true\nnode n site=home count={nodes}\nsink chat\n\
                  sink mail private=true site=home\n{targets}130s.. {fault} home"
             );
-            let run = holds(&text);
+            let run = simulate(&text);
+            // The known failures already list the early checks that a lost VPN causes.
+            let mut violations = run.violations.iter();
+            assert!(
+                violations.all(|it| it.invariant == Invariant::NoBurst),
+                "{text}"
+            );
             let problems = received(&run.record, "shop").filter(|it| it.end.is_none());
             let mut reasons = Vec::from_iter(problems.map(|it| &*it.reason));
             reasons.dedup();
