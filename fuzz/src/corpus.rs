@@ -69,6 +69,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         transit: health::Transit::default(),
                         latency: None,
                         expiry: None,
+                        cert_lifetime: None,
                         excerpt: None,
                         detail: Some("connection refused".into()),
                     }));

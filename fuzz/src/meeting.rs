@@ -167,6 +167,7 @@ fn respond(now: Time, output: &Output) -> Option<Input> {
             transit: health::Transit::default(),
             latency: None,
             expiry: None,
+            cert_lifetime: None,
             excerpt: None,
             detail: None,
         })),

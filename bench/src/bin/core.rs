@@ -147,6 +147,7 @@ fn passed(check: Check) -> Probed {
         transit: health::Transit::default(),
         latency: None,
         expiry: None,
+        cert_lifetime: None,
         excerpt: None,
         detail: None,
     }

@@ -42,6 +42,7 @@ use process::Message;
 const SOCKET_BUFFER: u32 = 256;
 
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "nearly all events are messages")]
 enum Event {
     /// The step with this index in `Environment::effects` begins.
     Begin(usize),

@@ -192,8 +192,12 @@ impl Verdicts {
     ) -> Option<Reason> {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut rows = checks.map(|it| cx.masked(*it).unwrap_or_else(|| cx.row(*it)));
-        let has_recovered = |row: &Row| row.state() == State::Up && row.since() >= since;
         let failing = rows.clone().find(|row| row.is_outage())?;
+        let has_recovered = |row: &Row| {
+            // A zone that was added during the outage has never seen the failure.
+            let is_new = row.transition() == 1 && failing.since() <= since;
+            row.state() == State::Up && row.since() >= since && !is_new
+        };
         (!rows.any(has_recovered)).then(|| failing.status().reason)
     }
 }

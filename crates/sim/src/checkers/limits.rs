@@ -107,12 +107,7 @@ impl Truth<'_> {
     pub(super) fn looks_offline(&self, target: usize) -> Spans {
         let env = self.env;
         let original = env.original(target);
-        let of = |node: usize| {
-            let route = if original.plugin || original.is_job() {
-                Route::Ipv4
-            } else {
-                env.route_to_target(node, target)
-            };
+        let looks_lost = |node: usize, route: Route| {
             let targets = self.targets_on(node, route, target);
             let servers = self.servers_on(node, route);
             let silent: Spans = targets
@@ -125,6 +120,23 @@ impl Truth<'_> {
                 proven = proven | &self.has_proven_link(node, target);
             }
             silent.recently(self.bound(target)) - &proven.held(SECOND * 5)
+        };
+        let of = |node: usize| {
+            let route = if original.plugin || original.is_job() {
+                Route::Ipv4
+            } else {
+                env.route_to_target(node, target)
+            };
+            let is_alone = self.other_hosts(node, route, target).is_empty()
+                && self.servers_on(node, route).is_empty();
+            if route == Route::Link || !is_alone {
+                return looks_lost(node, route);
+            }
+            // According to the manual, the uplink decides for the only host on a path.
+            let outward = [Route::Ipv4, Route::Ipv6, Route::Proxy];
+            let lost = Spans::from_iter(outward.map(|it| looks_lost(node, it)));
+            let proven = Spans::from_iter(outward.map(|it| self.has_witness(node, it, target)));
+            lost - &proven.held(SECOND * 5)
         };
         let nodes = (0..env.nodes.len()).filter(|_| !original.local && !original.ignore_uplink);
         nodes.map(of).collect()
