@@ -186,7 +186,12 @@ impl Alerts {
         let start = subject.outage_start(record.began, record.level);
         let is_gap = is_outage && start.is_none();
         let has_turned = is_outage && !is_gap && subject.since >= record.began;
-        let at = if has_turned { subject.since } else { wall };
+        let at = match subject.incident(Kind::Outage) {
+            _ if !has_turned => wall,
+            // The target has failed again while its recovery was waiting.
+            Some(next) if next.floor > record.began => next.floor,
+            _ => subject.since,
+        };
         // Incidents that were first sent in one message form a group, and the last recovery closes the group.
         // A group from an older release may mix outages and warnings. The recovery of its last outage closes
         // such a group, even if the warnings have not ended.

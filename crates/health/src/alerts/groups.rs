@@ -182,7 +182,10 @@ impl Group {
                 let wait = Wait {
                     last_change: subject.since,
                     // Machines that boot together are found up to an interval apart.
-                    quiet_at: after(subject.since, GROUP_QUIET.max(subject.falls_in)),
+                    quiet_at: after(
+                        subject.since,
+                        subject.falls_in.clamp(GROUP_QUIET, GROUP_QUIET * 2),
+                    ),
                     deadline: after(subject.since, RECOVERIES_WAIT_MAX),
                 };
                 self.recoveries = Some(wait.and(self.recoveries));

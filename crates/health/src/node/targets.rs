@@ -315,7 +315,7 @@ impl Node {
         self.scheduler(|it, cx| {
             it.status_stored(cx, slot, (!is_behind).then_some(state), seen == 0)
         });
-        if entry.status.is_outage() && !shown.status.is_outage() {
+        if entry.status.is_outage() != shown.status.is_outage() {
             let cx = &mut self.shared.context();
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
         }

@@ -1,12 +1,13 @@
-//! Checks the dependencies of a failing target at that target's pace, until they pass or are down.
+//! Checks the dependencies of a failing target at that target's pace, until they are known to be up.
 //!
 //! A gateway that is checked less often than the shop behind it would otherwise go down after the shop's
-//! alert. The gateway's owner learns of the failure from the shop's streak and status.
+//! alert. The gateway's owner learns of the failure from the shop's streak and status. The gateway must recover
+//! at the same pace, or a short failure would be a long outage that suppresses the shop's alerts.
 
 use std::collections::BTreeMap;
 
 use base::{Duration, Slot, Time};
-use model::Push;
+use model::{Push, State};
 
 use super::Scheduler;
 use crate::cluster::Streak;
@@ -15,16 +16,18 @@ use crate::targets::ActiveCheck;
 use crate::timing::{RECHECK, TICK};
 use crate::verdicts::Verdicts;
 
-/// The owned targets that have a failing dependent, and no result since.
+/// The owned targets that have a failing dependent, and have not been found up since.
 #[derive(Debug, Default)]
 pub(super) struct Dependencies(BTreeMap<Slot, Request>);
 
 #[derive(Clone, Copy, Debug)]
 struct Request {
-    /// When this node learned of a dependent's last failure.
+    /// When this node learned of a dependent's last failure or recovery.
     since: Time,
     /// The time between two checks while the dependency fails.
     pace: Duration,
+    /// A dependent's alert is waiting, so a larger `fall` of the dependency must not take long.
+    is_urgent: bool,
 }
 
 impl Request {
@@ -48,7 +51,7 @@ impl Dependencies {
         let is_early = |it: &Request| {
             it.needs_extra_checks(active) && now.since(active.last_start) + TICK < it.pace
         };
-        active.counters.failures > 0 && self.0.get(&slot).is_some_and(is_early)
+        !active.counters.is_at_rest() && self.0.get(&slot).is_some_and(is_early)
     }
 }
 
@@ -73,7 +76,7 @@ impl Scheduler {
         }
     }
 
-    /// Begins to check the owned dependencies of a target that has failed a check or has gone down.
+    /// Begins to check the owned dependencies of a target that has failed a check, gone down or recovered.
     pub(crate) fn check_dependencies(
         &mut self,
         cx: &mut Context<'_>,
@@ -95,37 +98,44 @@ impl Scheduler {
         let active = &cx.active[dependency.index()];
         let (interval, _) = row.pace();
         let mut pace = interval.min(active.interval);
-        if row.is_outage() {
-            // The dependent's alert is waiting, so a larger `fall` of the dependency must not take long.
-            pace = pace.min(RECHECK);
-        }
+        let mut is_urgent = row.is_outage();
 
         match self.dependencies.0.get(&dependency) {
-            Some(earlier) => pace = pace.min(earlier.pace),
+            Some(earlier) => {
+                pace = pace.min(earlier.pace);
+                is_urgent |= earlier.is_urgent;
+            }
             // The nodes that send alerts have not received the failures so far.
             None if active.counters.failures > 0 => self.streak_changed(cx, dependency),
             None => {}
         }
         let since = cx.now;
-        self.dependencies
-            .0
-            .insert(dependency, Request { since, pace });
+        self.dependencies.0.insert(
+            dependency,
+            Request {
+                since,
+                pace,
+                is_urgent,
+            },
+        );
     }
 
     /// Queues the extra checks that are due. Call it once a second.
     pub(crate) fn review_dependencies(&mut self, cx: &mut Context<'_>) {
         let mut due = Vec::new();
         self.dependencies.0.retain(|slot, request| {
-            if !cx.owns(*slot) || cx.row(*slot).is_outage() || cx.row(*slot).is_paused() {
+            if !cx.owns(*slot) || cx.row(*slot).is_paused() {
                 return false;
             }
             let active = &cx.active[slot.index()];
             if active.in_flight {
                 return true;
             }
-            let pause = if active.counters.failures > 0 {
+            let is_down = active.counters.state == State::Down || cx.row(*slot).is_outage();
+            let is_failing = active.counters.failures > 0;
+            let pause = if is_down || is_failing && !request.is_urgent {
                 request.pace
-            } else if active.last_start < request.since {
+            } else if is_failing || active.last_start < request.since {
                 request.pace.min(RECHECK)
             } else {
                 // The end of a streak must reach the same nodes as its failures.

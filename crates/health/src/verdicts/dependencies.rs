@@ -6,24 +6,18 @@ use model::{Push, split_zone};
 
 use super::Verdicts;
 use crate::context::Context;
-use crate::targets::OpenRow;
+use crate::targets::{OpenRow, Row};
 use crate::timing::{CLOCK_TOLERANCE, DEPENDENCY_WAIT, RECHECK, REPORT_TAKES};
 
 impl Verdicts {
-    /// The probes that decide those dependencies of a target that are neither down nor paused.
+    /// The probes that decide the dependencies of a target.
     pub(crate) fn dependency_checks(&self, cx: &Context<'_>, slot: Slot) -> Vec<Slot> {
+        self.checks_of(&dependencies(cx, slot))
+    }
+
+    fn checks_of(&self, targets: &[&Row]) -> Vec<Slot> {
         let mut checks = Vec::new();
-        // A per-zone check has the dependencies of its target.
-        let (name, zone) = split_zone(cx.row(slot).name());
-        let target = zone.and_then(|_| cx.known(name)).map_or(slot, |it| it.slot);
-        let definition = cx.row(target).definition();
-        for name in definition.alerting.iter().flat_map(|it| &it.depends_on) {
-            let Some(row) = cx.known(name).and_then(|it| cx.targets.rows().get(it.slot)) else {
-                continue;
-            };
-            if row.is_outage() || row.is_paused() || row.probe_tag() == Push::TAG {
-                continue;
-            }
+        for row in targets {
             match self.overalls.zone_checks(row.slot) {
                 [] => checks.push(row.slot),
                 in_zones => checks.extend(in_zones),
@@ -42,26 +36,38 @@ impl Verdicts {
         };
         let asked_within = row.definition.timeout + row.definition.interval.min(RECHECK);
 
-        self.dependency_checks(cx, row.slot)
-            .into_iter()
-            .any(|slot| {
-                let active = &cx.active[slot.index()];
-                let is_failing = active.counters.failures > 0
-                    || active.counters.state == model::State::Down
-                    || cx.row(slot).is_outage()
-                    || self.reported_failure(cx, slot).is_some();
-                if is_failing {
-                    return true;
-                }
-                let passed_here = active.passed.get().and_then(|it| it.time());
-                if passed_here.is_some_and(|at| cx.clock.wall(at) >= onset.failed_at) {
-                    return false;
-                }
-                // Another owner reports only failures, so its silence counts once it has had time to check.
-                // Every outage of a flapping target could be over by then.
-                let (_, timeout) = cx.row(slot).pace();
-                row.status.flapping.is_none()
-                    && wall < after(onset.failed_at, asked_within + timeout + REPORT_TAKES)
-            })
+        let mut undecided = dependencies(cx, row.slot);
+        undecided.retain(|it| !it.is_outage());
+        self.checks_of(&undecided).into_iter().any(|slot| {
+            let active = &cx.active[slot.index()];
+            let is_failing = active.counters.failures > 0
+                || active.counters.state == model::State::Down
+                || cx.row(slot).is_outage()
+                || self.reported_failure(cx, slot).is_some();
+            if is_failing {
+                return true;
+            }
+            let passed_here = active.passed.get().and_then(|it| it.time());
+            if passed_here.is_some_and(|at| cx.clock.wall(at) >= onset.failed_at) {
+                return false;
+            }
+            // Another owner reports only failures, so its silence counts once it has had time to check.
+            // Every outage of a flapping target could be over by then.
+            let (_, timeout) = cx.row(slot).pace();
+            row.status.flapping.is_none()
+                && wall < after(onset.failed_at, asked_within + timeout + REPORT_TAKES)
+        })
     }
+}
+
+/// The dependencies of a target that can be probed.
+fn dependencies<'a>(cx: &Context<'a>, slot: Slot) -> Vec<&'a Row> {
+    // A per-zone check has the dependencies of its target.
+    let (name, zone) = split_zone(cx.row(slot).name());
+    let target = zone.and_then(|_| cx.known(name)).map_or(slot, |it| it.slot);
+    let definition = cx.row(target).definition();
+    let names = definition.alerting.iter().flat_map(|it| &it.depends_on);
+    let rows = names.filter_map(|name| cx.targets.rows().get(cx.known(name)?.slot));
+    rows.filter(|row| !row.is_paused() && row.probe_tag() != Push::TAG)
+        .collect()
 }

@@ -38,7 +38,8 @@ impl Truth<'_> {
             .editions()
             .filter(|(_, it)| it.depends_on.selects(self.name(target)));
         let failing = |(it, _)| self.healthy(it).complement().recently(self.limit(it));
-        dependents.map(failing).collect()
+        let down = self.any_shows(target, |it| it.state != State::Up);
+        Spans::from_iter(dependents.map(failing)).extended_by(&down)
     }
 
     /// Whether a node may be too crowded to start checks on time, due to low `concurrency` or many targets.

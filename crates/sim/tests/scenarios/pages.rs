@@ -222,11 +222,11 @@ fn a_rack_that_fails_and_boots_is_one_incident_and_at_most_five_messages() {
 }
 
 #[test]
-fn recoveries_that_are_an_interval_apart_are_one_message() {
+fn recoveries_of_slow_targets_that_are_a_minute_apart_are_one_message() {
     let targets = "target early count=20 subnet=rack interval=120s
         target late subnet=rack
         130s..600s refuse early*
-        130s..920s refuse late";
+        130s..892s refuse late";
     let run = run(1_000, &["node n1", PAGER, targets]);
     let mut recoveries = messages(&run);
     recoveries.retain(|it| it.alerts[0].end.is_some());
@@ -305,6 +305,24 @@ fn the_alert_is_about_the_dependency_whatever_its_interval() {
                 assert_eq!(reported_down(&run), ["gateway"].into(), "{nodes}\n{text}");
                 assert_once(&rings(&run), 130..130 + bound + delay);
             }
+        }
+    }
+}
+
+#[test]
+fn a_dependency_recovers_as_fast_as_it_went_down() {
+    let targets = "target gateway interval=3600s\ntarget shop interval=5s depends_on=gateway";
+    for nodes in CLUSTERS {
+        for shop in [
+            "100s.. refuse shop",
+            "100s..160s refuse shop\n140s kill n*\n200s.. refuse shop",
+        ] {
+            let run = run(
+                300,
+                &[nodes, PAGER, targets, "100s..160s refuse gateway", shop],
+            );
+            assert_once(&resolutions(&run), 160..190);
+            assert_within(&rings(&run), &[110..130, 160..230]);
         }
     }
 }
