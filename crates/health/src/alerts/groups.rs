@@ -18,7 +18,8 @@ use model::State;
 use super::delivery::{Alert, Delivery};
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
 use crate::timing::{
-    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GATHER, GROUP_QUIET, JOIN_WITHIN, RECOVERIES_WAIT_MAX,
+    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GAP_GRACE, GATHER, GROUP_QUIET, JOIN_WITHIN,
+    RECOVERIES_WAIT_MAX,
 };
 use ties::{Tie, ties};
 
@@ -91,7 +92,10 @@ impl Groups {
         let began = subject
             .outage_start(record.began, record.level)
             .unwrap_or(record.began);
-        let due = subject.resumed.map_or(began, |at| at.max(began));
+        let mut due = subject.resumed.map_or(began, |at| at.max(began));
+        if subject.is_unchecked {
+            due = after(due, subject.down_within + GAP_GRACE);
+        }
         let sent = record.at.min(after(due, BATCH_WAIT_MAX));
 
         let group = self.all.entry(record.group).or_default();
@@ -153,19 +157,21 @@ impl Groups {
 
     /// The group that a target joins: it shares a possible cause, and has not passed since the first alert.
     fn find(&self, subject: &Subject, delay: Duration, wall: Wall) -> Option<u64> {
-        // A gap states its cause, so the time of the last pass adds nothing.
-        let passed_at = if subject.is_unchecked {
-            None
+        let mut failing_from = subject.since;
+        let mut margin = Duration::ZERO;
+        if subject.is_unchecked {
+            // A gap is found by the first check after its cause.
+            margin = subject.falls_in;
         } else {
-            Some(subject.onset?.passed_at)
-        };
-        let failing_from = passed_at.max(subject.resumed);
+            failing_from = subject.onset?.passed_at;
+        }
         ties(subject).iter().find_map(|tie| {
             let (_, id) = *self.by_tie.get(tie)?;
             let opened = self.all[&id].opened?;
             let is_recent = opened <= after(wall, CLOCK_TOLERANCE)
                 && wall <= after(opened, delay + JOIN_WITHIN);
-            (is_recent && failing_from.is_none_or(|at| at <= opened)).then_some(id)
+            let is_resumed = subject.resumed > Some(opened);
+            (is_recent && !is_resumed && failing_from <= after(opened, margin)).then_some(id)
         })
     }
 }

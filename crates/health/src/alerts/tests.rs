@@ -5,6 +5,7 @@ mod acknowledgements;
 mod delivery;
 mod doubt;
 mod flapping;
+mod groups;
 mod hours;
 mod suppression;
 

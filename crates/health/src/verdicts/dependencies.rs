@@ -39,10 +39,13 @@ impl Verdicts {
         let mut undecided = dependencies(cx, row.slot);
         undecided.retain(|it| !it.is_outage());
         self.checks_of(&undecided).into_iter().any(|slot| {
+            // A zone's new outage may still change the overall state, but an old one has not.
+            if cx.row(slot).is_outage() {
+                return cx.row(slot).since() >= onset.passed_at;
+            }
             let active = &cx.active[slot.index()];
             let is_failing = active.counters.failures > 0
                 || active.counters.state == model::State::Down
-                || cx.row(slot).is_outage()
                 || self.reported_failure(cx, slot).is_some();
             if is_failing {
                 return true;

@@ -51,14 +51,16 @@ impl Flapping {
     }
 
     fn continued(mut self, before: &Status, next: &Status, at: Wall) -> Option<Self> {
+        let lasted = between(self.changed_at, at);
+        if before.state == State::Up && lasted >= FLAPS_FOR {
+            return None;
+        }
         if before.is_outage() == next.is_outage() {
             return Some(self);
         }
-        let lasted = between(self.changed_at, at);
         self.changed_at = at;
         if next.is_outage() {
-            let was_stable = before.state == State::Up && lasted >= FLAPS_FOR;
-            return (!was_stable).then_some(self);
+            return Some(self);
         }
         if lasted >= self.lasting() {
             return None;

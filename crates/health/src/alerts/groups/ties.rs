@@ -66,10 +66,10 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
     ties
 }
 
-/// A name without its first label, unless only a top-level domain would remain.
+/// A name without its first label, unless the rest may be a public suffix such as `org` or `co.uk`.
 fn domain(host: &str) -> &str {
     match host.split_once('.') {
-        Some((_, parent)) if parent.contains('.') => parent,
+        Some((_, parent)) if parent.contains('.') && parent.len() > "com.au".len() => parent,
         _ => host,
     }
 }

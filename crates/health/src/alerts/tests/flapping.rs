@@ -80,3 +80,16 @@ fn a_pause_ends_the_alert_about_a_flapping_target() {
             .ends_with(&[(Act::Ends, Kind::Outage), (Act::Ends, Kind::Flapping)])
     );
 }
+
+#[test]
+fn flapping_does_not_resume_after_the_target_has_been_stable() {
+    let mut harness = Harness::delayed(5);
+    let mut status = Status::default();
+    harness.crashes(&mut status, 8);
+    harness.run_minutes(20);
+    harness.received.clear();
+
+    harness.turns(&mut status, State::Unknown, 1);
+    harness.crashes(&mut status, 1);
+    assert!(harness.received.is_empty());
+}

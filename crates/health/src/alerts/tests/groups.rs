@@ -1,0 +1,70 @@
+//! Tests of the causes that the simulator's targets cannot share. `sim/tests/scenarios/pages.rs` has the others.
+
+use model::Onset;
+
+use super::*;
+
+impl Harness {
+    fn has_one_key(&self) -> bool {
+        assert_eq!(self.received.len(), 2);
+        self.received[0].items[0].group == self.received[1].items[0].group
+    }
+}
+
+#[test]
+fn targets_without_an_ip_address_share_a_key_only_for_one_host_or_one_failing_domain() {
+    for (addresses, reason, is_one_cause) in [
+        (
+            ["shop.example:80", "www.shop.example:80"],
+            Reason::NameNotFound,
+            true,
+        ),
+        (
+            ["shop.example:80", "www.shop.example:80"],
+            Reason::Status(503),
+            false,
+        ),
+        (
+            ["shop.co.uk:80", "bank.co.uk:80"],
+            Reason::NameNotFound,
+            false,
+        ),
+        (
+            ["http://shop/cart", "http://shop/"],
+            Reason::Status(503),
+            true,
+        ),
+        (["check_nrpe", "check_nrpe"], Reason::Exit(2), false),
+    ] {
+        let mut harness = Harness::new();
+        let onset = Onset {
+            passed_at: harness.wall(),
+            failed_at: harness.wall(),
+            address: None,
+        };
+        for (name, address) in ["first", "second"].into_iter().zip(addresses) {
+            harness.set_state_with(name, State::Down, |it| {
+                it.address = address.into();
+                it.reason = reason.description().into();
+                it.onset = Some(onset);
+            });
+            harness.run_minutes(1);
+        }
+        assert_eq!(harness.has_one_key(), is_one_cause, "{addresses:?}");
+    }
+}
+
+#[test]
+fn a_gap_joins_another_only_within_its_interval() {
+    for (minutes, is_one_cause) in [(1, true), (10, false)] {
+        let mut harness = Harness::new();
+        for name in ["first", "second"] {
+            harness.set_state_with(name, State::Down, |it| {
+                it.is_unchecked = true;
+                it.falls_in = Duration::from_mins(2);
+            });
+            harness.run_minutes(minutes);
+        }
+        assert_eq!(harness.has_one_key(), is_one_cause, "{minutes}");
+    }
+}
