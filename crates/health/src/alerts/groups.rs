@@ -43,6 +43,8 @@ struct Group {
     opened: Option<Wall>,
     /// The first failed check of any member.
     failed_at: Option<Wall>,
+    /// The last passed check of any member.
+    passed_at: Option<Wall>,
     /// Some member has a gap or an unconfirmed outage, and may still go down.
     has_undecided: bool,
     /// The waiting alerts of targets that have joined, or that prove to be down.
@@ -102,6 +104,7 @@ impl Groups {
         group.size += 1;
         group.opened = earlier(group.opened, Some(sent));
         group.failed_at = earlier(group.failed_at, subject.onset.map(|it| it.failed_at));
+        group.passed_at = group.passed_at.max(subject.onset.map(|it| it.passed_at));
         group.has_undecided |= subject
             .incident(Kind::Outage)
             .is_some_and(|it| it.level.max(record.level) < CERTAIN);
@@ -211,6 +214,8 @@ impl Group {
         let failed_at = self
             .failed_at
             .map_or(onset.failed_at, |at| at.min(onset.failed_at));
+        // A new owner estimates the first failed check, and dates it too early after extra checks.
+        let failed_at = self.passed_at.map_or(failed_at, |at| at.max(failed_at));
         let last_change = after(record.began, delay).max(subject.since);
         // By then, the cause has brought down all targets with the same settings, unless checks were missed.
         let mut deadline = after(failed_at, subject.down_within + GATHER + delay);

@@ -29,7 +29,11 @@ impl Verdicts {
         if counters.failures == 0 {
             self.onsets.remove(&slot);
         }
-        let onset = self.onsets.entry(slot).or_insert_with(|| begin(cx, slot));
+        let is_yielded = self.yields.nodes(row.name()).next().is_some();
+        let onset = self
+            .onsets
+            .entry(slot)
+            .or_insert_with(|| begin(cx, slot, is_yielded));
         // The address of a proxy or a resolver says nothing about the target.
         let is_direct = probed.transit.proxy.is_none() && !probed.transit.is_forwarded;
         onset.address = probed.address.filter(|_| is_direct);
@@ -69,7 +73,7 @@ impl Verdicts {
 
 /// The onset of a target that fails on this node for the first time. Checks that another node or
 /// process has made are assumed to have been on schedule.
-fn begin(cx: &Context<'_>, slot: Slot) -> Onset {
+fn begin(cx: &Context<'_>, slot: Slot, is_yielded: bool) -> Onset {
     let active = &cx.active[slot.index()];
     let interval = i64::try_from(active.interval.as_millis()).expect("at most a day");
     let inherited = interval * i64::from(active.counters.failures);
@@ -77,6 +81,8 @@ fn begin(cx: &Context<'_>, slot: Slot) -> Onset {
 
     let passed_at = match active.passed.get().and_then(|it| it.time()) {
         Some(passed_here) => cx.clock.wall(passed_here),
+        // The check before this one did not pass either, or its node would not have yielded the target.
+        None if is_yielded => Wall(failed_at.0 - interval * 2),
         None => Wall(failed_at.0 - interval),
     };
     Onset {

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use sim::{Notification, Run, State};
 
-use crate::script::{holds, received};
+use crate::script::{holds, received, simulate};
 
 /// One node, and a cluster in which owners, standbys and senders differ.
 const CLUSTERS: [&str; 2] = ["node n1", "node n count=5"];
@@ -218,6 +218,27 @@ fn a_rack_that_fails_and_boots_is_one_incident_and_at_most_five_messages() {
             assert_eq!(rings(&run).len(), 1);
             assert_once(&resolutions(&run), 490..620);
         }
+    }
+}
+
+/// A node that checks no other host of the rack's network takes it for lost, and yields its targets.
+#[test]
+fn a_rack_behind_a_gateway_is_one_incident_although_its_targets_change_owners() {
+    for start in [130, 145, 160, 175] {
+        let mut text =
+            format!("seed 1\ndetail api\nend 700s\nsite dc\nnode n count=3 site=dc\n{PAGER}\n");
+        text += "target other count=2 vpn=true subnet=rack interval=10s\n";
+        for (nth, interval) in (0..40).zip([10, 30, 60].iter().cycle()) {
+            let booted = 450 + nth * 90 / 39;
+            text += &format!(
+                "target srv{nth:02} vpn=true subnet=rack timeout=2s interval={interval}s\n"
+            );
+            text += &format!("{start}s..{booted}s drop srv{nth:02}\n");
+        }
+        let run = simulate(&text);
+        assert_eq!(reported_down(&run).len(), 40);
+        assert_eq!(rings(&run).len(), 1);
+        assert!(messages(&run).len() <= 5, "from {start} s");
     }
 }
 
