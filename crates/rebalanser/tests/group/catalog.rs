@@ -191,10 +191,13 @@ async fn disturb(writes: usize, disturbance: Disturbance) -> bool {
         let starts = tracker.starts();
         gate.open();
         assert_eq!(deletion.await, Ok(Deletion::Interrupted("ann".into())));
-        assert_eq!(
-            listed(&registry).await,
-            [("orders".into(), 1, RESOURCES, 0)]
-        );
+        // The registry learns that work has started after the tracker does.
+        let is_served = || async {
+            let groups = listed(&registry).await;
+            let expected = [("orders".into(), 1, RESOURCES, 0)];
+            (groups == expected).then_some(()).ok_or(groups)
+        };
+        Wait::secs(60).poll_async(is_served).await.unwrap();
         assert_eq!(tracker.starts(), starts);
     }
     reuse(&group, &tracker, ann, RESOURCES).await;
