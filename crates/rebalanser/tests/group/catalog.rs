@@ -197,7 +197,10 @@ async fn disturb(writes: usize, disturbance: Disturbance) -> bool {
             let expected = [("orders".into(), 1, RESOURCES, 0)];
             (groups == expected).then_some(()).ok_or(groups)
         };
-        Wait::secs(60).poll_async(is_served).await.unwrap();
+        Wait::secs(60)
+            .poll_async(is_served)
+            .await
+            .expect("all resources are served");
         assert_eq!(tracker.starts(), starts);
     }
     reuse(&group, &tracker, ann, RESOURCES).await;
