@@ -158,7 +158,13 @@ impl Scheduler {
             Role::None => return,
             Role::Owner => self.disown(cx, slot),
             Role::ActiveStandby => self.keep_streak(cx, slot),
-            Role::HandingOver => {}
+            Role::HandingOver => {
+                // A failure is dropped with the role, so the check must be repeated if the target returns.
+                let active = &mut cx.active[slot.index()];
+                if active.in_flight || active.counters.failures > 0 {
+                    active.last_start = Time::ZERO;
+                }
+            }
         }
         self.unschedule(slot, &cx.row(slot).scheduled());
         self.stopped

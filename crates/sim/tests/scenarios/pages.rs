@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use sim::{Notification, Run, State};
+use sim::{Invariant, Notification, Run, State};
 
 use crate::script::{holds, received, simulate};
 
@@ -224,10 +224,14 @@ fn a_rack_that_fails_and_boots_is_one_incident_and_at_most_five_messages() {
 /// A node that checks no other host of the rack's network takes it for lost, and yields its targets.
 #[test]
 fn a_rack_behind_a_gateway_is_one_incident_although_its_targets_change_owners() {
-    for start in [130, 145, 160, 175] {
+    for start in [127, 141, 143, 175] {
         let mut text =
             format!("seed 1\ndetail api\nend 700s\nsite dc\nnode n count=3 site=dc\n{PAGER}\n");
-        text += "target other count=2 vpn=true subnet=rack interval=10s\n";
+        // n3 owns neither of these, so it yields the rack. It has just returned, so the nodes that take
+        // its targets are about to end their handovers of the same targets.
+        text += "target other0 vpn=true subnet=rack interval=10s\n";
+        text += "target other1 vpn=true subnet=rack interval=10s\n";
+        text += &format!("30s..{}s stop n3\n", start - 15);
         for (nth, interval) in (0..40).zip([10, 30, 60].iter().cycle()) {
             let booted = 450 + nth * 90 / 39;
             text += &format!(
@@ -239,6 +243,10 @@ fn a_rack_behind_a_gateway_is_one_incident_although_its_targets_change_owners() 
         assert_eq!(reported_down(&run).len(), 40);
         assert_eq!(rings(&run).len(), 1);
         assert!(messages(&run).len() <= 5, "from {start} s");
+        // The known failures already list the early checks that a lost VPN causes.
+        let mut violations = run.violations;
+        violations.retain(|it| it.invariant != Invariant::NoBurst);
+        assert_eq!(violations, [], "from {start} s");
     }
 }
 
