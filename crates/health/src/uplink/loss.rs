@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::Slot;
 use model::alerting::{NO_UPLINK, SILENT_NETWORK};
 
-use super::{PUBLIC, Path, PathId, Uplink, is_link, is_outward};
+use super::{PUBLIC, Path, PathId, Uplink, Witness, is_link, is_private};
 
 /// The reason and the detail of a gap.
 #[derive(Debug)]
@@ -44,7 +44,8 @@ impl Uplink {
 
     /// Whether more is lost than a private network that happens to be the farthest one in use.
     pub(crate) fn is_offline(&self) -> bool {
-        let shows_uplink = |it: &Path| is_link(it.id) || is_outward(it.id) || it.seems_silent();
+        let shows_uplink =
+            |it: &Path| !is_private(it.id) || it.witnesses.iter().any(Witness::is_configured);
         self.is_lost
             && self
                 .paths

@@ -201,6 +201,7 @@ impl Path {
         let witness = &mut self.witnesses[index];
         let is_forgeable = is_outward(self.id) && (witness.is_server() || may_reset);
         let (failed, had_failed) = (witness.failed, witness.has_failed());
+        let was_silent = witness.finding == Some(Finding::Silent);
         if !witness.record(now, result, is_forgeable, &mut self.outputs) {
             return false;
         }
@@ -209,7 +210,15 @@ impl Path {
         self.is_doubted |= is_judge && witness.has_failed() && witness.failed > self.proven;
         match witness.finding {
             Some(Finding::Refuses) if witness.is_target() => _ = self.witnesses.remove(index),
-            Some(Finding::Lossy) if is_judge => self.lossy_until = now + UNSTEADY_FOR,
+            Some(Finding::Lossy) => {
+                // A test that spans the return of the uplink has missed its first response.
+                if was_silent && !self.is_lossy(now) {
+                    self.settle(now);
+                }
+                if is_judge {
+                    self.lossy_until = now + UNSTEADY_FOR;
+                }
+            }
             Some(Finding::Responds) if is_judge => {
                 self.proven = self.proven.max(witness.tested);
                 self.restore(now);

@@ -178,3 +178,33 @@ fn all_targets_of_a_silent_network_name_it() {
         assert_eq!(loss.detail.as_deref(), Some("no response from 10.8.0.0/24"));
     }
 }
+
+#[test]
+fn the_network_of_node_uplink_is_the_uplink_even_if_it_was_lost_before_the_first_test() {
+    let mut uplink = Uplink::default();
+    uplink.handle(Time::ZERO, Input::Configured(vec!["10.8.0.1:443".into()]));
+    assert!(!are_down(&mut uplink, &VPN, &[]));
+    let loss = uplink.describe_loss(Slot(0), Some(PRIVATE));
+    assert_eq!(loss.reason, "no uplink");
+}
+
+#[test]
+fn a_sink_gets_no_outdated_alerts_if_the_uplink_returns_during_its_test() {
+    let sink = Server::from("198.18.0.2:443");
+    let mut uplink = Uplink::default();
+    let sinks = vec![("chat".into(), sink.clone())];
+    uplink.handle(Time::ZERO, Input::Sinks(sinks));
+    answer(&mut uplink, Time::ZERO, &["198.18.0.2"]);
+    assert!(!are_down(&mut uplink, &INTERNET, &[]));
+
+    let now = Time::ZERO + Duration::from_secs(60);
+    uplink.handle(now, Input::Tick);
+    for result in [Connection::Slow, Connection::Prompt, Connection::Slow] {
+        let contact = Contact::Server(sink.clone(), false);
+        let address = "198.18.0.2".parse().ok();
+        uplink.handle(now, Input::Contacted(contact, address, result));
+    }
+    assert!(uplink.avoided(now).unreachable.contains_key(&sink));
+    let later = now + Duration::from_secs(60);
+    assert!(uplink.avoided(later).unreachable.is_empty());
+}
