@@ -5,14 +5,17 @@
 //! the least loaded member, heaviest first. Single resources then move from the most loaded to the
 //! least loaded member, until no member is more than 5 % above its share or no move helps.
 //!
-//! Planning again from a plan never changes it.
+//! Among resources of equal weight, those move that spread similar names best. Planning again from a plan
+//! never changes it.
 
+mod spread;
 #[cfg(test)]
 mod stability;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::Name;
+use spread::{Kind, spread};
 
 #[doc(hidden)]
 pub use Eligibility as Door;
@@ -71,7 +74,7 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
         // moves nothing shows that the next plan, which starts with the same pass, moves nothing either.
         while planner.level() {}
     }
-    planner.shares(candidates, current)
+    spread(weights, current, planner.shares(candidates, current))
 }
 
 /// Assigns the resources that have no eligible owner, and moves no others.
@@ -81,7 +84,7 @@ pub fn adopt(candidates: &[Candidate], weights: &Weights, current: &Assignments)
     if !planner.open.is_empty() {
         planner.place_by_weight();
     }
-    planner.shares(candidates, current)
+    spread(weights, current, planner.shares(candidates, current))
 }
 
 /// A load divided by a share. The scale exceeds every share, so any change of the load changes the result.
@@ -212,13 +215,26 @@ impl<'a> Planner<'a> {
             rest -= whole;
             by_need.push((part % shares, self.has[self.open[at]].len() > whole, at));
         }
-        by_need.sort_by_key(|&(part, has_more, at)| (std::cmp::Reverse((part, has_more)), at));
+        by_need.sort_by_cached_key(|&(part, has_more, at)| {
+            let need = std::cmp::Reverse((part, has_more));
+            (need, self.count_like_first_orphan(at), at)
+        });
         for (.., at) in by_need {
             if rest > 0 && quotas[at] < self.most_of(at) {
                 quotas[at] += 1;
                 rest -= 1;
             }
         }
+    }
+
+    /// Breaks ties, because resources that are added in turn would otherwise give each member one kind.
+    fn count_like_first_orphan(&self, at: usize) -> usize {
+        let kind_of = |item: &usize| Kind::of(self.items[*item].name);
+        let Some(kind) = self.orphans.first().map(kind_of) else {
+            return 0;
+        };
+        let held = self.has[self.open[at]].iter();
+        held.filter(|item| kind_of(item) == kind).count()
     }
 
     fn share_of(&self, at: usize) -> u64 {
@@ -350,7 +366,7 @@ impl<'a> Planner<'a> {
 mod tests {
     use super::*;
 
-    fn candidates(count: usize) -> Vec<Candidate> {
+    pub(super) fn candidates(count: usize) -> Vec<Candidate> {
         let candidate = |at: usize| Candidate {
             name: format!("m{at:04}").into(),
             share: 1,
@@ -365,7 +381,7 @@ mod tests {
         (0..count).map(named).collect()
     }
 
-    fn moved(before: &Assignments, after: &Assignments) -> usize {
+    pub(super) fn moved(before: &Assignments, after: &Assignments) -> usize {
         after
             .iter()
             .filter(|(name, to)| before.get(*name) != Some(to))

@@ -183,8 +183,8 @@ fn hanging_work_is_restarted_and_then_moved_while_other_work_continues() {
         let mut cluster = Cluster::new(&[], &[]);
         cluster.options.progress_deadline = Some(SECOND * deadline);
         cluster.fill(4, 2, |config| config);
-        let hangs = |at, name: &str| at == 0 && name == "r0";
-        assert!(cluster.members[0].works.contains_key("r0"));
+        let hanging = cluster.members[0].works.keys().next().unwrap().clone();
+        let hangs = |at, name: &str| at == 0 && *name == *hanging;
         work(&mut cluster, deadline + 2, hangs);
         assert_eq!(
             (cluster.members[0].starts, cluster.members[1].starts),
@@ -195,7 +195,7 @@ fn hanging_work_is_restarted_and_then_moved_while_other_work_continues() {
             (cluster.members[0].starts, cluster.members[1].starts),
             (2, 1)
         );
-        assert!(cluster.members[1].works.contains_key("r0"));
+        assert!(cluster.members[1].works.contains_key(&hanging));
         assert_eq!((served(&cluster), cluster.members[0].core.hangs()), (4, 3));
     }
 }
