@@ -10,6 +10,12 @@ from conftest import TIMEOUT_S, Sandbox, until
 from test_protocol import Start, stopped
 
 
+@pytest.fixture(autouse=True)
+def no_grace_period(sandbox: Sandbox) -> None:
+    """These tests are about what follows it."""
+    sandbox.environment["REBALANSER_STOP_TIMEOUT_MS"] = "1000"
+
+
 @pytest.fixture(params=["asyncio", "uvloop"])
 def start_on_loop(request: pytest.FixtureRequest, start: Start) -> Start:
     """Runs `consume`, after `prepare` if the script defines it."""
@@ -194,7 +200,7 @@ def test_subprocesses_and_their_children_are_gone_before_the_release(start_on_lo
 
 def test_the_release_waits_for_a_call_whose_task_was_cancelled(start_on_loop: Start, sandbox: Sandbox) -> None:
     worker = start_on_loop("""
-        async def call():
+        async def call(work):
             try:
                 await asyncio.to_thread(lambda: (open("called", "w").close(), gate("end")))
             finally:
@@ -202,7 +208,7 @@ def test_the_release_waits_for_a_call_whose_task_was_cancelled(start_on_loop: St
 
         async def consume(work):
             if work.resource == "a":
-                task = asyncio.create_task(call())
+                task = asyncio.create_task(call(work))
                 await asyncio.to_thread(gate, "called")
             else:
                 await asyncio.sleep(0.1)
@@ -229,10 +235,10 @@ def test_shared_tasks_and_those_of_other_resources_continue(start_on_loop: Start
         async def consume(work):
             if work.resource == "a":
                 await rebalanser.create_shared_task(open_pool())
-                tasks.append(rebalanser.create_shared_task(asyncio.sleep(1000)))
+                tasks.append(rebalanser.create_shared_task(asyncio.sleep(1000, work)))
                 tasks.append(contextvars.Context().run(asyncio.create_task, asyncio.sleep(1000)))
             else:
-                await open_pool()
+                tasks.append(asyncio.create_task(asyncio.sleep(1000, work)))
                 await work.wait()
                 assert [task.done() for task in tasks] == [False] * 5
     """)
@@ -247,7 +253,7 @@ def test_a_task_that_never_ends_is_named_and_ends_the_process(start: Start, sand
     worker = start("""
         rebalanser._job._WARN_AFTER_S = rebalanser._job._EXIT_AFTER_S = float("inf")
 
-        async def endless():
+        async def endless(work):
             try:
                 await asyncio.sleep(1000)
             finally:
@@ -256,7 +262,7 @@ def test_a_task_that_never_ends_is_named_and_ends_the_process(start: Start, sand
                 await asyncio.sleep(1000)
 
         async def consume(work):
-            task = asyncio.create_task(endless())
+            task = asyncio.create_task(endless(work))
             await asyncio.sleep(0)
 
         rebalanser.run(consume)

@@ -28,6 +28,9 @@ class NoMemberError(RuntimeError):
 class Channel(abc.ABC):
     """One thread receives, and any thread can send."""
 
+    #: Whether the process can serve more than one resource.
+    is_multiplexed = False
+
     def __init__(self) -> None:
         self._pid = os.getpid()
         self._wake_reader, self._wake_writer = os.pipe()
@@ -37,6 +40,10 @@ class Channel(abc.ABC):
         self._readable.register(self._wake_reader, select.POLLIN)
         #: The input has ended, the output is closed, or `shut_down` was called.
         self.is_shutting_down = False
+        #: The shutdown is for the program to replace this process.
+        self.is_restarting = False
+        #: The input has ended, so nothing renews the lease.
+        self.is_disconnected = False
         #: The received part of an incomplete request.
         self.partial_line = b""
         #: Not zero if the process must exit to report a failure.

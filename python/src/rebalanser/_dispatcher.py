@@ -9,6 +9,7 @@ from typing import Any
 
 from ._channel import Channel
 from ._job import Job
+from ._timing import grace_period
 
 #: The seconds between checks of the jobs that have outlived their function.
 _CHECK_INTERVAL_S = 0.1
@@ -22,10 +23,15 @@ class Dispatcher:
         self._jobs: dict[tuple[str, int], Job] = {}
         #: The jobs whose function has ended, but which still have users.
         self._finished: set[Job] = set()
+        #: The starts that arrived during a restart. An immediate response would only make the program repeat them.
+        self._deferred: dict[tuple[str, int], Job] = {}
+        #: The errors of the resources that had failed by themselves, and were released during a restart.
+        self._failures: dict[str, str | None] = {}
         self._next_check = 0.0
         self._flush_interval: float | None = None
         self._next_flush = 0.0
-        self._has_stopped_all = False
+        #: The grace period with which all jobs were stopped.
+        self._shutdown_grace: float | None = None
         #: The first request that could not be understood.
         self.error: Exception | None = None
 
@@ -33,7 +39,7 @@ class Dispatcher:
         """Returns when the channel is shutting down and all jobs have ended."""
         while True:
             try:
-                timeouts = [it for it in (self._flush_progress(), self._check_finished()) if it is not None]
+                timeouts = [it for it in (self._flush_progress(), self._check_ending()) if it is not None]
                 for request in self._channel.receive(min(timeouts, default=None)):
                     self._apply(request)
             except Exception as error:
@@ -41,29 +47,50 @@ class Dispatcher:
                 self.error = self.error or error
                 self._channel.shut_down()
             if self._channel.is_shutting_down:
-                if not self._has_stopped_all:
-                    self._has_stopped_all = True
-                    for job in self._running():
-                        job.stop()
+                self._stop_all()
                 with self._lock:
                     # Another process may continue to read, and must find whole lines.
                     if not self._jobs and (self.error or not self._channel.partial_line):
-                        return
+                        break
+        for job in self._deferred.values():
+            # A completion would reset the count of failures, and a broken resource would never move.
+            job.error = self._failures.get(job.resource)
+            job.failed_before_stop = job.error is not None
+            job.release()
+
+    def _stop_all(self) -> None:
+        grace = 0.0 if self._channel.is_disconnected or self.error else grace_period()
+        if grace == self._shutdown_grace:
+            return
+        self._shutdown_grace = grace
+        for job in self._running():
+            if job.deadline is None:
+                job.stop(grace)
 
     def _apply(self, request: dict[str, Any]) -> None:
         if request["type"] == "start":
             job = Job(self._channel, request["resource"], request["token"], request.get("progress_ms"), self._update)
-            if self._channel.is_shutting_down:
-                job.stop()
-            with self._lock:
-                self._jobs[job.resource, job.token] = job
-            self._flush_interval = job.progress_interval or self._flush_interval
-            self._begin(job)
+            self._start(job)
         elif request["type"] == "stop":
-            running = self._jobs.get((request["resource"], request["token"]))
+            key = (request["resource"], request["token"])
+            running = self._jobs.get(key)
             if running is not None:
-                running.deadline = time.monotonic() + request["timeout_ms"] / 1000
-                running.stop()
+                time_left = request["timeout_ms"] / 1000
+                running.deadline = time.monotonic() + time_left
+                running.stop(grace_period(time_left))
+            elif key in self._deferred:
+                self._deferred.pop(key).release()
+
+    def _start(self, job: Job) -> None:
+        self._flush_interval = job.progress_interval or self._flush_interval
+        if self._channel.is_restarting:
+            self._deferred[job.resource, job.token] = job
+            return
+        if self._channel.is_shutting_down:
+            job.stop(0)
+        with self._lock:
+            self._jobs[job.resource, job.token] = job
+        self._begin(job)
 
     def _flush_progress(self) -> float | None:
         """Writes the throttled reports if they are due. Returns the time until the next call."""
@@ -77,15 +104,21 @@ class Dispatcher:
                 job.flush_progress()
         return self._next_flush - now
 
-    def _check_finished(self) -> float | None:
-        """Checks the users of finished functions if that is due. Returns the time until the next call."""
-        with self._lock:
-            if not self._finished:
-                return None
-            finished = list(self._finished) if time.monotonic() >= self._next_check else []
-        if finished:
-            for job in finished:
+    def _check_ending(self) -> float | None:
+        """Checks the jobs that should be ending if that is due. Returns the time until the next call."""
+        is_restarting = self._channel.is_restarting
+        if not self._finished and not is_restarting:
+            return None
+        if time.monotonic() >= self._next_check:
+            with self._lock:
+                ending = list(self._jobs.values() if is_restarting else self._finished)
+            for job in ending:
                 job.check_overdue()
+            if is_restarting:
+                for job in [*ending, *self._deferred.values()]:
+                    # The program does not know of the restart yet, and would take it for a hang.
+                    job.report_progress()
+                    job.interrupt_if_overdue()
             self._next_check = time.monotonic() + _CHECK_INTERVAL_S
         return max(0.0, self._next_check - time.monotonic())
 
@@ -101,5 +134,7 @@ class Dispatcher:
                 self._channel.wake()
                 return
             self._finished.discard(job)
+            if self._channel.is_restarting and job.failed_before_stop:
+                self._failures[job.resource] = job.error
             if self._jobs.pop((job.resource, job.token), None) and not self._jobs:
                 self._channel.wake()

@@ -13,6 +13,7 @@ from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import TypeVar
 
 from ._job import current_job
+from ._tasks import admit
 
 _T = TypeVar("_T")
 
@@ -35,9 +36,14 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
         return call
 
     def run_in_executor(executor: Executor | None, func: Callable[..., _T], *args: object) -> asyncio.Future[_T]:
-        job = current_job.get()
-        if job is None:
+        starter = current_job.get()
+        if starter is None:
             return original(executor, func, *args)
+        job = admit(starter, func, [func, *args])
+        if job is None:
+            refused: asyncio.Future[_T] = loop.create_future()
+            refused.cancel()
+            return refused
 
         # Unlike `to_thread`, this method passes no context, but the thread may start tasks.
         def run() -> _T:
@@ -47,11 +53,7 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
             finally:
                 current_job.reset(token)
 
-        call: Future[_T]
-        if not job.admit():
-            call = Future()
-            call.cancel()
-        elif executor is None:
+        if executor is None:
             call = submit_to_default(run)
         elif type(executor) is ThreadPoolExecutor:
             call = executor.submit(run)

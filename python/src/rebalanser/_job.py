@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import os
 import sys
@@ -10,9 +11,11 @@ import time
 import traceback
 from collections.abc import AsyncGenerator, Callable
 from contextvars import ContextVar
-from weakref import WeakKeyDictionary
+from typing import Any
+from weakref import WeakKeyDictionary, WeakSet
 
 from ._channel import Channel
+from ._timing import grace_period, stop_timeout
 
 #: Progress is written about this many times per progress deadline.
 _REPORTS_PER_DEADLINE = 10
@@ -20,8 +23,8 @@ _REPORTS_PER_DEADLINE = 10
 _MAX_ERROR_CHARS = 1024
 #: The seconds after the function's end at which its remaining users are named on standard error.
 _WARN_AFTER_S = 2.0
-#: The seconds after which they end the process, unless a `stop` request has set a deadline. The program sets none for
-#: work that it believes to be running, so the resource would count as served forever.
+#: The seconds after the grace period at which they end the process, unless a `stop` request has set a deadline. The
+#: program sets none for work that it believes to be running, so the resource would count as served forever.
 _EXIT_AFTER_S = 30.0
 _SHARING_ADVICE = "open what several resources share before `serve`, or with `rebalanser.create_shared_task`"
 
@@ -30,7 +33,7 @@ current_job: ContextVar[Job | None] = ContextVar("rebalanser_job", default=None)
 
 
 class Job:
-    """Its users are the function, the tasks that have it in their context, and their calls and subprocesses."""
+    """Its users are the function, its tasks with their calls and subprocesses, and the threads that use its work."""
 
     def __init__(
         self, channel: Channel, resource: str, token: int, progress_ms: int | None, on_change: Callable[[Job], None]
@@ -39,6 +42,15 @@ class Job:
         self.token = token
         self.stop_event = threading.Event()
         self.on_stop: Callable[[], None] = lambda: None
+        #: The worker's event loop, and the task of a coroutine function while it runs.
+        self.loop: asyncio.AbstractEventLoop | None = None
+        self.task: asyncio.Task[None] | None = None
+        self.shares_process = channel.is_multiplexed
+        #: The monotonic times at which the function ended, and at which the grace period of its tasks ends.
+        self.finished_at = float("inf")
+        self.cancel_at = float("inf")
+        self.failed_before_stop = False
+        self.error: str | None = None
         #: The monotonic time by which the work must have ended. Only a `stop` request sets it.
         self.deadline: float | None = None
         self.progress_interval = None if progress_ms is None else progress_ms / 1000 / _REPORTS_PER_DEADLINE
@@ -46,26 +58,34 @@ class Job:
         self.has_ended = False
         #: It gets no new tasks or calls.
         self.is_closed = False
-        #: How often its remaining tasks have been cancelled.
-        self.cancelled_generations = 0
+        #: The name of each thread that has used the work, by its id.
+        self.threads: dict[int, str] = {}
+        #: Its tasks in other event loops that have used the work.
+        self.tasks_elsewhere: set[asyncio.Task[Any]] = set()
+        #: Its tasks that have used the work of another job.
+        self.tasks_serving_others: WeakSet[asyncio.Task[Any]] = WeakSet()
+        #: The tasks of no job that were given the work. They get the grace period, but are never cancelled.
+        self.shared_handlers: set[asyncio.Task[Any]] = set()
         #: The unfinished calls in executors and starts of subprocesses.
         self.calls: set[object] = set()
         #: For each subprocess, the function that kills it.
         self.subprocesses: set[Callable[[], None]] = set()
         #: The asynchronous generators that it has started, in that order.
         self.generators: WeakKeyDictionary[AsyncGenerator[object, None], None] = WeakKeyDictionary()
-        #: The names of the cancelled tasks that the release waits for.
+        #: The generators that implement a context manager.
+        self.managers: WeakSet[AsyncGenerator[object, None]] = WeakSet()
+        #: The names of the tasks and threads that the release waits for.
         self.lingering: list[str] = []
         self._channel = channel
         #: Called when the function has ended, and when the last user has.
         self._on_change = on_change
         self._lock = threading.Lock()
         # `_lock` is held during writes, which must not delay a stop.
-        self._first_stop = threading.Lock()
+        self._stopping = threading.Lock()
+        #: The end of the stop timeout, counted from the first stop for any reason.
+        self._due_at = float("inf")
         self._has_refused = False
-        self._finished_at = float("inf")
         self._has_warned = False
-        self._error: str | None = None
         self._next_progress = float("-inf")
         self._has_unsent_progress = False
 
@@ -75,42 +95,90 @@ class Job:
             self.report_progress()
             return True
         if self.deadline is None:
-            self._error = "the worker is shutting down"
+            self.error = "the worker is shutting down"
         return False
 
-    def stop(self) -> None:
-        self.stop_event.set()
-        if self._first_stop.acquire(blocking=False):
-            self.on_stop()
+    def stop(self, grace: float) -> None:
+        """Tells the function to end, and gives its tasks at most `grace` seconds from now."""
+        with self._stopping:
+            self.cancel_at = min(self.cancel_at, time.monotonic() + grace)
+            if not self.stop_event.is_set():
+                self._due_at = time.monotonic() + stop_timeout()
+                self.stop_event.set()
+                self.on_stop()
 
-    def admit(self) -> bool:
-        """Whether a new task or call may start."""
-        if self.is_closed and not self._has_refused:
+    def track_caller(self) -> None:
+        """Records that the calling thread or task uses the work."""
+        loop = asyncio._get_running_loop()
+        if loop is not self.loop:
+            self.threads[threading.get_ident()] = threading.current_thread().name
+        task = None if loop is None else asyncio.current_task(loop)
+        starter = current_job.get()
+        if task is None or starter is None:
+            return
+        if starter is not self:
+            starter.tasks_serving_others.add(task)
+        elif loop is not self.loop and task not in self.tasks_elsewhere:
+            self.tasks_elsewhere.add(task)
+            task.add_done_callback(self.tasks_elsewhere.discard)
+
+    def report_refusal(self) -> None:
+        if not self._has_refused:
             self._has_refused = True
             self._print(f"has ended, so its new tasks and calls in executors are cancelled; {_SHARING_ADVICE}\n")
-        return not self.is_closed
+
+    def restart_process(self, reason: str) -> None:
+        """Stops all work and has the program start a new process, unless this one will serve nothing else anyway."""
+        if not self.shares_process or self._channel.is_shutting_down:
+            return
+        self._print(
+            f"{reason}, which other resources may depend on, so all work stops and the process restarts. To avoid "
+            f"this, {_SHARING_ADVICE}; end all else before the function returns, or pass it `work`\n"
+        )
+        self._channel.is_restarting = True
+        self._channel.shut_down()
 
     def finish(self) -> None:
-        """Records the end of the function, and stops its remaining users."""
-        self.stop()
-        self._finished_at = time.monotonic()
+        """Records the end of the function, in its thread, and stops its remaining users."""
+        if self.failed_before_stop and not self.shares_process:
+            self.stop(0)
+        elif not self.stop_event.is_set():
+            self.stop(grace_period())
+        self.threads.pop(threading.get_ident(), None)
+        self.finished_at = time.monotonic()
         self._on_change(self)
 
     def check_overdue(self) -> None:
         """Names the users that have outlived the function, and finally ends the process."""
-        waited = time.monotonic() - self._finished_at
-        if self.has_ended or waited < _WARN_AFTER_S:
+        now = time.monotonic()
+        if self.has_ended:
             return
-        if not self._has_warned:
+        if now >= self.finished_at + _WARN_AFTER_S and not self._has_warned:
             self._has_warned = True
             names = ", ".join(self.lingering) or "a call in an executor, a subprocess or a blocked event loop"
             self._print(
-                f"has ended, but is still used by {names}; end tasks when they are cancelled, and calls when "
+                f"has ended, but is still used by {names}; to release it sooner, end tasks, threads and calls when "
                 "`is_stopped` is true\n"
             )
-        if self.deadline is None and waited >= _EXIT_AFTER_S:
-            self._print(f"is still used {_EXIT_AFTER_S:g} s after its end; exiting to release the resource\n")
+        if self.deadline is not None:
+            return
+
+        if self.lingering and now < self.cancel_at:
+            # The program does not know of this wait, and would take it for a hang.
+            self.report_progress()
+        has_finished = now >= self.finished_at
+        since = max(self.cancel_at, self.finished_at) if has_finished else self._due_at
+        if now >= since + _EXIT_AFTER_S:
+            self._print(f"is still used {_EXIT_AFTER_S:g} s after its grace period; exiting to release the resource\n")
             os._exit(1)
+
+    def interrupt_if_overdue(self) -> None:
+        """Cancels a function that holds up a restart, because it may be waiting for a shared task that is gone."""
+        task = self.task
+        if task is not None and self.deadline is None and time.monotonic() >= self._due_at:
+            self.task = None
+            with contextlib.suppress(RuntimeError):
+                task.get_loop().call_soon_threadsafe(task.cancel)
 
     def report_progress(self) -> None:
         if self.progress_interval is None:
@@ -133,15 +201,18 @@ class Job:
 
     def fail(self, error: BaseException) -> None:
         """Records the error for `stopped`, and prints its traceback."""
-        self._error = "".join(traceback.format_exception_only(type(error), error)).strip()[:_MAX_ERROR_CHARS]
+        self.failed_before_stop = not self.stop_event.is_set()
+        self.error = "".join(traceback.format_exception_only(type(error), error)).strip()[:_MAX_ERROR_CHARS]
         lines = traceback.format_exception(type(error), error, error.__traceback__)
         self._print(f"failed:\n{''.join(lines)}")
 
     def release(self) -> None:
         """Writes `stopped`. Nothing may use the resource any more."""
         with self._lock:
-            if self._error is not None:
-                self._send("stopped", error=self._error)
+            # An error during a restart may come from the loss of a shared task, which is not this resource's failure.
+            is_excused = self._channel.is_restarting and not self.failed_before_stop
+            if self.error is not None and not is_excused:
+                self._send("stopped", error=self.error)
             elif self.deadline is None:
                 self._send("stopped", completed=True)
             else:

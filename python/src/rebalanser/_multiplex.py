@@ -15,6 +15,8 @@ from ._channel import Channel, NoMemberError
 from ._witness import Witness
 
 _MAX_LINE_BYTES = 64 * 1024
+#: How long the program gets to confirm a restart. Version 0.2.0 never does.
+_CONFIRM_MS = 1000
 
 
 class MultiplexChannel(Channel):
@@ -23,6 +25,8 @@ class MultiplexChannel(Channel):
     The descriptors can be one socket, whose non-blocking flag is shared with other processes. The flag is therefore
     never changed, and both of its values work.
     """
+
+    is_multiplexed = True
 
     def __init__(self) -> None:
         self._witness: Witness | None = None
@@ -48,6 +52,13 @@ class MultiplexChannel(Channel):
         return True
 
     def leave(self) -> None:
+        if self.is_restarting:
+            # Unlike an exit, this also restarts a web server in order, and limits the time for cleanup.
+            self.send({"type": "died"})
+            # The program closes the input once it has read all lines. It could notice an exit before them.
+            closed = select.poll()
+            closed.register(self._input, select.POLLIN)
+            closed.poll(_CONFIRM_MS)
         if self._witness is not None:
             self._witness.dismiss()
 
@@ -68,6 +79,7 @@ class MultiplexChannel(Channel):
         if not received:
             self._readable.unregister(self._input)
             self.is_shutting_down = True
+            self.is_disconnected = True
             self.partial_line = b""
         *lines, self.partial_line = (self.partial_line + received).split(b"\n")
         if len(self.partial_line) > _MAX_LINE_BYTES:

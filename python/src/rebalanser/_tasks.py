@@ -1,4 +1,4 @@
-"""Ends the tasks, asynchronous generators and subprocesses of a job, and then releases it.
+"""Assigns new tasks and asynchronous generators to jobs.
 
 A task belongs to the job in its context. The contexts of the loop's tasks are searched, because a task factory would
 miss `asyncio.Task(...)`, and the application could replace it.
@@ -10,18 +10,13 @@ import asyncio
 import contextvars
 import gc
 import sys
-from collections import defaultdict
 from collections.abc import AsyncGenerator, Coroutine
 from typing import Any, TypeVar
 
 from ._job import Job, current_job
+from ._references import coroutine_inputs, is_meant_for, referred_jobs
 
 _T = TypeVar("_T")
-
-#: The seconds between checks of what has outlived its function.
-_SWEEP_INTERVAL_S = 0.02
-#: After this many generations, new tasks are refused, because a task may restart itself whenever it is cancelled.
-_MAX_GENERATIONS = 5
 
 # The loop keeps only weak references to tasks.
 _shared_tasks: set[asyncio.Task[Any]] = set()
@@ -29,23 +24,59 @@ _shared_tasks: set[asyncio.Task[Any]] = set()
 
 def create_shared_task(coroutine: Coroutine[Any, Any, _T], *, name: str | None = None) -> asyncio.Task[_T]:
     """Like `asyncio.create_task`, but the task and all that it starts belong to no resource, and outlive the work."""
-    context = contextvars.copy_context()
-    context.run(current_job.set, None)
-    task = context.run(asyncio.create_task, coroutine, name=name)
+    jobs = referred_jobs([coroutine])
+    task = context_for(None).run(asyncio.create_task, coroutine, name=name)
+    for job in jobs:
+        job.shared_handlers.discard(task)
     _shared_tasks.add(task)
     task.add_done_callback(_shared_tasks.discard)
     return task
 
 
-def refuse_late_tasks(loop: asyncio.AbstractEventLoop) -> None:
-    """Cancels the tasks that a timer or another callback starts for a closed job, before their first step."""
+def context_for(job: Job | None, base: contextvars.Context | None = None) -> contextvars.Context:
+    context = contextvars.copy_context() if base is None else base.copy()
+    context.run(current_job.set, job)
+    return context
+
+
+def admit(starter: Job, function: object, inputs: list[object]) -> Job | None:
+    """The job of a new task or call in the context of `starter`, or `None` if it must not run."""
+    # A shared connection starts the handlers of all resources in the context of the one that opened it.
+    referred = referred_jobs(inputs)
+    if len(referred) == 1:
+        [job] = referred
+        if not job.is_closed:
+            return job
+    if not starter.is_closed:
+        return starter
+
+    starter.report_refusal()
+    if not referred and not is_meant_for(starter, inputs):
+        starter.restart_process(f"has left a callback that starts {name_of(function)}")
+    return None
+
+
+def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
+    """Gives each new task its job. Cancels those that a callback starts for a closed job, before their first step."""
     original = loop.create_task
 
     def create_task(coro: Coroutine[Any, Any, _T], **options: Any) -> asyncio.Task[_T]:  # noqa: ANN401
         context = options.get("context")
-        job = current_job.get() if context is None else context.get(current_job)
-        if job is None or job.admit():
+        starter = current_job.get() if context is None else context.get(current_job)
+        inputs = coroutine_inputs(coro)
+        if starter is None:
+            task = original(coro, **options)
+            for referred in referred_jobs(inputs):
+                referred.shared_handlers.add(task)
+                task.add_done_callback(referred.shared_handlers.discard)
+            return task
+
+        job = admit(starter, coro, inputs)
+        if job is starter:
             return original(coro, **options)
+        if job is not None:
+            options.pop("context", None)
+            return context_for(job, context).run(lambda: original(coro, **options))
         # The loop's factory might start the task eagerly.
         task = asyncio.Task(coro, loop=loop)
         task.cancel()
@@ -62,80 +93,21 @@ def track_generators() -> None:
         job = current_job.get()
         if job is not None:
             job.generators[generator] = None
+            caller = sys._getframe().f_back
+            if caller is not None and caller.f_code.co_name == "__aenter__":
+                job.managers.add(generator)
         if original is not None:
             original(generator)
 
     sys.set_asyncgen_hooks(firstiter=record)
 
 
-class Sweeper:
-    """Runs in callbacks, because applications cancel all tasks when they shut down."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self._loop = loop
-        #: The jobs whose function has ended, each with the tasks that were cancelled last.
-        self._ending: dict[Job, list[asyncio.Task[Any]]] = {}
-        #: Keeps their generators from the garbage collector until the tasks have ended.
-        self._generators: defaultdict[Job, list[AsyncGenerator[object, None]]] = defaultdict(list)
-        self._next_sweep: asyncio.Handle | None = None
-
-    def add(self, job: Job) -> None:
-        self._ending[job] = []
-        self._hold_generators(job)
-        if self._next_sweep is None:
-            self._next_sweep = self._loop.call_soon(self._sweep)
-
-    def _sweep(self) -> None:
-        # Tasks that a cancelled task starts are spared while it runs, because its cleanup may need them.
-        due = [job for job, tasks in self._ending.items() if all(task.done() for task in tasks)]
-        owned = defaultdict(list)
-        for task in asyncio.all_tasks(self._loop) if due else ():
-            owned[_owner(task)].append(task)
-        for job in due:
-            self._advance(job, owned[job])
-        self._next_sweep = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep) if self._ending else None
-
-    def _hold_generators(self, job: Job) -> None:
-        for generator in job.generators:
-            self._generators[job].append(generator)
-        job.generators.clear()
-
-    def _advance(self, job: Job, tasks: list[asyncio.Task[Any]]) -> None:
-        self._hold_generators(job)
-        if not tasks and job in self._generators:
-            context = contextvars.copy_context()
-            context.run(current_job.set, job)
-            self._ending[job] = [context.run(self._loop.create_task, _close(self._generators.pop(job)))]
-            job.lingering = ["the cleanup of an asynchronous generator"]
-            return
-        job.cancelled_generations += 1
-        if not tasks or job.cancelled_generations > _MAX_GENERATIONS:
-            job.is_closed = True
-        self._ending[job] = tasks
-        job.lingering = [getattr(task.get_coro(), "__qualname__", task.get_name()) for task in tasks]
-        for task in tasks:
-            task.cancel()
-        if tasks:
-            return
-        for kill in job.subprocesses:
-            kill()
-        if not job.subprocesses and not job.calls:
-            del self._ending[job]
-            # The callbacks of the last task may still be queued.
-            self._loop.call_soon(job.release)
+def name_of(function: object) -> str:
+    """The name of a function, coroutine or generator. Its `repr` could reveal the arguments."""
+    return getattr(function, "__qualname__", type(function).__name__)
 
 
-async def _close(generators: list[AsyncGenerator[object, None]]) -> None:
-    # One at a time, because a generator may close those that it has started.
-    for generator in generators:
-        try:
-            await generator.aclose()
-        except (Exception, asyncio.CancelledError) as error:
-            context = {"message": f"cannot close {generator!r}", "exception": error}
-            asyncio.get_running_loop().call_exception_handler(context)
-
-
-def _owner(task: asyncio.Task[Any]) -> Job | None:
+def owner(task: asyncio.Task[Any]) -> Job | None:
     if hasattr(task, "get_context"):
         context = task.get_context()
     else:

@@ -10,10 +10,17 @@ from ._job import Job
 
 class _BaseWork:
     def __init__(self, job: Job) -> None:
-        self._job = job
+        self._untracked_job = job
 
     def __repr__(self) -> str:
-        return f"<{type(self).__name__} resource={self.resource!r} token={self.token}>"
+        job = self._untracked_job
+        return f"<{type(self).__name__} resource={job.resource!r} token={job.token}>"
+
+    @property
+    def _job(self) -> Job:
+        """Every use of the work goes through here, so that the resource is not released under its user."""
+        self._untracked_job.track_caller()
+        return self._untracked_job
 
     @property
     def resource(self) -> str:

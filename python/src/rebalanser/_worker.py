@@ -23,12 +23,14 @@ from ._multiplex import MultiplexChannel
 from ._signals import on_sigterm
 from ._single import SingleChannel
 from ._subprocesses import track_subprocesses
-from ._tasks import Sweeper, refuse_late_tasks, track_generators
+from ._sweeper import Sweeper, busy_threads, other_threads
+from ._tasks import track_generators, track_tasks
+from ._timing import stop_timeout
 from ._work import AsyncWork, Work
 
 #: The seconds between attempts to take over from another process of the command.
 _STANDBY_INTERVAL_S = 0.1
-#: The seconds for which an exiting interpreter waits for the work of a daemon thread.
+#: The least seconds for which an exiting interpreter waits for the work of a daemon thread.
 _EXIT_WAIT_S = 10.0
 
 _was_called = False
@@ -37,10 +39,13 @@ _was_called = False
 def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
     """Calls `function` for each resource of this member: a plain function in a thread, a coroutine function in a task.
 
-    When the function returns or raises, its tasks are cancelled and its asyncio subprocesses are killed. Under
-    `rebalanser run`, the resource is released when this process and its descendants are gone. With `--multiplex`, it is
-    released when those tasks, subprocesses and their calls in executors have ended; other threads and processes are
-    not awaited. Standard input is then empty, and standard output goes to standard error.
+    When the function has ended at a planned stop, its tasks get most of the stop timeout to finish. Then they are
+    cancelled, and its asyncio subprocesses are killed. Under `rebalanser run`, the resource is released when this
+    process and its descendants are gone.
+
+    With `--multiplex`, it is released when those tasks and subprocesses, their calls in executors and the threads that
+    use the work have ended. A remaining task that does not refer to the work may be shared, so all work stops and the
+    process is restarted. Standard input is empty, and standard output goes to standard error.
 
     When the member exits or the process receives SIGTERM, stops all work and returns once it has ended. Exits with a
     message if the process was not started by `rebalanser run`.
@@ -65,7 +70,7 @@ async def serve(function: Callable[[Work], object] | Callable[[AsyncWork], Await
             if channel.is_shutting_down:
                 return
         # These stay in place, because a timer of the work can fire after this function has returned.
-        refuse_late_tasks(loop)
+        track_tasks(loop)
         track_executor_calls(loop)
         track_subprocesses(loop)
         track_generators()
@@ -94,7 +99,7 @@ def _stopping_at_exit(channel: Channel, loop: asyncio.AbstractEventLoop) -> Iter
     def stop() -> None:
         if loop.is_running() and not channel.is_forked:
             channel.shut_down()
-            ended.wait(_EXIT_WAIT_S)
+            ended.wait(max(_EXIT_WAIT_S, stop_timeout()))
 
     def stop_if_exiting() -> None:
         ending = {threading.current_thread(), *thread_pools._threads_queues}
@@ -156,6 +161,7 @@ class _Worker:
             self._loop.call_soon_threadsafe(callback, context=self._context)
 
     def _begin(self, job: Job) -> None:
+        job.loop = self._loop
         try:
             if self._is_async:
                 self._begin_task(job)
@@ -172,7 +178,7 @@ class _Worker:
             self._loop.call_soon_threadsafe(self._sweeper.add, job, context=self._context)
         except RuntimeError:
             # A closed loop runs no tasks.
-            if not job.calls and not job.subprocesses:
+            if not job.calls and not job.subprocesses and not busy_threads(job, other_threads()):
                 job.release()
 
     def _call(self, job: Job) -> None:
@@ -195,12 +201,14 @@ class _Worker:
         # A task that is cancelled before its first step never enters `call`.
         def end(task: asyncio.Task[None]) -> None:
             self._tasks.remove(task)
+            job.task = None
             if task.cancelled():
                 job.fail(asyncio.CancelledError())
             self._finish(job)
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
         self._tasks.add(task)
+        job.task = task
         task.add_done_callback(end)
 
     @contextlib.contextmanager

@@ -1,0 +1,186 @@
+"""Ends what a function has left behind, and then releases its job.
+
+Tasks can finish during the job's grace period, and are then cancelled. Cancelling one that is not certainly the job's
+own may break a client that other resources use, so the process restarts. That restart begins halfway through the wait,
+while the other resources can still finish their messages with the client.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+import time
+from collections import defaultdict
+from collections.abc import AsyncGenerator, Iterable, Mapping
+from types import FrameType
+from typing import Any
+
+from ._job import Job
+from ._references import frame_inputs, is_busy_with, is_meant_for, own_tasks
+from ._tasks import context_for, name_of, owner
+
+#: The least seconds between checks of what has outlived its function.
+_SWEEP_INTERVAL_S = 0.02
+#: With thousands of tasks, the checks take at most about this share of the loop's time.
+_MAX_LOAD = 0.2
+#: After this many generations, new tasks are refused, because a task may restart itself whenever it is cancelled.
+_MAX_GENERATIONS = 5
+
+
+class Sweeper:
+    """Runs in callbacks, because applications cancel all tasks when they shut down."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self._loop = loop
+        self._ending: dict[Job, _Ending] = {}
+        self._next_sweep: asyncio.Handle | None = None
+
+    def add(self, job: Job) -> None:
+        self._ending[job] = _Ending(job)
+        if self._next_sweep is None:
+            self._next_sweep = self._loop.call_soon(self._sweep)
+
+    def _sweep(self) -> None:
+        started = time.thread_time()
+        tasks = defaultdict(set)
+        for task in asyncio.all_tasks(self._loop):
+            tasks[owner(task)].add(task)
+        frames = other_threads() if any(job.threads for job in self._ending) else {}
+
+        for job, ending in list(self._ending.items()):
+            if ending.advance(tasks[job], busy_threads(job, frames)):
+                del self._ending[job]
+                # The callbacks of the last task may still be queued.
+                self._loop.call_soon(job.release)
+
+        delay = max(_SWEEP_INTERVAL_S, (time.thread_time() - started) / _MAX_LOAD)
+        self._next_sweep = self._loop.call_later(delay, self._sweep) if self._ending else None
+
+
+class _Ending:
+    """One job whose function has ended."""
+
+    def __init__(self, job: Job) -> None:
+        self._job = job
+        #: The tasks that have existed since the function ended. `None` before the first sweep.
+        self._lasting: set[asyncio.Task[Any]] | None = None
+        #: The tasks that were cancelled last, or the one that closes generators.
+        self._closing: set[asyncio.Task[Any]] = set()
+        self._generations = 0
+        self._was_busy = False
+        #: Keeps the generators from the garbage collector until the tasks have ended.
+        self._generators: list[AsyncGenerator[object, None]] = []
+        self._hold_generators()
+
+    def advance(self, tasks: set[asyncio.Task[Any]], threads: list[str]) -> bool:
+        """Takes the next step. Returns whether the job can be released."""
+        job = self._job
+        # Tasks that a cancelled task starts are spared while it runs, because its cleanup may need them.
+        if not all(task.done() for task in self._closing):
+            return False
+        self._hold_generators()
+        is_in_grace = time.monotonic() < job.cancel_at
+        job.lingering = _names(tasks | job.shared_handlers) + threads
+
+        # One idle sweep proves little: a task's callback or a pool's thread may be about to start the next piece.
+        was_busy = self._was_busy
+        self._was_busy = bool(job.lingering)
+        if tasks:
+            if is_in_grace:
+                self._wait_for(tasks)
+            else:
+                self._restart_for(tasks - own_tasks(job, tasks))
+                self._cancel(tasks)
+            return False
+        if is_in_grace and (was_busy or job.lingering or job.calls):
+            return False
+
+        if self._generators:
+            shared = self._shared_managers()
+            if shared:
+                job.restart_process(f"has left the context manager {shared[0]} open")
+            if not (shared and is_in_grace):
+                self._close_generators()
+            return False
+
+        job.is_closed = True
+        for kill in job.subprocesses:
+            kill()
+        # The threads of a process with one resource end with it.
+        if job.shares_process and threads:
+            return False
+        return not job.subprocesses and not job.calls
+
+    def _wait_for(self, tasks: set[asyncio.Task[Any]]) -> None:
+        job = self._job
+        self._lasting = tasks if self._lasting is None else self._lasting & tasks
+        if job.failed_before_stop:
+            # The others get their time even now, because each one that finishes may save a restart.
+            self._cancel(own_tasks(job, tasks))
+        halfway = (job.finished_at + job.cancel_at) / 2
+        if self._lasting and time.monotonic() >= halfway:
+            self._restart_for(self._lasting - own_tasks(job, tasks))
+            self._lasting = set()
+
+    def _restart_for(self, possibly_shared: set[asyncio.Task[Any]]) -> None:
+        if possibly_shared:
+            self._job.restart_process(f"has left the task {', '.join(_names(possibly_shared))} running")
+
+    def _cancel(self, tasks: set[asyncio.Task[Any]]) -> None:
+        if not tasks:
+            return
+        self._generations += 1
+        if self._generations > _MAX_GENERATIONS:
+            self._job.is_closed = True
+        self._closing = tasks
+        for task in tasks:
+            task.cancel()
+
+    def _hold_generators(self) -> None:
+        self._generators.extend(self._job.generators)
+        self._job.generators.clear()
+
+    def _shared_managers(self) -> list[str]:
+        """Names the context managers that are still entered without any task, as by a global `AsyncExitStack`."""
+        names = []
+        for generator in self._job.managers if self._job.shares_process else ():
+            frame = getattr(generator, "ag_frame", None)
+            if frame is not None and not is_meant_for(self._job, frame_inputs(frame)):
+                names.append(name_of(generator))
+        return names
+
+    def _close_generators(self) -> None:
+        # `create_task` would refuse it if the job is closed.
+        self._closing = {context_for(self._job).run(asyncio.Task, _close(self._generators))}
+        self._generators = []
+        self._job.lingering = ["the cleanup of an asynchronous generator"]
+
+
+def other_threads() -> dict[int, FrameType]:
+    """The current frame of every thread but the calling one."""
+    frames = sys._current_frames()
+    frames.pop(threading.get_ident(), None)
+    return frames
+
+
+def busy_threads(job: Job, frames: Mapping[int, FrameType]) -> list[str]:
+    """Names the threads, and the tasks of their event loops, that still use the job's work."""
+    names = [name for thread, name in job.threads.copy().items() if is_busy_with(frames.get(thread), job)]
+    # A loop that is no longer run does not call the callback of a finished task.
+    tasks = [task for task in job.tasks_elsewhere.copy() if not task.done() and not task.get_loop().is_closed()]
+    return names + _names(tasks)
+
+
+def _names(tasks: Iterable[asyncio.Task[Any]]) -> list[str]:
+    return sorted({name_of(task.get_coro()) for task in tasks})
+
+
+async def _close(generators: list[AsyncGenerator[object, None]]) -> None:
+    # One at a time, because a generator may close those that it has started.
+    for generator in generators:
+        try:
+            await generator.aclose()
+        except (Exception, asyncio.CancelledError) as error:
+            context = {"message": f"cannot close {generator!r}", "exception": error}
+            asyncio.get_running_loop().call_exception_handler(context)
