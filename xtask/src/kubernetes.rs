@@ -2,6 +2,7 @@
 
 mod api_server;
 pub(crate) mod chart;
+mod consumer;
 mod discovery;
 mod pod;
 mod release;
@@ -12,5 +13,7 @@ use anyhow::Result;
 pub(crate) fn run() -> Result<()> {
     let program = crate::dist::build()?.join("roundsman");
     // The chart comes last, because programs cannot be installed inside its network namespace.
-    discovery::run(&program).and(chart::run(&program))
+    discovery::run(&program)
+        .and(consumer::run())
+        .and(chart::run(&program))
 }

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::process::{root, run, works};
 use crate::test_counts::TestCounts;
-use crate::tools::{self, PYTHON_VENV, TOOLS};
+use crate::tools::{self, PYTHON_VENV, RABBITMQ, TOOLS};
 
 pub(crate) const FLIT: &str = "flit_core==4.2.0";
 const PYTEST: &str = "pytest==9.2.0";
@@ -22,6 +22,16 @@ const TEST_TOOLS: [&str; 6] = [
     "gunicorn==27.0.1",
     "uvicorn==0.58.0",
 ];
+/// Only the campaign's suite `consumers` needs these.
+const CONSUMER_TOOLS: [&str; 6] = [
+    "aio-pika==10.2.1",
+    "pika==1.5.2",
+    "psycopg[binary]==3.3.11",
+    "psycopg-pool==3.3.4",
+    "debugpy==1.8.23",
+    "PyYAML==6.0.5",
+];
+const CONSUMER: &str = "examples/rabbitmq-python/consumer.py";
 const EXAMPLE: &str = "crates/rebalanser-cli/examples/multiplex.py";
 pub(crate) const MISSING: &str = "needs Python 3.10 or later with venv, and access to PyPI";
 
@@ -34,9 +44,7 @@ pub(crate) fn check(strict: bool) -> Result<()> {
     }
     let format = run(&mut ruff(&["format", "--check"]));
     let lints = run(&mut ruff(&["check"]));
-    let mut mypy = module("mypy");
-    mypy.args(["--strict", "--cache-dir=target/tmp/mypy"]);
-    let types = run(mypy.args(["python/src", EXAMPLE]));
+    let types = run(&mut mypy(EXAMPLE));
     format.and(lints).and(types)
 }
 
@@ -83,6 +91,24 @@ pub(crate) fn faults() -> Option<Command> {
     pytest.env("PYTHONPATH", root().join("python/src"));
     pytest.arg("--numprocesses=6");
     install(&TEST_TOOLS).then_some(pytest)
+}
+
+/// The command for the tests with RabbitMQ, if their tools can be installed.
+pub(crate) fn consumers() -> Option<Command> {
+    tools::install(&[RABBITMQ]);
+    let mut pytest = pytest_with_postgres("python/tests/consumers.py")?;
+    pytest.arg("python/tests/debugging.py");
+    pytest.env(RABBITMQ.variable, RABBITMQ.path()?);
+    pytest.env("PYTHONPATH", root().join("python/src"));
+    // Each process starts a broker of its own.
+    pytest.args(["--numprocesses=4", "--dist=worksteal"]);
+    let packages = [TEST_TOOLS.as_slice(), &LINTERS, &CONSUMER_TOOLS].concat();
+    install(&packages).then_some(pytest)
+}
+
+/// Runs mypy on the RabbitMQ example, which needs the libraries that [`consumers`] installs.
+pub(crate) fn check_consumer_types() -> Result<()> {
+    run(&mut mypy(CONSUMER))
 }
 
 fn pytest_with_postgres(path: &str) -> Option<Command> {
@@ -132,10 +158,17 @@ fn pip_install() -> Command {
     pip
 }
 
+fn mypy(example: &str) -> Command {
+    let mut mypy = module("mypy");
+    mypy.args(["--strict", "--cache-dir=target/tmp/mypy"]);
+    mypy.args(["python/src", example]);
+    mypy
+}
+
 fn ruff(arguments: &[&str]) -> Command {
     let mut ruff = module("ruff");
     ruff.args(arguments);
     ruff.args(["--no-cache", "--config=python/pyproject.toml"]);
-    ruff.args(["python", EXAMPLE]);
+    ruff.args(["python", EXAMPLE, CONSUMER]);
     ruff
 }

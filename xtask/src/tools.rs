@@ -169,7 +169,7 @@ pub(crate) const BORGMATIC: Tool = Tool {
     variable: "ROUNDSMAN_TEST_BORGMATIC",
 };
 
-/// Only the campaign's `rabbitmq` suite needs this.
+/// Only the campaign's suites `rabbitmq` and `consumers` need this.
 pub(crate) const RABBITMQ: Tool = Tool {
     name: "rabbitmq",
     programs: &["/usr/lib/rabbitmq/bin/rabbitmq-server"],

@@ -59,6 +59,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("fuzz", task(fuzz)),
         ("faults", ignored(FAULTS)),
         ("python", task(python)),
+        ("consumers", task(consumers)),
         ("ignored", others),
         ("basic", task(basic)),
         ("ci", task(ci)),
@@ -340,6 +341,17 @@ fn python() -> Result<Outcome> {
     };
     packaged::use_programs(&mut command, &dist::build()?);
     run_tests(command)
+}
+
+/// Python programs on real client libraries, including the manual's RabbitMQ example.
+fn consumers() -> Result<Outcome> {
+    let Some(mut command) = python::consumers() else {
+        let needs = "needs RabbitMQ, PostgreSQL, Python 3.11 or later, and access to PyPI";
+        return Ok(Outcome::NotRun(needs.to_owned()));
+    };
+    let types = python::check_consumer_types();
+    packaged::use_programs(&mut command, &dist::build()?);
+    types.and(run_tests(command))
 }
 
 fn kubernetes() -> Result<Outcome> {
