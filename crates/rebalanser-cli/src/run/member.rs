@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rebalanser::protocol::SessionId;
 use rebalanser::{Config, ConfigError, Ending, Events, Group, Member};
@@ -81,6 +82,7 @@ pub(crate) async fn run(
         stop: config.stop_timeout.unwrap_or(config.ttl),
         progress: setup.progress_deadline.map(ProgressDeadline::for_command),
     };
+    let stop_budget = config.stop_budget;
     let files = raise_files();
     let mut signals = Signals::new()?;
     let mut joined = None;
@@ -95,7 +97,7 @@ pub(crate) async fn run(
     events.defer_acknowledgements();
     let template = Template {
         command: run.command.clone(),
-        environment: variables(run, member.name()),
+        environment: variables(run, member.name(), timeouts.stop, stop_budget),
         files,
     };
     let counters = Arc::clone(&observer.counters);
@@ -218,11 +220,20 @@ fn config(run: &Run, group: &Group) -> Config {
     config
 }
 
-fn variables(run: &Run, member: &str) -> Vec<(OsString, OsString)> {
+fn variables(
+    run: &Run,
+    member: &str,
+    stop_timeout: Duration,
+    stop_budget: Duration,
+) -> Vec<(OsString, OsString)> {
     let (url, pass_login) = (&run.location.registry, run.pass_registry_login);
     let mut variables = environment::overrides(std::env::vars_os(), url, pass_login);
     variables.push(("REBALANSER_GROUP".into(), (&run.location.group).into()));
     variables.push(("REBALANSER_MEMBER".into(), member.into()));
+    // SIGTERM carries no deadline, and that of a `stop` line ends with the current lease.
+    let millis = |time: Duration| OsString::from(time.as_millis().to_string());
+    variables.push(("REBALANSER_STOP_TIMEOUT_MS".into(), millis(stop_timeout)));
+    variables.push(("REBALANSER_STOP_BUDGET_MS".into(), millis(stop_budget)));
     variables
 }
 

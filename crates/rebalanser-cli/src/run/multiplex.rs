@@ -242,7 +242,10 @@ impl Supervisor {
                 completed,
             })) => self.release(&resource, token, error, completed == true),
             // Its subprocesses may still use the resources, and only the end of the whole command proves otherwise.
-            Some(Ok(Response::Died)) => child.close("the process that took the work has died"),
+            Some(Ok(Response::Died)) => {
+                self.ledger.record_died();
+                child.close("the process that took the work has died");
+            }
             Some(Err(reason)) => self.ignore(&reason),
             None => {
                 child.output = None;

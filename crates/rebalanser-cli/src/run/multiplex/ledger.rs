@@ -31,6 +31,8 @@ pub(super) struct Ledger {
     suspects: Suspects,
     /// With a progress deadline, the child acknowledges a start with its first report instead.
     progress_deadline: Option<Duration>,
+    /// The child has written `died`, so later starts were withheld from it.
+    has_died: bool,
 }
 
 impl Ledger {
@@ -133,6 +135,11 @@ impl Ledger {
         }
     }
 
+    /// Keeps the starts that arrive while the child shuts down from counting as failed.
+    pub(super) fn record_died(&mut self) {
+        self.has_died = true;
+    }
+
     /// Keeps the resources that the child has not yet been given from counting as hanging.
     pub(super) fn extend_waiting(&self) {
         for key in self.unsent_starts.iter().chain(&self.suspects.waiting) {
@@ -167,6 +174,7 @@ impl Ledger {
             held,
             sent,
             suspects,
+            has_died,
             ..
         } = std::mem::replace(self, next);
         // The guard kills one margin early, and its clock may be slightly faster.
@@ -191,7 +199,7 @@ impl Ledger {
             match was_recent {
                 Some(false) if is_isolated => work.mark_completed(),
                 // No child has seen this token, so the next one can have it.
-                None if is_isolated => unstarted.push(work),
+                None if is_isolated || has_died => unstarted.push(work),
                 _ => work.mark_failed(),
             }
         }
