@@ -24,6 +24,9 @@ from ._tasks import context_for, name_of, owner
 _SWEEP_INTERVAL_S = 0.02
 #: With thousands of tasks, the checks take at most about this share of the loop's time.
 _MAX_LOAD = 0.2
+#: For this long after the first cancellation, new tasks are spared. Clients such as aiormq close their connection in a
+#: new task when their reader ends, and their `close` hangs if that is interrupted.
+_SETTLE_S = 0.5
 #: After this many generations, new tasks are refused, because a task may restart itself whenever it is cancelled.
 _MAX_GENERATIONS = 5
 
@@ -68,6 +71,7 @@ class _Ending:
         #: The tasks that were cancelled last, or the one that closes generators.
         self._closing: set[asyncio.Task[Any]] = set()
         self._generations = 0
+        self._settles_at = float("-inf")
         self._was_busy = False
         #: Keeps the generators from the garbage collector until the tasks have ended.
         self._generators: list[AsyncGenerator[object, None]] = []
@@ -85,15 +89,15 @@ class _Ending:
 
         # One idle sweep proves little: a task's callback or a pool's thread may be about to start the next piece.
         was_busy = self._was_busy
-        self._was_busy = bool(job.lingering)
+        self._was_busy = bool(job.lingering if is_in_grace else tasks)
         if tasks:
             if is_in_grace:
                 self._wait_for(tasks)
-            else:
+            elif time.monotonic() >= self._settles_at:
                 self._restart_for(tasks - own_tasks(job, tasks))
                 self._cancel(tasks)
             return False
-        if is_in_grace and (was_busy or job.lingering or job.calls):
+        if was_busy or (is_in_grace and (job.lingering or job.calls)):
             return False
 
         if self._generators:
@@ -130,6 +134,13 @@ class _Ending:
     def _cancel(self, tasks: set[asyncio.Task[Any]]) -> None:
         if not tasks:
             return
+        if self._generations == 0:
+            now = time.monotonic()
+            self._settles_at = now + _SETTLE_S
+            # A deadline that has passed was that of a lease that has since been renewed.
+            deadline = self._job.deadline
+            if deadline is not None and deadline > now:
+                self._settles_at = min(self._settles_at, (now + deadline) / 2)
         self._generations += 1
         if self._generations > _MAX_GENERATIONS:
             self._job.is_closed = True
