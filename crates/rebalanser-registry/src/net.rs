@@ -14,7 +14,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// How long callers wait for the first lookup of a name. The lookup itself continues after that.
 pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -22,6 +22,8 @@ pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
 const REFRESH: Duration = Duration::from_secs(1);
 /// The head start of one address over the next (RFC 8305, section 5).
 const STAGGER: Duration = Duration::from_millis(250);
+/// The head start of one handshake over the next at the same address.
+const HEDGE: Duration = Duration::from_secs(1);
 /// Allows for one lost SYN on a slow link.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// When the cache is full, the name that was looked up longest ago is evicted.
@@ -106,6 +108,23 @@ pub(crate) async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = stream?;
     configure(&stream)?;
     Ok(stream)
+}
+
+/// Runs `handshake` up to three times, staggered, and returns the first result.
+///
+/// A load balancer may pass a connection to a server that hangs, and the next one to a server that works.
+pub(crate) async fn hedged<F: Future>(handshake: impl Fn() -> F) -> F::Output {
+    let handshake = &handshake;
+    let after = |delay| async move {
+        sleep(delay).await;
+        Box::pin(handshake()).await
+    };
+    tokio::select! {
+        biased;
+        result = Box::pin(handshake()) => result,
+        result = after(HEDGE) => result,
+        result = after(2 * HEDGE) => result,
+    }
 }
 
 /// Disables Nagle's algorithm and enables keepalive. Also meant for accepted connections.
@@ -298,6 +317,17 @@ mod tests {
         assert_eq!(refresh(&name, &results, failed).await, [1, 1]);
         assert_eq!(refresh(&name, &results, Ok(vec![])).await, [1, 1]);
         assert_eq!(refresh(&name, &results, Ok(vec![address(2)])).await, [1, 2]);
+    }
+
+    #[tokio::test]
+    async fn a_handshake_that_hangs_is_overtaken() {
+        let is_first = std::cell::Cell::new(true);
+        let handshake = || async {
+            if is_first.replace(false) {
+                std::future::pending::<()>().await;
+            }
+        };
+        timeout(60 * HEDGE, hedged(handshake)).await.unwrap();
     }
 
     #[cfg(target_os = "linux")]

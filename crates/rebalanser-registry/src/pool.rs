@@ -30,6 +30,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 const TICK: Duration = Duration::from_millis(50);
 /// The same for watches, which are idle most of the time.
 const WATCH_TICK: Duration = Duration::from_secs(1);
+/// Fewer addresses than this cannot be all servers of a fault-tolerant registry, so they may be load balancers.
+const MIN_ENSEMBLE: usize = 3;
 
 /// The protocol of one kind of server.
 pub(crate) trait Backend: Send + Sync + 'static {
@@ -347,7 +349,14 @@ impl<B: Backend> Pool<B> {
                 .map_err(|error| Refusal::Unreachable(error.to_string()));
         };
         let began = Instant::now();
-        let connected = timeout(PROBE_TIMEOUT, self.backend.connect(&target.server, address));
+        let connect = || self.backend.connect(&target.server, address);
+        let connected = timeout(PROBE_TIMEOUT, async {
+            // The probes of several addresses already overtake a server that hangs.
+            if net::targets(&self.servers).len() >= MIN_ENSEMBLE {
+                return connect().await;
+            }
+            net::hedged(connect).await
+        });
         let late = |_| Refusal::Unreachable(format!("no response within {PROBE_TIMEOUT:?}"));
         let (connection, report) = connected.await.map_err(late)??;
         let link = Link {

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::session::{Introduction, Session, UNRESPONSIVE};
+use super::session::{Introduction, LATE, Session, UNRESPONSIVE};
 use super::transport::Dialer;
 use super::wire::{Caller, Greeting, Status};
 use super::{identity, lock};
@@ -22,14 +22,15 @@ use crate::net::{self, Target};
 const RELAXED_PING: Duration = Duration::from_millis(500);
 /// The ping interval between servers, and of a client that waits for a server to become ready.
 const EAGER_PING: Duration = Duration::from_millis(150);
-/// A server is avoided while a ping has been outstanding for this long.
-const LATE: Duration = Duration::from_secs(1);
-/// After this much more, the session is replaced, which is faster than TCP's retransmissions after a partition.
+/// This long after a ping became late, the session is replaced, which is faster than TCP's retransmissions after a partition.
 const DEAD: Duration = Duration::from_secs(2);
 const RECONNECT: Duration = Duration::from_millis(200);
 /// The delay after a failed handshake, which is expensive and unlikely to succeed soon.
 const RECONNECT_INCOMPATIBLE: Duration = Duration::from_secs(1);
-/// How often names are resolved again while all their addresses respond.
+/// The pause between a client's attempts to find a better server at one address grows from the first value to the second.
+const MIN_REDIAL: Duration = Duration::from_millis(300);
+const MAX_REDIAL: Duration = Duration::from_secs(3);
+/// How often names are resolved again while all their servers are ready.
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The state of one address.
@@ -109,7 +110,7 @@ impl Links {
     pub(super) fn maintain(&self, addresses: &[String]) {
         let mut table = lock(&self.table);
         // A task ends only with its runtime, which a client may outlive.
-        let is_up = |link: &Link| !link.task.is_finished() && lock(&link.view).contact().is_some();
+        let is_up = |link: &Link| !link.task.is_finished() && lock(&link.view).is_ready();
         let is_recent = table
             .resolved
             .is_some_and(|at| at.elapsed() < RESOLVE_INTERVAL);
@@ -159,6 +160,10 @@ impl View {
             Self::Up(contact) if contact.session.is_responsive() => Some(contact),
             _ => None,
         }
+    }
+
+    fn is_ready(&self) -> bool {
+        self.contact().is_some_and(|contact| contact.is_ready())
     }
 
     /// Why there is no responsive server.
@@ -226,7 +231,7 @@ impl Worker {
         self.shared.changed.send_replace(());
     }
 
-    /// Runs one session until it fails.
+    /// Runs a session, and those that replace it, until one fails.
     async fn connect(&self) -> io::Error {
         if self.target.address.is_none() {
             if let Err(error) = net::resolve(&self.target.server).await {
@@ -241,18 +246,49 @@ impl Worker {
             address: self.target.address,
             tls: self.shared.tls.clone(),
         };
-        let opened = Session::open(dialer, self.shared.introduction.clone()).await;
-        let (session, greeting, driver) = match opened {
+        let open = || Session::open(dialer.clone(), self.shared.introduction.clone());
+        let mut opened = match open().await {
             Ok(opened) => opened,
             Err(error) => return error,
         };
-        let looked_up = watch::Sender::new(None);
-        let is_old = greeting.status.is_none();
-        tokio::select! {
-            error = driver => error,
-            error = self.ping(&session, greeting, &looked_up) => error,
-            never = identity::track(&session, &looked_up), if is_old => never,
-            never = self.prepare(&session) => never,
+        loop {
+            let (session, greeting, driver) = opened;
+            let looked_up = watch::Sender::new(None);
+            let is_old = greeting.status.is_none();
+            opened = tokio::select! {
+                error = driver => return error,
+                error = self.ping(&session, greeting, &looked_up) => return error,
+                never = identity::track(&session, &looked_up), if is_old => return never,
+                never = self.prepare(&session) => return never,
+                successor = self.successor(session.id, open), if !self.is_server() => successor,
+            };
+        }
+    }
+
+    /// Dials again while the server `id` is late or has no quorum, until the address leads to another one that is ready.
+    ///
+    /// The old session stays until then, because it reports the reason for the outage and the end of an election.
+    async fn successor<F, Driver>(
+        &self,
+        id: u64,
+        open: impl Fn() -> F,
+    ) -> (Arc<Session>, Greeting, Driver)
+    where
+        F: Future<Output = io::Result<(Arc<Session>, Greeting, Driver)>>,
+    {
+        let mut last_ready = Instant::now();
+        loop {
+            sleep((last_ready.elapsed() / 8).clamp(MIN_REDIAL, MAX_REDIAL)).await;
+            if lock(&self.view).is_ready() {
+                last_ready = Instant::now();
+                continue;
+            }
+            if let Ok((session, greeting, driver)) = open().await
+                && greeting.id != id
+                && greeting.status.as_ref().is_some_and(|it| it.is_ready)
+            {
+                return (session, greeting, driver);
+            }
         }
     }
 

@@ -1,21 +1,30 @@
-//! The open connections to one server.
+//! The open connections to one address.
 //!
 //! A server executes the requests of a connection one after another. Pings, heartbeats and votes are quick, so they
 //! are pipelined on one control connection, where an abandoned request costs nothing. Every other request has a
 //! connection from a pool to itself, so that it cannot delay later ones. The session ends with its control connection.
+//!
+//! Behind a load balancer, the pool's connections lead to other servers than the control connection. A client accepts
+//! every ready server of the same log, because followers forward requests. A server accepts only the peer itself.
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::timeout;
 
 use super::lock;
 use super::transport::{Dialer, Stream};
 use super::wire::{self, Caller, Greeting, Request, Response};
+use crate::net;
 
+/// A server is avoided while a ping has been outstanding for this long.
+pub(super) const LATE: Duration = Duration::from_secs(1);
 /// Further idle connections are closed.
 const MAX_IDLE: usize = 32;
 /// Further control requests wait.
@@ -27,10 +36,14 @@ pub(super) type Introduction = Arc<Mutex<Option<Caller>>>;
 type Queued = (Vec<u8>, oneshot::Sender<Response>);
 
 pub(super) struct Session {
-    /// The server's id. Every connection of the session leads to this server.
+    /// The id of the server on the control connection.
     pub(super) id: u64,
     /// Whether a ping is overdue.
     pub(super) is_late: watch::Sender<bool>,
+    /// The identity of that server's log, once it has reported one.
+    log: OnceLock<u128>,
+    /// Whether the pool has accepted another server, which the pings do not cover.
+    is_balanced: AtomicBool,
     dialer: Dialer,
     introduction: Introduction,
     control: mpsc::Sender<Queued>,
@@ -43,17 +56,26 @@ impl Session {
         dialer: Dialer,
         introduction: Introduction,
     ) -> io::Result<(Arc<Self>, Greeting, impl Future<Output = io::Error>)> {
-        let (stream, greeting) = dialer.dial(caller(&introduction, &dialer)).await?;
+        let (stream, greeting) = dial(&introduction, &dialer).await?;
         let (control, queue) = mpsc::channel(MAX_PIPELINED);
         let session = Self {
             id: greeting.id,
             is_late: watch::Sender::new(false),
+            log: OnceLock::new(),
+            is_balanced: AtomicBool::new(false),
             dialer,
             introduction,
             control,
             idle: Mutex::default(),
         };
+        session.note_log(&greeting);
         Ok((Arc::new(session), greeting, drive(stream, queue)))
+    }
+
+    fn note_log(&self, greeting: &Greeting) {
+        if let Some(log) = greeting.status.as_ref().and_then(|status| status.log) {
+            self.log.get_or_init(|| log);
+        }
     }
 
     pub(super) fn is_responsive(&self) -> bool {
@@ -82,7 +104,10 @@ impl Session {
     pub(super) async fn ping(&self) -> io::Result<Greeting> {
         let caller = Some(caller(&self.introduction, &self.dialer).unwrap_or_default());
         match self.control(&Request::Greet { caller }).await? {
-            Response::Greeted(greeting) => Ok(greeting),
+            Response::Greeted(greeting) => {
+                self.note_log(&greeting);
+                Ok(greeting)
+            }
             other => Err(other.into_error()),
         }
     }
@@ -100,13 +125,33 @@ impl Session {
         let idle = || lock(&self.idle).pop();
         while let Some(mut stream) = idle() {
             // Writing to a connection that the server has closed would make an outcome unknown needlessly.
-            let mut context = Context::from_waker(Waker::noop());
-            let read = Pin::new(&mut stream).poll_read(&mut context, &mut ReadBuf::new(&mut [0]));
-            if read.is_pending() {
+            if !is_open(&mut stream) {
+                continue;
+            }
+            if !self.is_balanced.load(Relaxed) || self.is_serving(&mut stream).await {
                 return Ok(stream);
             }
+            // Other idle connections may lead to the same server.
+            lock(&self.idle).clear();
         }
         self.connect().await
+    }
+
+    /// Pings the server of a client's idle connection.
+    async fn is_serving(&self, stream: &mut Stream) -> bool {
+        let ping = async {
+            let caller = Some(Caller::default());
+            wire::send(stream, &Request::Greet { caller }).await?;
+            wire::receive(stream).await
+        };
+        let response = timeout(LATE, ping).await;
+        matches!(response, Ok(Ok(Response::Greeted(greeting))) if self.serves_our_log(&greeting))
+    }
+
+    fn serves_our_log(&self, greeting: &Greeting) -> bool {
+        let ready = greeting.status.as_ref().filter(|status| status.is_ready);
+        let log = ready.and_then(|status| status.log);
+        log.is_some_and(|log| self.log.get() == Some(&log))
     }
 
     /// Sends a request on a connection from [`Self::checkout`], and returns the connection to the pool.
@@ -170,11 +215,16 @@ impl Session {
     }
 
     async fn connect(&self) -> io::Result<Stream> {
-        let caller = caller(&self.introduction, &self.dialer);
-        match self.dialer.dial(caller).await? {
-            (stream, greeting) if greeting.id == self.id => Ok(stream),
-            _ => Err(io::Error::other("a different server now uses this address")),
+        let (stream, greeting) = dial(&self.introduction, &self.dialer).await?;
+        if greeting.id == self.id {
+            return Ok(stream);
         }
+        let is_client = lock(&self.introduction).is_none();
+        if !is_client || !self.serves_our_log(&greeting) {
+            return Err(io::Error::other("a different server now uses this address"));
+        }
+        self.is_balanced.store(true, Relaxed);
+        Ok(stream)
     }
 }
 
@@ -182,6 +232,20 @@ pub(super) const UNRESPONSIVE: &str = "the server does not respond";
 
 pub(super) fn closed() -> io::Error {
     io::Error::other("the connection was lost")
+}
+
+/// An idle connection has nothing to read until it is closed.
+fn is_open(stream: &mut Stream) -> bool {
+    let mut context = Context::from_waker(Waker::noop());
+    let read = Pin::new(stream).poll_read(&mut context, &mut ReadBuf::new(&mut [0]));
+    read.is_pending()
+}
+
+async fn dial(introduction: &Introduction, dialer: &Dialer) -> io::Result<(Stream, Greeting)> {
+    match caller(introduction, dialer) {
+        Some(server) => dialer.dial(Some(server)).await,
+        None => net::hedged(|| dialer.dial(None)).await,
+    }
 }
 
 fn caller(introduction: &Introduction, dialer: &Dialer) -> Option<Caller> {

@@ -1,6 +1,7 @@
 //! Chooses the schema of the registry, and creates or migrates it unless that would do harm.
 
-use std::sync::OnceLock;
+use std::collections::VecDeque;
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -8,13 +9,15 @@ use tokio_postgres::Client;
 
 use super::failure::Failure;
 use super::request::Position;
-use crate::Refusal;
+use crate::{Identity, Refusal};
 
 /// The version of the routines that this client installs, as `rebalanser_request` reports it.
 pub(super) const VERSION: i64 = 2;
 
 /// How long a replaced database stays empty, so that an operator can start a restore.
 const RESTORE_WAIT: Duration = Duration::from_secs(30);
+/// The most empty databases that a client remembers.
+const MAX_VACANCIES: usize = 16;
 
 /// The first schema of the `search_path` that has a registry, or else its first schema. The path is reset,
 /// because behind a pooler the session may have one that another application has set.
@@ -72,14 +75,37 @@ pub(super) struct Home {
     /// From the URL, or else the first schema in which the client has found a registry.
     pub(super) schema: OnceLock<Schema>,
     pub(super) allows_publication: bool,
+    pub(super) vacancies: Vacancies,
 }
 
 /// The name of a schema, as a quoted identifier.
 #[derive(Clone)]
 pub(super) struct Schema(String);
 
-/// A database without a registry, by its system identifier and OID, and when it was first seen.
-pub(super) type Vacancy = Option<([i64; 2], Instant)>;
+/// A database in which a client has missed the registry with this identity and epoch.
+#[derive(PartialEq, Eq)]
+struct Vacancy {
+    /// The system identifier and the OID.
+    database: [i64; 2],
+    identity: Identity,
+    epoch: i64,
+}
+
+/// When each vacancy was first seen. The wait for a restore spans many sessions.
+#[derive(Default)]
+pub(super) struct Vacancies(Mutex<VecDeque<(Vacancy, Instant)>>);
+
+impl Vacancies {
+    fn age(&self, vacancy: Vacancy) -> Duration {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, since)) = all.iter().find(|(seen, _)| *seen == vacancy) {
+            return since.elapsed();
+        }
+        all.push_front((vacancy, Instant::now()));
+        all.truncate(MAX_VACANCIES);
+        Duration::ZERO
+    }
+}
 
 impl Schema {
     pub(super) fn new(name: &str) -> Self {
@@ -121,27 +147,31 @@ impl Home {
         script += include_str!("migrate.sql");
         Ok(client.batch_execute(&script).await?)
     }
-}
 
-/// Fails during the first [`RESTORE_WAIT`] in another database than the one that the client has used.
-pub(super) async fn yield_to_restore(
-    client: &Client,
-    known: Position,
-    vacancy: &mut Vacancy,
-) -> Result<(), Failure> {
-    // A server that hides its identifier counts as another one.
-    let system = client.query_typed_one(SYSTEM, &[]).await;
-    let system = system.and_then(|row| row.try_get(0)).unwrap_or(0);
-    let row = client.query_typed_one(DATABASE, &[]).await?;
-    let database = [system, row.try_get(0)?];
-    vacancy.take_if(|(seen, _)| *seen != database);
-    let (_, since) = vacancy.get_or_insert((database, Instant::now()));
-    if database == [known.system, known.database] || since.elapsed() >= RESTORE_WAIT {
-        return Ok(());
+    /// Fails during the first [`RESTORE_WAIT`] in another database than the one that the client has used.
+    pub(super) async fn yield_to_restore(
+        &self,
+        client: &Client,
+        known: Position,
+    ) -> Result<(), Failure> {
+        // A server that hides its identifier counts as another one.
+        let system = client.query_typed_one(SYSTEM, &[]).await;
+        let system = system.and_then(|row| row.try_get(0)).unwrap_or(0);
+        let row = client.query_typed_one(DATABASE, &[]).await?;
+        let database = [system, row.try_get(0)?];
+        let vacancy = Vacancy {
+            database,
+            identity: known.identity,
+            epoch: known.epoch,
+        };
+        if database == [known.system, known.database] || self.vacancies.age(vacancy) >= RESTORE_WAIT
+        {
+            return Ok(());
+        }
+        Err(Failure::Refused(Refusal::Handshake(format!(
+            "the database has been replaced with one that has no registry; this client waits \
+             {} s for a restore, and then creates an empty registry",
+            RESTORE_WAIT.as_secs()
+        ))))
     }
-    Err(Failure::Refused(Refusal::Handshake(format!(
-        "the database has been replaced with one that has no registry; this client waits \
-         {} s for a restore, and then creates an empty registry",
-        RESTORE_WAIT.as_secs()
-    ))))
 }

@@ -214,6 +214,9 @@ impl Servers {
             state.listed = Some(now);
         }
         let chosen = state.survey.choose(now);
+        for session in state.survey.disconnect(now) {
+            tokio::spawn(session.evict());
+        }
         for (target, session) in state.survey.due(now) {
             tokio::spawn(self.clone().probe(target, session, now));
         }

@@ -13,7 +13,7 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::REQUEST_TIMEOUT;
 use super::connect::{announced_process, log_in};
 use super::failure::Failure;
-use super::install::{Home, Schema, VERSION, Vacancy, yield_to_restore};
+use super::install::{Home, Schema, VERSION};
 use super::request::{Caller, Request, Response};
 use super::settings::Settings;
 use crate::net::Target;
@@ -25,7 +25,6 @@ const PIPELINE: usize = 16;
 pub(super) struct Session {
     client: Client,
     home: Arc<Home>,
-    vacancy: Mutex<Vacancy>,
     is_pooled: AtomicBool,
     /// The registry whose channel this connection listens on.
     listening: Mutex<Option<Identity>>,
@@ -53,7 +52,6 @@ impl Session {
         let session = Arc::new(Self {
             client,
             home: settings.home.clone(),
-            vacancy: Mutex::default(),
             is_pooled: AtomicBool::new(true),
             listening: Mutex::default(),
             // A pooler may reassign its server connection after any response, so it gets no pipeline.
@@ -83,6 +81,21 @@ impl Session {
 
     pub(super) fn is_open(&self) -> bool {
         !self.client.is_closed() && !self.in_flight.is_closed()
+    }
+
+    /// Makes a pooler close one of its server connections, which it would otherwise keep offering.
+    ///
+    /// A pooler cannot reuse a connection whose client has left in the middle of a transaction.
+    pub(super) async fn evict(self: Arc<Self>) {
+        if !self.is_pooled() {
+            return;
+        }
+        let begin = |session: Arc<Self>| async move {
+            // No request may run inside this transaction.
+            session.in_flight.close();
+            Ok(session.client.batch_execute("BEGIN").await?)
+        };
+        let _ = self.run(Instant::now() + REQUEST_TIMEOUT, begin).await;
     }
 
     pub(super) async fn request(
@@ -173,7 +186,7 @@ impl Session {
 
     async fn install(self: Arc<Self>, schema: Schema, caller: Caller) -> Result<(), Failure> {
         if let Some(known) = caller.known {
-            yield_to_restore(&self.client, known, &mut *self.vacancy.lock().await).await?;
+            self.home.yield_to_restore(&self.client, known).await?;
         }
         self.home.install(&self.client, &schema).await
     }

@@ -16,7 +16,7 @@ use tokio_postgres::config::{ChannelBinding, Config, SslMode, SslNegotiation};
 pub(super) use self::encryption::Encryption;
 use self::parameters::{Environment, Parameters};
 use self::passfile::Passfile;
-use super::install::{Home, Schema};
+use super::install::{Home, Schema, Vacancies};
 use crate::Tls;
 use crate::url::is_server;
 use crate::url::libpq::Parts;
@@ -240,6 +240,7 @@ impl Parameters {
         Ok(Home {
             schema: schema.map_or_else(OnceLock::new, OnceLock::from),
             allows_publication: allows.unwrap_or(false),
+            vacancies: Vacancies::default(),
         })
     }
 

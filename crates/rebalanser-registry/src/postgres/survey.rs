@@ -6,6 +6,9 @@
 //!
 //! Without timelines, a restarted old primary looks like the newest one. Of two such primaries, a client
 //! uses only one that it saw promoted; see [`Survey::rival`].
+//!
+//! An address is not a server: behind a proxy, the next connection may reach another one. A client that
+//! finds no usable server therefore keeps no connection; see [`Survey::disconnect`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +51,7 @@ struct Server {
     probing: Option<Instant>,
     /// When the last probe ended.
     probed: Option<Instant>,
-    /// Since when all probes have failed, and the earliest time for the next one.
+    /// Since when all probes have failed or searched in vain, and the earliest time for the next one.
     backoff: Option<(Instant, Instant)>,
     /// When the last probe that found a standby started.
     standby: Option<Instant>,
@@ -117,9 +120,7 @@ impl Survey {
         let current = self.current.take();
         self.current =
             current.filter(|it| self.servers.get(it).is_some_and(|it| self.is_usable(it)));
-        let is_current = |target| self.current.as_ref() == Some(target);
-        let mut all = self.servers.iter();
-        if !all.all(|(target, server)| is_current(target) || server.is_surveyed(now)) {
+        if !self.is_complete(now) {
             return None;
         }
         if self.current.is_none() {
@@ -130,8 +131,34 @@ impl Survey {
             self.adopt(server.position()?);
         }
         let target = self.current.clone()?;
-        let session = self.servers.get(&target)?.session.clone()?;
-        Some((target, session))
+        let server = self.servers.get_mut(&target)?;
+        server.backoff = None;
+        Some((target, server.session.clone()?))
+    }
+
+    /// Whether all servers that are not in use have been probed recently.
+    fn is_complete(&self, now: Instant) -> bool {
+        let is_current = |target| self.current.as_ref() == Some(target);
+        let mut all = self.servers.iter();
+        all.all(|(target, server)| is_current(target) || server.is_surveyed(now))
+    }
+
+    /// Drops the sessions if [`Self::choose`] has rejected them all, so that the next probes dial again.
+    /// Returns those that lead to a standby or to a primary that must not be used.
+    ///
+    /// While a server is in use, the other sessions stay: they detect a promotion without repeated logins.
+    pub(super) fn disconnect(&mut self, now: Instant) -> Vec<Arc<Session>> {
+        let mut misdirected = Vec::new();
+        if !self.is_searching() || !self.is_complete(now) {
+            return misdirected;
+        }
+        for server in self.servers.values_mut().filter(|it| it.probing.is_none()) {
+            let session = server.session.take();
+            if matches!(server.report, Report::Primary(_) | Report::Standby) {
+                misdirected.extend(session);
+            }
+        }
+        misdirected
     }
 
     fn is_usable(&self, server: &Server) -> bool {
@@ -235,6 +262,7 @@ impl Survey {
         report: Report,
         random: f64,
     ) {
+        let backs_off = self.is_searching() || matches!(report, Report::Failed(_));
         if let Some(server) = self
             .servers
             .get_mut(target)
@@ -242,7 +270,7 @@ impl Survey {
         {
             (server.probing, server.probed, server.session) = (None, Some(now), session);
             // The delay grows slowly, so that it does not make a short restart outlast the leases.
-            server.backoff = matches!(report, Report::Failed(_)).then(|| {
+            server.backoff = backs_off.then(|| {
                 let since = server.backoff.map_or(started, |(since, _)| since);
                 let delay = ((now - since) / 8).clamp(2 * SEARCH_INTERVAL, MAX_BACKOFF);
                 (since, started + delay.mul_f64(0.5 + random / 2.0))
@@ -469,8 +497,8 @@ mod tests {
         ]);
     }
 
-    /// The seconds at which a client connects to a server that refuses it for a minute.
-    fn attempts(random: f64) -> Vec<f64> {
+    /// The seconds at which a client connects to a server that is unusable for a minute.
+    fn attempts(report: fn() -> Report, random: f64) -> Vec<f64> {
         let (mut survey, start) = (Survey::default(), Instant::now());
         survey.set_targets(vec![Target {
             server: "db:5432".into(),
@@ -479,8 +507,7 @@ mod tests {
         let mut attempts = Vec::new();
         for now in (0..6000).map(|tick| start + Duration::from_millis(10 * tick)) {
             for (target, _) in survey.due(now) {
-                let full = Report::Failed(Refusal::Unreachable("too many clients".to_owned()));
-                survey.probed(&target, [now, now], None, full, random);
+                survey.probed(&target, [now, now], None, report(), random);
                 attempts.push((now - start).as_secs_f64());
             }
         }
@@ -489,12 +516,16 @@ mod tests {
 
     #[test]
     fn reconnects_are_prompt_at_first_and_then_slow_down_with_jitter() {
-        for random in [0.0, 1.0] {
-            let attempts = attempts(random);
+        let standby = || Report::Standby;
+        for attempts in [
+            attempts(down, 0.0),
+            attempts(down, 1.0),
+            attempts(standby, 0.5),
+        ] {
             assert!(attempts.iter().filter(|at| **at < 4.0).count() >= 8);
             let late = attempts.iter().filter(|at| **at >= 30.0).count();
             assert!((9..=21).contains(&late), "{attempts:?}");
         }
-        assert_ne!(attempts(0.2)[1], attempts(0.8)[1]);
+        assert_ne!(attempts(down, 0.2)[1], attempts(down, 0.8)[1]);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use registry::{Error, Notice, Refusal, Registry};
 use testkit::fixtures::Relay;
 
+use crate::balancer::Balancer;
 use crate::fixture::{Fixture, Kind, at, free_port, until_ready};
 use crate::steps::{assert_put, next, op, put, read, written};
 
@@ -33,6 +34,7 @@ async fn fail_over_but_stay_with_one_registry(kind: Kind) {
         an_address_of_another_registry_is_avoided_until_all_change(kind, ours, other),
         requests_and_watches_work_at_200_ms_round_trip(kind, ours),
     );
+    a_hung_server_behind_a_balancer_is_left(kind, ours).await;
 }
 
 fn relays(server: u16) -> [Relay; 3] {
@@ -106,6 +108,21 @@ async fn a_hung_request_does_not_block_later_ones(kind: Kind, ours: u16) {
         }
     }
     panic!("later requests overtook a hung one in only {overtaken} of 6 rounds");
+}
+
+async fn a_hung_server_behind_a_balancer_is_left(kind: Kind, ours: u16) {
+    let hung = Relay::new(ours, Duration::ZERO);
+    let balancer = Balancer::start(hung.port).await;
+    let client = at(kind, &[balancer.address.port()]);
+    let after = written(&client, vec![put("balanced", "1")]).await;
+    let mut watch = client.watch("balanced".into(), after);
+
+    // The first new connection hangs too.
+    balancer.route(&[hung.port, ours, ours]);
+    hung.freeze();
+    until_ready(&client).await;
+    let revision = written(&client, vec![put("balanced", "2")]).await;
+    assert_put(&mut watch, "balanced=2", revision).await;
 }
 
 async fn an_address_of_another_registry_is_avoided_until_all_change(

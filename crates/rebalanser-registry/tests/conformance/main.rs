@@ -4,6 +4,8 @@
 
 #[cfg(any(feature = "etcd", feature = "zookeeper"))]
 mod addresses;
+#[cfg(any(feature = "etcd", feature = "postgres", feature = "zookeeper"))]
+mod balancer;
 #[cfg(feature = "etcd")]
 mod etcd;
 #[cfg(any(

@@ -1,6 +1,8 @@
 //! A log of three members: a write that a majority has confirmed survives the loss of any member.
 #![cfg(feature = "log")]
 
+#[path = "../conformance/balancer.rs"]
+mod balancer;
 mod exclusion;
 mod network;
 mod operating;

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use registry::log::Log;
-use registry::{Error, Notice, Op, Registry, Reply};
+use registry::{Error, Notice, Op, Registry, Reply, Revision};
 use testkit::fixtures::Relay;
 use tokio::time::timeout;
 
-use crate::{Trio, keys, member, put, until, written};
+use crate::balancer::Balancer;
+use crate::{Trio, keys, member, put, single, until, written};
 
 /// Three servers that clients and peers reach only through relays.
 async fn relayed(round_trip: Duration) -> (Trio, Vec<Relay>) {
@@ -108,6 +109,46 @@ async fn a_client_and_its_watch_leave_a_server_that_stops_responding() {
         matches!(&notice, Ok(Some(Notice::Events(it))) if &**it[0].key() == "k3"),
         "{notice:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_behind_a_balancer_uses_any_ready_server_of_its_log() {
+    let trio = Trio::start().await;
+    trio.until_complete().await;
+    let leader = trio.leader().await;
+    let port = |offset: usize| trio.member((leader + offset) % 3).address().port();
+
+    // The first connection reaches a server without a quorum, which keeps responding.
+    let mut minority = Trio::stopped();
+    minority.begin(0, "0").await;
+    let balancer = Balancer::start(minority.member(0).address().port()).await;
+    let log = Log::new([balancer.address.to_string()]);
+    log.warnings().await.expect("a connection");
+    // A client that is connected to the leader learns no address that bypasses the balancer.
+    let first = Relay::new(port(0), Duration::ZERO);
+    balancer.route(&[first.port]);
+    written(&log, "k1").await;
+
+    // Each watch occupies a connection, so the last ones need new connections.
+    let (foreign, foreign_address, _folder) = single().await;
+    let follower = Relay::new(port(1), Duration::ZERO);
+    balancer.route(&[foreign.address().port(), follower.port]);
+    let mut watches = Vec::new();
+    for _ in 0..=first.connections() {
+        let mut watch = log.watch("k".into(), Revision(0));
+        let notice = timeout(Duration::from_secs(60), watch.next()).await;
+        assert!(matches!(notice, Ok(Some(Notice::Events(_)))), "{notice:?}");
+        watches.push(watch);
+    }
+    written(&log, "k2").await;
+
+    // A write on the idle connection to the hung follower would have an unknown outcome.
+    balancer.route(&[port(2)]);
+    follower.freeze();
+    let reply = put(&log, "k3".to_owned()).await;
+    assert!(matches!(reply, Ok(Reply::Written(_))), "{reply:?}");
+    assert_eq!(keys(&log).await, ["k1", "k2", "k3"]);
+    assert!(keys(&Log::new([foreign_address])).await.is_empty());
 }
 
 /// The leader resumes its term, and commits its entries again in steps while it searches its followers' logs.

@@ -4,11 +4,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use registry::{Notice, Registry, Revision};
+use testkit::Wait;
 use testkit::fixtures::Relay;
 
 use super::{Database, assert_refused, client, until_refused};
+use crate::balancer::Balancer;
 use crate::fixture::until_ready;
-use crate::steps::{next, put, read, text, written};
+use crate::steps::{assert_put, next, put, read, text, written};
 
 async fn assert_paused(registry: &dyn Registry, seconds: u32) {
     let why = format!("reads and writes pause for {seconds} s");
@@ -42,7 +44,8 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     files.sql(new, "SELECT pg_promote()").expect("a promotion");
     // An address that moves, as a virtual IP address does.
     let relay = Relay::new(new.port(), Duration::ZERO);
-    let moving = client(&[([127, 0, 0, 1], relay.port).into()]);
+    let balancer = Balancer::start(relay.port).await;
+    let moving = client(&[balancer.address]);
     assert_paused(&*moving, 11).await;
     // The replica has never seen this lease, and the longer period applies to all clients.
     both.register_lease(Duration::from_secs(8));
@@ -71,6 +74,61 @@ async fn a_promoted_postgres_replica_waits_for_the_longest_lease_and_clients_lea
     assert_eq!(text(&read(&*both, "key").await.1[0]), "new");
     relay.switch(old.port());
     assert_refused(&*moving, "superseded").await;
+    balancer.route(&[new.port()]);
+    until_ready(&*moving).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_postgres_client_and_its_watch_follow_one_address_from_a_standby_to_the_primary() {
+    let Some(database) = Database::start("") else {
+        return;
+    };
+    let files = &database.files;
+    let primary = database.address;
+    let standby = testkit::free_address();
+    until_ready(&*database.client()).await;
+    files.replicate("replica", primary).expect("a replica");
+    let _replica = database.serve("replica", standby);
+
+    let server = Relay::new(primary.port(), Duration::ZERO);
+    let balancer = Balancer::start(server.port).await;
+    let pooler = testkit::free_address();
+    let _pooler = files.spawn(&files.pooler(pooler, balancer.address).expect("its files"));
+    let direct = client(&[balancer.address]);
+    let pooled = client(&[pooler]);
+    until_ready(&*pooled).await;
+    let after = written(&*direct, vec![put("key", "1")]).await;
+
+    let listed = Relay::new(standby.port(), Duration::ZERO);
+    let listing = client(&[primary, ([127, 0, 0, 1], listed.port).into()]);
+    until_ready(&*listing).await;
+    let mut watches = [&direct, &pooled, &listing].map(|it| it.watch("key".into(), after));
+
+    // The server is back as a standby before the proxy notices.
+    server.switch(standby.port());
+    tokio::join!(until_standby(&*direct), until_standby(&*pooled));
+    balancer.route(&[primary.port()]);
+    until_ready(&*direct).await;
+    until_ready(&*pooled).await;
+    let revision = written(&*direct, vec![put("key", "2")]).await;
+    for watch in &mut watches {
+        assert_put(watch, "key=2", revision).await;
+    }
+    assert!(
+        listed.connections() <= 3,
+        "a listed standby gets repeated logins"
+    );
+}
+
+/// Unlike [`until_refused`], this allows for requests that still reach the primary.
+async fn until_standby(registry: &dyn Registry) {
+    let check = || async {
+        match registry.identity().await {
+            Err(error) if error.to_string().contains("is a standby") => Ok(()),
+            other => Err(other),
+        }
+    };
+    Wait::secs(60).poll_async(check).await.expect("a standby");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
