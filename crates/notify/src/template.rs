@@ -2,11 +2,13 @@
 //!
 //! In a JSON tree, each string is rendered separately and then serialized. A string that consists
 //! of one `{{ expression }}` becomes that value with its type. In JSON text with expressions
-//! outside quotes, each value is serialized as JSON. Any other body is text, whose values are
+//! outside quotes, each value is serialized as JSON. Any other body is text, whose data is
 //! escaped for its content type.
 
 mod budget;
+mod caveats;
 mod escape;
+mod protect;
 mod sandbox;
 
 use std::collections::BTreeMap;
@@ -143,6 +145,16 @@ impl Template {
         on_own_thread(|| self.render_here(context))
     }
 
+    /// Warnings about the parts of a form that may not arrive as intended. Each precedes the sink's name.
+    pub(crate) fn caveats(&self, context: &Value) -> Vec<&'static str> {
+        let Self::Escaped(source, Escape::Form) = self else {
+            return Vec::new();
+        };
+        // `render` reports errors.
+        let rendered = on_own_thread(|| render_for(Escape::Form, source, context));
+        caveats::of_form(source, &rendered.unwrap_or_default())
+    }
+
     fn render_here(&self, context: &Value) -> Result<(&'static str, Vec<u8>), String> {
         let items = context["items"].as_array().map_or(0, Vec::len);
         let sandbox = |escape| Sandbox::new(Budget::new(items), escape);
@@ -151,12 +163,8 @@ impl Template {
                 .render(text, &with_labels(context))
                 .map_err(describe)
         };
-        let render_as = |text, escape| {
-            let context = with_labels(&escape::without_private(context));
-            sandbox(AutoEscape::None)
-                .render_as(escape, text, &context)
-                .map_err(describe)
-        };
+        let render_as = |text, escape| render_for(escape, text, context).map(|it| escape.apply(&it));
+        let json_as = |text, escape| render_as(text, escape).and_then(valid_json);
         let (kind, body) = match self {
             Self::Default => return Ok((JSON, context.to_string().into_bytes())),
             Self::Tree(tree) => {
@@ -173,18 +181,32 @@ impl Template {
             Self::Json(text) => match valid_json(render(text, AutoEscape::Json)?) {
                 Ok(body) => (JSON, body),
                 // Some expressions may be inside quotes.
-                Err(_) => (JSON, valid_json(render_as(text, Escape::Json)?)?),
+                Err(_) => {
+                    let body = json_as(text, Escape::JsonText);
+                    (JSON, body.or_else(|_| json_as(text, Escape::Json))?)
+                }
             },
-            Self::Escaped(text, Escape::Json) => match valid_json(render_as(text, Escape::Json)?) {
-                Ok(body) => (JSON, body),
-                // The body is plain text despite its content type.
-                Err(_) => (TEXT, render(text, AutoEscape::None)?),
-            },
+            Self::Escaped(text, Escape::Json) => {
+                let as_written = valid_json(render_as(text, Escape::Json)?);
+                match as_written.or_else(|_| json_as(text, Escape::JsonText)) {
+                    Ok(body) => (JSON, body),
+                    // The body is plain text despite its content type.
+                    Err(_) => (TEXT, render(text, AutoEscape::None)?),
+                }
+            }
             Self::Escaped(text, escape) => (TEXT, render_as(text, *escape)?),
             Self::Text(text) => (TEXT, render(text, AutoEscape::None)?),
         };
         Ok((kind, bounded(body, items)?.into_bytes()))
     }
+}
+
+/// Renders the input of [`Escape::apply`].
+fn render_for(escape: Escape, source: &str, context: &Value) -> Result<String, String> {
+    let items = context["items"].as_array().map_or(0, Vec::len);
+    let context = with_labels(&protect::without_private(context));
+    let sandbox = Sandbox::new(Budget::new(items), AutoEscape::None);
+    sandbox.render_for(escape, source, &context).map_err(describe)
 }
 
 /// A part of a rendered template.

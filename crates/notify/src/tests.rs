@@ -1,6 +1,7 @@
 //! Tests against local servers: the requests that sinks send and how responses are classified.
 
 mod apprise;
+mod authored;
 mod bodies;
 mod groups;
 mod hours;

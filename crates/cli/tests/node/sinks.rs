@@ -84,6 +84,39 @@ fn a_sink_outside_its_hours_gets_only_tests_and_recoveries_and_delays_no_other()
 }
 
 #[test]
+fn a_form_keeps_its_separators_and_ambiguous_ones_are_named() {
+    let server = Server::accepting();
+    let sink = |name: &str, body: &str| {
+        let headers = "{ Content-Type: application/x-www-form-urlencoded }";
+        let webhook = format!("url: '{}', headers: {headers}, body: {body:?}", server.url);
+        format!("  - {{ name: {name}, webhook: {{ {webhook} }} }}\n")
+    };
+    let ambiguous = [
+        ("whole", "a=1&{{ items[0].labels.query }}", "without '='"),
+        ("firm", "a={{ 'R&D' }}", "without '='"),
+        ("names", "a={{ items | join(' & ') }}", "is sent as %26"),
+        ("phone", "a={{ '+49' }}", "%2B"),
+        ("query", "a={{ '/?b=1&c=2' }}", "| urlencode"),
+    ];
+    let mut sinks = sink("kept", "{{ ['a=1', 'b=' ~ sink] | join('&') }}");
+    sinks.extend(ambiguous.map(|(name, body, _)| sink(name, body)));
+    let node = Node::start(&format!("alerts:\n{sinks}targets: []\n"));
+
+    let report = crate::support::process::roundsman(&["validate", &node.config()]).success();
+    assert!(!report.contains("kept"), "{report}");
+    for (name, _, warning) in ambiguous {
+        let names_it = |text: &str| text.lines().any(|it| it.contains(name) && it.contains(warning));
+        assert!(names_it(&report), "{name}: {report}");
+        node.wait("the log has the warning", || names_it(&node.log()));
+    }
+
+    assert_eq!(node.post("/v1/alerts/kept/test"), Some(200));
+    assert_eq!(server.last().body, "a=1&b=kept");
+    assert_eq!(node.post("/v1/alerts/firm/test"), Some(200));
+    node.wait_log("template_ambiguous");
+}
+
+#[test]
 fn a_failed_test_does_not_announce_a_retry() {
     let server = Server::start(|_| empty(403));
     let node = Node::start(&format!(

@@ -1,5 +1,7 @@
 //! A generic webhook, whose body is a template.
 
+use std::collections::BTreeSet;
+
 use config_reader::decode::is_empty;
 use config_reader::yaml::{Kind, Node};
 use model::alerting::Answer;
@@ -42,8 +44,17 @@ impl SinkKind for Webhook {
                 Vec::from_iter(all.map(|it| context(&it, &origin, &parser.style.zone)))
             }
         };
-        for sample in samples {
+        let mut caveats = BTreeSet::new();
+        for mut sample in samples {
             parser.decoder.value(parser.at, body.render(&sample))?;
+            // A separator appears only between two items.
+            if let Some(items) = sample["items"].as_array_mut() {
+                items.extend_from_within(..);
+            }
+            caveats.extend(body.caveats(&sample));
+        }
+        for caveat in caveats {
+            parser.warn(caveat);
         }
         crate::lint::template(parser, &body);
         if !has_body && endpoint.url.host_str() == Some("discord.com") {
@@ -62,6 +73,11 @@ impl SinkKind for Webhook {
             Some(bulletin) => bulletin.context(delivery.origin.now),
             None => context(delivery.message, delivery.origin, &delivery.style.zone),
         };
+        // Real data may reach a branch that the samples do not.
+        for caveat in template.caveats(&context) {
+            let sink = &*delivery.message.sink;
+            tracing::warn!(event = "template_ambiguous", sink, "{caveat} '{sink}'");
+        }
         let request = match template.render(&context) {
             Ok((kind, body)) => endpoint.post(kind, body),
             Err(why) => {

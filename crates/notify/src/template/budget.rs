@@ -10,6 +10,7 @@ use minijinja::value::ValueKind;
 use minijinja::{Error, ErrorKind, Value};
 
 use super::Labels;
+use super::protect::{plain_text, printable};
 
 /// The budget of a message, and the addition for each of its items.
 const BASE: usize = 32 << 20;
@@ -114,7 +115,7 @@ impl Budget {
             "indent" => (matches(input, "\n"), largest(arguments).max(4)),
             "lines" => (matches(input, "\n"), VALUE),
             "replace" => {
-                let from = arguments.first().map(Value::to_string);
+                let from = arguments.first().map(|it| printable(it).to_string());
                 (matches(input, &from.unwrap_or_default()), extra)
             }
             "format" => (matches(input, "%"), widest(input).saturating_add(extra)),
@@ -188,7 +189,8 @@ fn bytes(value: &Value) -> usize {
 
 /// An upper bound on the pieces into which `pattern` divides a value's text.
 fn matches(value: &Value, pattern: &str) -> usize {
-    value.to_string().matches(pattern).count() + 1
+    let text = plain_text(&printable(value).to_string());
+    text.matches(&plain_text(pattern)).count() + 1
 }
 
 /// The largest count among positional and keyword arguments.
@@ -202,9 +204,8 @@ fn largest(arguments: &[Value]) -> usize {
 
 /// The largest width or precision in a printf format, including the form `%(key)10s`.
 fn widest(format: &Value) -> usize {
+    let format = plain_text(format.as_str().unwrap_or_default());
     let fields = format
-        .as_str()
-        .unwrap_or_default()
         .split(['%', ')'])
         .skip(1);
     let fields = fields.filter_map(|field| field.split(char::is_alphabetic).next());

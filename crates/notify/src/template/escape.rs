@@ -1,20 +1,19 @@
-//! Escapes the values in a webhook's body for its content type.
+//! Escapes the data in a webhook's body for its content type, and keeps the template's own text.
 //!
-//! MiniJinja's own escaping knows neither forms nor where in the document a value is, and forgets that a
-//! value is escaped once it passes another filter. Here, a filter that escapes *protects* its result, by
-//! moving the special characters to a private range of Unicode. [`Escape::apply`] moves them back.
+//! MiniJinja's own escaping knows neither forms nor where in the document a value is, and treats the
+//! result of an expression as a whole. Here, the template's strings and the results of filters that escape
+//! are [protected](super::protect), and [`Escape::apply`] escapes the rest.
 
 use minijinja::value::{Rest, ValueKind};
 use minijinja::{AutoEscape, Environment, Error, State, Value, filters};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 
-/// The protected form of an ASCII character is this far above it.
-const PROTECTED: u32 = 0x10_FF00;
-/// Surrounds each value in a rendered template.
-const MARK: char = '\u{10FF80}';
-/// Precedes a value that is JSON already.
-const SERIALIZED: char = '\u{10FF81}';
+use super::protect::{self, MARK, SERIALIZED, TEXT_AMPERSAND, is_protected, map_text, plain_text, printable, protect, protected, unprotect, unprotected};
+
+const FORM_SPECIAL: &str = "\t\n\r !\"#$%&'()*+,/:;<=>?@[\\]^`{|}";
+/// The longest name of an HTML entity, with its semicolon.
+const ENTITY_MAX: usize = 32;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -25,6 +24,8 @@ const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Escape {
     Json,
+    /// JSON in which a string of the template is text, unless it has an escape sequence or two quotes.
+    JsonText,
     Form,
     /// Also HTML.
     Xml,
@@ -41,62 +42,91 @@ impl Escape {
         }
     }
 
+    const fn is_json(self) -> bool {
+        matches!(self, Self::Json | Self::JsonText)
+    }
+
+    /// The characters for which it matters whether they are the template's or the data's.
+    const fn special(self) -> &'static str {
+        match self {
+            Self::Json | Self::JsonText => "\"\\{}[],:",
+            Self::Form => FORM_SPECIAL,
+            Self::Xml => "<>&\"'",
+        }
+    }
+
+    /// Protects a string of the template, except for characters that would make the body malformed.
+    pub(super) fn protect_literal(self, text: &str) -> String {
+        if self == Self::JsonText && !is_json_syntax(text) {
+            return text.to_owned();
+        }
+        let converted = text.char_indices().map(|(at, c)| {
+            let rest = &text[at + c.len_utf8()..];
+            match (self, c) {
+                (Self::Form, '&') if rest.starts_with(' ') || is_entity(rest) => TEXT_AMPERSAND,
+                (Self::Form, '%') if !starts_with_hex_byte(rest) => c,
+                (Self::Xml, '&') if !is_entity(rest) && rest != "#" && rest != "#x" => c,
+                _ if self.special().contains(c) => protected(c),
+                _ => c,
+            }
+        });
+        converted.collect()
+    }
+
+    /// Adds the filters that escape. The result of the body's own filter is not escaped again.
+    fn install_encoders(self, environment: &mut Environment<'static>) {
+        let mut add = |name: &'static str, filter: Value, read: &'static str, written: &'static str| {
+            environment.add_filter(name, move |state: &State<'_, '_>, mut all: Rest<Value>| {
+                if matches!(name, "e" | "escape") {
+                    if all[0].is_safe() {
+                        return Ok(all[0].clone());
+                    }
+                    all[0] = printable(&all[0]);
+                }
+                all[0] = map_text(&all[0], &|it| unprotect(it, read));
+                let result = filter.call(state, &all)?;
+                Ok::<_, Error>(map_text(&result, &|it| protect(it, written)))
+            });
+        };
+
+        let written = if self == Self::Xml { "&" } else { "" };
+        for name in ["e", "escape"] {
+            add(name, Value::from_function(filters::escape), "<>&\"'/", written);
+        }
+        let written = if self.is_json() { "\\" } else { "" };
+        add("tojson", Value::from_function(filters::tojson), "\t\n\r\"\\{}[],:<>&'", written);
+        let written = if self == Self::Form { "%&=" } else { "" };
+        add("urlencode", Value::from_function(urlencode), FORM_SPECIAL, written);
+    }
+
     /// Makes an environment render the input of [`Self::apply`].
     pub(super) fn install(self, environment: &mut Environment<'static>) {
-        for (name, filter, syntax, special) in [
-            ("e", Value::from_function(filters::escape), Self::Xml, "&"),
-            (
-                "escape",
-                Value::from_function(filters::escape),
-                Self::Xml,
-                "&",
-            ),
-            (
-                "tojson",
-                Value::from_function(filters::tojson),
-                Self::Json,
-                "\\",
-            ),
-            (
-                "urlencode",
-                Value::from_function(urlencode),
-                Self::Form,
-                "%&=",
-            ),
-        ] {
-            let special = if syntax == self { special } else { "" };
-            environment.add_filter(name, move |state: &State<'_, '_>, mut all: Rest<Value>| {
-                if let Some(input) = all.first_mut() {
-                    *input = map_text(input, |it| it.chars().map(unprotect).collect());
-                }
-                filter
-                    .call(state, &all)
-                    .map(|it| map_text(&it, |it| protect(it, special)))
-            });
-        }
-        // A list of values from `tojson` is still JSON when it is joined.
+        protect::install(environment);
+        self.install_encoders(environment);
         let join = Value::from_function(filters::join);
-        environment.add_filter("join", move |state: &State<'_, '_>, all: Rest<Value>| {
-            let joined = join.call(state, &all)?;
-            let is_json =
-                self == Self::Json && all[0].try_iter()?.all(|it| it.is_safe() || it.is_number());
+        environment.add_filter("join", move |state: &State<'_, '_>, mut all: Rest<Value>| {
+            if all[0].kind() == ValueKind::Seq {
+                all[0] = all[0].try_iter()?.map(|it| printable(&it)).collect();
+            }
+            // Within `autoescape`, the filter passes its elements to the formatter.
+            let joined = map_text(&join.call(state, &all)?, &|it| it.replace([MARK, SERIALIZED], ""));
+            // A list of values from `tojson` is still JSON when it is joined.
+            let is_json = self.is_json() && all[0].try_iter()?.all(|it| it.is_safe() || it.is_number());
             Ok::<_, Error>(if is_json {
                 Value::from_safe_string(joined.to_string())
             } else {
                 joined
             })
         });
-        let special = match self {
-            Self::Json => "\"\\",
-            Self::Form => "%&=+",
-            Self::Xml => "<>&\"'",
-        };
-        environment.add_filter("safe", move |text: String| {
-            Value::from_safe_string(protect(&text, special))
+        let special = self.special();
+        let trusted = if self == Self::Form { "%&=+" } else { special };
+        let safe = Value::from_function(move |text: String| Value::from_safe_string(protect(&text, trusted)));
+        environment.add_filter("safe", move |state: &State<'_, '_>, value: &Value| {
+            safe.call(state, &[printable(value)])
         });
         // The text of a `set` or `filter` block is the template's own, apart from the values in it.
         environment.add_filter("$captured", move |text: &Value| {
-            map_text(text, |text| {
+            map_text(text, &|text| {
                 let parts = text.split(MARK).zip([special, ""].into_iter().cycle());
                 let parts = parts.map(|(part, of_part)| match part.strip_prefix(SERIALIZED) {
                     Some(json) => protect(json, special),
@@ -107,11 +137,11 @@ impl Escape {
         });
         environment.set_formatter(move |out, state, value| {
             let value = match state.auto_escape() {
-                AutoEscape::None => value.clone(),
+                AutoEscape::None => printable(value),
                 _ => state.apply_filter("e", std::slice::from_ref(value))?,
             };
             let text = match value.kind() {
-                _ if self != Self::Json => value.to_string(),
+                _ if !self.is_json() => value.to_string(),
                 ValueKind::String if value.is_safe() => format!("{SERIALIZED}{value}"),
                 ValueKind::String => value.to_string(),
                 ValueKind::Undefined => String::new(),
@@ -124,42 +154,37 @@ impl Escape {
         });
     }
 
-    /// Whether a string in an expression is meant as syntax, like the second in `replace('&', '%26')`.
-    pub(super) fn is_syntax(self, text: &str) -> bool {
-        match self {
-            Self::Json => {
-                let unescaped = serde_json::from_str::<String>(&format!("\"{text}\""));
-                unescaped.is_ok_and(|it| it != text) || text.matches('"').count() > 1
-            }
-            Self::Form => {
-                text == "+"
-                    || text.starts_with('&') && text.contains('=')
-                    || percent_encoding::percent_decode_str(text).count() < text.len()
-            }
-            Self::Xml => {
-                text.starts_with('&') && text.ends_with(';')
-                    || text.contains('<') && text.contains('>')
-            }
-        }
-    }
-
-    /// Escapes the values of a rendered template, apart from the strings in `syntax`.
-    pub(super) fn apply(self, rendered: &str, syntax: &[String]) -> String {
-        let mut body = Body {
-            escape: self,
-            text: String::new(),
-            is_quoted: false,
-            is_after_backslash: false,
-        };
+    /// Escapes the unprotected characters in the values of a rendered template.
+    pub(super) fn apply(self, rendered: &str) -> String {
+        let mut body = Body::new(self);
         for (part, is_value) in rendered.split(MARK).zip([false, true].into_iter().cycle()) {
-            match is_value {
-                false => body.push(part),
-                true if self == Self::Json && !body.is_quoted => body.push_json(part, syntax),
-                true => body.push_value(part.trim_start_matches(SERIALIZED), syntax),
+            if !is_value {
+                body.push(part);
+            } else if self.is_json() && !body.is_quoted {
+                body.push_json(part);
+            } else {
+                body.push_value(part.trim_start_matches(SERIALIZED));
             }
         }
         body.text
     }
+}
+
+fn is_json_syntax(text: &str) -> bool {
+    let unescaped = serde_json::from_str::<String>(&format!("\"{text}\""));
+    unescaped.is_ok_and(|it| it != text) || text.matches('"').count() > 1
+}
+
+/// Whether the text after an `&` completes an entity or a character reference.
+fn is_entity(rest: &str) -> bool {
+    let mut start = rest.chars().take(ENTITY_MAX);
+    let end = start.find(|c| !c.is_ascii_alphanumeric() && *c != '#');
+    end == Some(';') && !rest.starts_with(';')
+}
+
+fn starts_with_hex_byte(text: &str) -> bool {
+    let digits = text.as_bytes().get(..2);
+    digits.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
 }
 
 struct Body {
@@ -168,16 +193,34 @@ struct Body {
     /// The text ends inside a JSON string or a CDATA section.
     is_quoted: bool,
     is_after_backslash: bool,
+    /// The quote of the XML attribute in which the text ends.
+    attribute_quote: Option<char>,
+    /// Data outside the quotes of JSON was not one value, and has been added as a string.
+    has_stray_data: bool,
 }
 
 impl Body {
+    const fn new(escape: Escape) -> Self {
+        Self {
+            escape,
+            text: String::new(),
+            is_quoted: false,
+            is_after_backslash: false,
+            attribute_quote: None,
+            has_stray_data: false,
+        }
+    }
+
     fn push(&mut self, text: &str) {
-        for c in text.chars().map(unprotect) {
+        for c in text.chars().map(unprotected) {
+            let is_after_equals = self.text.ends_with('=');
             self.text.push(c);
             match (self.escape, c) {
-                (Escape::Json, '"') => self.is_quoted ^= !self.is_after_backslash,
+                (Escape::Json | Escape::JsonText, '"') => self.is_quoted ^= !self.is_after_backslash,
                 (Escape::Xml, '[') => self.is_quoted |= self.text.ends_with("<![CDATA["),
                 (Escape::Xml, '>') => self.is_quoted &= !self.text.ends_with("]]>"),
+                (Escape::Xml, _) if c == '<' || self.attribute_quote == Some(c) => self.attribute_quote = None,
+                (Escape::Xml, '"' | '\'') if is_after_equals => self.attribute_quote = self.attribute_quote.or(Some(c)),
                 _ => {}
             }
             self.is_after_backslash = c == '\\' && !self.is_after_backslash;
@@ -185,42 +228,73 @@ impl Body {
     }
 
     /// Adds a value outside quotes.
-    fn push_json(&mut self, value: &str, syntax: &[String]) {
-        let before = self.text.trim_end();
+    fn push_json(&mut self, value: &str) {
+        if let Some(json) = value.strip_prefix(SERIALIZED) {
+            return self.push(json);
+        }
+        let text = plain_text(value);
         // Examples are a label that holds a number, and `{{ ',' if not loop.last }}`.
         let is_json = matches!(
-            serde_json::from_str(value),
+            serde_json::from_str(&text),
             Ok(Json::Number(_) | Json::Bool(_) | Json::Null)
-        ) || matches!(value.trim(), "" | ",") && !before.ends_with(':');
-        let has_quotes = value.contains(&protect("\"", "\""))
-            || syntax
-                .iter()
-                .any(|it| !it.starts_with('\\') && value.starts_with(it));
-        match value.strip_prefix(SERIALIZED) {
-            Some(json) => self.push(json),
-            None if is_json => self.push(value),
-            None if has_quotes => self.push_value(value, syntax),
-            None => {
-                self.push(&Json::from(String::from_iter(value.chars().map(unprotect))).to_string())
+        ) || matches!(text.trim(), "" | ",") && !self.text.trim_end().ends_with(':');
+        if is_json {
+            return self.push(&text);
+        }
+
+        let has_structure = match self.escape {
+            Escape::JsonText => value.contains(protected('"')),
+            _ => value.contains(is_json_structure),
+        };
+        if has_structure {
+            let mut fragment = Self::new(self.escape);
+            fragment.push_value(value);
+            if !fragment.has_stray_data {
+                return self.push(&fragment.text);
             }
+        }
+        self.push(&Json::from(text).to_string());
+    }
+
+    /// Adds the data between two pieces of the template's JSON, so that it is at most one value.
+    fn push_unquoted(&mut self, data: &str) {
+        let text = plain_text(data);
+        if text.trim().is_empty() || serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok() {
+            self.push(&text);
+        } else {
+            self.has_stray_data = true;
+            self.push(&Json::from(text).to_string());
         }
     }
 
-    fn push_value(&mut self, mut value: &str, syntax: &[String]) {
-        while let Some(c) = value.chars().next() {
-            let kept = syntax.iter().find(|it| value.starts_with(*it));
-            let (next, rest) = value.split_at(kept.map_or(c.len_utf8(), String::len));
+    fn push_value(&mut self, mut value: &str) {
+        let outer_quote = self.attribute_quote;
+        while let Some(first) = value.chars().next() {
+            if self.escape.is_json() && !self.is_quoted && !is_json_structure(first) {
+                let end = value.find(is_json_structure).unwrap_or(value.len());
+                self.push_unquoted(&value[..end]);
+                value = &value[end..];
+                continue;
+            }
+
+            value = &value[first.len_utf8()..];
+            let c = unprotected(first);
+            let is_well_formed = match (self.escape, c) {
+                (Escape::Xml, '<') => value.starts_with(|it: char| it.is_alphabetic() || "_/!?".contains(it)),
+                _ => outer_quote != Some(c),
+            };
+            let mut buffer = [0; 4];
+            let next = &*c.encode_utf8(&mut buffer);
             match self.escape {
-                _ if kept.is_some() || unprotect(c) != c => self.push(next),
-                Escape::Json if self.is_after_backslash || !self.is_quoted => self.push(next),
-                Escape::Json => {
+                _ if is_protected(first) && is_well_formed => self.push(next),
+                Escape::Json | Escape::JsonText if self.is_after_backslash => self.push(next),
+                Escape::Json | Escape::JsonText => {
                     let quoted = Json::from(next).to_string();
                     self.push(&quoted[1..quoted.len() - 1]);
                 }
                 Escape::Form => self.text.extend(utf8_percent_encode(next, RESERVED)),
                 Escape::Xml => self.push(self.xml(c).unwrap_or(next)),
             }
-            value = rest;
         }
     }
 
@@ -241,30 +315,9 @@ impl Body {
     }
 }
 
-fn protect(text: &str, special: &str) -> String {
-    let moved = |c: char| char::from_u32(PROTECTED + u32::from(c)).filter(|_| special.contains(c));
-    text.chars().map(|c| moved(c).unwrap_or(c)).collect()
-}
-
-fn unprotect(c: char) -> char {
-    let moved = u32::from(c).checked_sub(PROTECTED).and_then(char::from_u32);
-    moved.filter(char::is_ascii).unwrap_or(c)
-}
-
-fn map_text(value: &Value, change: impl Fn(&str) -> String) -> Value {
-    match value.as_str() {
-        Some(text) if value.is_safe() => Value::from_safe_string(change(text)),
-        Some(text) => change(text).into(),
-        None => value.clone(),
-    }
-}
-
-/// The variables without this module's private characters, so that a target cannot pass its text as escaped.
-pub(super) fn without_private(context: &Json) -> Json {
-    let text = context
-        .to_string()
-        .replace(|c| u32::from(c) >= PROTECTED, "\u{FFFD}");
-    serde_json::from_str(&text).expect("only characters in strings were replaced")
+/// Whether `c` is a bracket, separator or quote that the template has written.
+fn is_json_structure(c: char) -> bool {
+    is_protected(c) && c != protected('\\')
 }
 
 /// The filter `urlencode`: percent-encodes a value, or makes a query string of a mapping.

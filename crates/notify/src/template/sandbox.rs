@@ -14,6 +14,7 @@ use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Va
 
 use super::budget::{Budget, exceeded};
 use super::escape::{Escape, urlencode};
+use super::protect::{map_text, operand_filter};
 
 /// The longest template string, in bytes.
 const SOURCE_MAX: usize = 256 << 10;
@@ -28,6 +29,8 @@ pub(crate) struct Sandbox {
     environment: Environment<'static>,
     budget: Arc<Budget>,
     escape: AutoEscape,
+    /// The syntax for which the template's strings are protected.
+    syntax: Option<Escape>,
 }
 
 impl Sandbox {
@@ -55,6 +58,7 @@ impl Sandbox {
             environment,
             budget,
             escape,
+            syntax: None,
         }
     }
 
@@ -84,31 +88,18 @@ impl Sandbox {
         sandbox
     }
 
-    /// Like [`Self::render`], with escaped values.
-    pub(crate) fn render_as(
+    /// Renders the input of [`Escape::apply`], and pays for that call.
+    pub(crate) fn render_for(
         mut self,
         escape: Escape,
         source: &str,
         context: &Value,
     ) -> Result<String, Error> {
         escape.install(&mut self.environment);
+        self.syntax = Some(escape);
         let rendered = self.render(source, context)?;
-        let tokens = machinery::tokenize(source, false, SyntaxConfig, WhitespaceConfig::default());
-        let strings = tokens
-            .map_while(Result::ok)
-            .filter_map(|(token, _)| match token {
-                Token::Str(text) => Some(text.to_owned()),
-                Token::String(text) => Some(String::from(&*text)),
-                _ => None,
-            });
-        let mut syntax = Vec::from_iter(strings.filter(|it| escape.is_syntax(it)));
-        // In this order, a string precedes its prefixes.
-        syntax.sort_unstable_by(|a, b| b.cmp(a));
-        syntax.dedup();
-        let searched: usize = syntax.iter().map(|it| 1 + it.len() / 32).sum();
-        self.budget
-            .charge(rendered.len().saturating_mul(6 + searched))?;
-        Ok(escape.apply(&rendered, &syntax))
+        self.budget.charge(rendered.len().saturating_mul(6))?;
+        Ok(rendered)
     }
 
     pub(crate) fn render(&self, source: &str, context: &Value) -> Result<String, Error> {
@@ -130,7 +121,7 @@ impl Sandbox {
 
     fn run(&self, code: CodeGenerator<'_>, context: &Value) -> Result<(Value, String), Error> {
         let code = code.finish().0;
-        let result = self.execute(&self.environment, &metered(&code, false), context);
+        let result = self.execute(&self.environment, &metered(&code, self.syntax, false), context);
         result.map_err(|error| {
             let is_undefined = error.kind() == ErrorKind::UndefinedError;
             match is_undefined
@@ -154,7 +145,7 @@ impl Sandbox {
             budget.charge(64).map(|()| value.clone())
         });
         let error = self
-            .execute(&environment, &metered(code, true), context)
+            .execute(&environment, &metered(code, self.syntax, true), context)
             .err()?;
         let name = last.lock().ok()?.take();
         name.filter(|_| error.kind() == ErrorKind::UndefinedError)
@@ -222,8 +213,8 @@ impl Sandbox {
 }
 
 /// The same program with calls to the budget around its instructions. If `names_values`, it also passes each
-/// variable and attribute to the filter `$named`.
-fn metered<'s>(code: &Instructions<'s>, names_values: bool) -> Instructions<'s> {
+/// variable and attribute to the filter `$named`. With a `syntax`, its strings are protected.
+fn metered<'s>(code: &Instructions<'s>, syntax: Option<Escape>, names_values: bool) -> Instructions<'s> {
     use Instruction as I;
     let call = |filter, arguments| I::ApplyFilter(filter, Some(arguments), !0);
     let flat = |cost: usize| [I::LoadConst(cost.into()), call("$flat", 1), I::DiscardTop];
@@ -242,13 +233,21 @@ fn metered<'s>(code: &Instructions<'s>, names_values: bool) -> Instructions<'s> 
             I::Iterate(end) => all.extend(flat(64 + 4 * end.abs_diff(at) as usize)),
             _ => {}
         }
+        if let (I::LoadConst(value), Some(syntax)) = (instruction, syntax) {
+            all.push(I::LoadConst(map_text(value, &|it| syntax.protect_literal(it))));
+            continue;
+        }
         let Some((name, count)) = operands(instruction) else {
             all.push(instruction.clone());
             all.extend(matches!(instruction, I::EndCapture).then(|| call("$captured", 1)));
             continue;
         };
         all.extend([I::BuildList(count), I::LoadConst(name.into())]);
-        all.extend([call("$before", 2), I::UnpackLists(1)]);
+        all.push(call("$before", 2));
+        if syntax.is_some() {
+            all.extend(operand_filter(instruction).map(|filter| call(filter, 1)));
+        }
+        all.push(I::UnpackLists(1));
         // Unpacking pushes the count, which only an instruction without a fixed count expects.
         all.extend(count.map(|_| I::DiscardTop));
         all.push(instruction.clone());

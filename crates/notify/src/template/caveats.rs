@@ -1,0 +1,75 @@
+//! Finds the parts of a form that the receiver may read differently than the template's author intends.
+//!
+//! The name of the sink follows each message.
+
+use super::is_expression;
+use super::protect::{MARK, TEXT_AMPERSAND, protected};
+
+const WHOLE_FIELD: &str = "an expression produces a form field without '='; write NAME={{ value }}, \
+    %26 for an '&' that is text, or '| safe' after data that is a form already, in the body of";
+const AMPERSAND: &str = "an '&' before a space or in an entity, as in join(' & '), is sent as %26; \
+    write %26, or add '| safe' to the string if it separates fields, in the body of";
+const PLUS: &str = "a '+' in a string, as in default('+49'), is sent as written and means a space; \
+    write %2B for a plus or %20 for a space in the body of";
+const LINK: &str = "an '&' in a string with a link is sent as written and starts a new form field; \
+    add '| urlencode' to the link in the body of";
+
+/// The caveats of the template `source`, whose output before escaping is `rendered`.
+pub(super) fn of_form(source: &str, rendered: &str) -> Vec<&'static str> {
+    let rendered = without_data_separators(rendered);
+    let mut fields = rendered.split(['&', protected('&')]);
+    let mut values = rendered.split(MARK).skip(1).step_by(2);
+    let mut caveats = Vec::new();
+    if source.split('&').any(is_label) || fields.any(lacks_name) {
+        caveats.push(WHOLE_FIELD);
+    }
+    if rendered.contains(TEXT_AMPERSAND) {
+        caveats.push(AMPERSAND);
+    }
+    if values.clone().any(has_plus_sign) {
+        caveats.push(PLUS);
+    }
+    if values.any(has_divided_link) {
+        caveats.push(LINK);
+    }
+    caveats
+}
+
+/// Hides the separators in data, which are escaped and so separate nothing.
+fn without_data_separators(rendered: &str) -> String {
+    let mut is_value = false;
+    let hide = |c| {
+        is_value ^= c == MARK;
+        if is_value && matches!(c, '&' | '=') { '_' } else { c }
+    };
+    rendered.chars().map(hide).collect()
+}
+
+/// Whether a field is only a label. The samples of `validate` lack the label, so they would not show it.
+fn is_label(field: &str) -> bool {
+    is_expression(field) && field.contains("labels.") && !field.contains(['|', '\'', '"'])
+}
+
+fn lacks_name(field: &str) -> bool {
+    let field = field.replace(&format!("{MARK}{MARK}"), "");
+    let has_text = field.contains(char::is_alphanumeric);
+    has_text && field.contains(MARK) && !field.contains(['=', protected('=')])
+}
+
+/// Whether a plus of the template is unlikely to stand for the space between two words.
+fn has_plus_sign(value: &str) -> bool {
+    value.match_indices(protected('+')).any(|(at, plus)| {
+        let before = &value[..at];
+        let starts_value = before.is_empty() || before.ends_with(protected('='));
+        let precedes_digit = value[at + plus.len()..].starts_with(|c: char| c.is_ascii_digit());
+        starts_value && precedes_digit || before.ends_with([protected(' '), protected('(')])
+    })
+}
+
+fn has_divided_link(value: &str) -> bool {
+    let mut fields = value.rsplit(protected('&')).skip(1);
+    fields.any(|field| {
+        let parts = field.split_once(protected('?'));
+        parts.is_some_and(|(_, query)| query.contains(protected('=')))
+    })
+}
