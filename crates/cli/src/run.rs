@@ -131,6 +131,10 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
     if let Some(warning) = warning.filter(|_| api.readers.is_none() && !api.is_read_open) {
         out::print_line(format!("warning: {warning}"));
     }
+    // Nor does it count this, because a node may be read-only on purpose.
+    if let Some(note) = config.write_access_note() {
+        out::print_line(note);
+    }
     for unchecked in &loaded.unchecked {
         out::print_line(unchecked.to_string());
     }

@@ -31,6 +31,7 @@ mod tests;
 pub mod tls;
 mod tokens;
 mod without_secrets;
+mod writers;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -59,6 +60,7 @@ pub use shared::SharedSections;
 pub use startup::{DeferredTargets, load_at_startup};
 pub use tokens::{Role, Token};
 pub use without_secrets::{PartialConfig, load_without_secrets, parse_without_secrets};
+pub use writers::{allows_generated_token, no_admin_warning};
 
 /// The configuration of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]

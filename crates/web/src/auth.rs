@@ -227,7 +227,7 @@ fn refusal(
         None if tokens.all().next().is_none() => Problem::new(
             StatusCode::FORBIDDEN,
             "writes are disabled because the node has no token; set api.token_file in the config, \
-             because a token is generated only at startup, and only if no member has credentials",
+             because another member has disabled the generated token",
         ),
         None if bearer_token(headers).is_some() => unauthorized("invalid token", BEARER),
         None => unauthorized(

@@ -1,9 +1,9 @@
-//! The token that a node generates if its config has no credential, and the link that signs in with it.
+//! The token that a node generates if its config has no API token, and the link that signs in with it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,6 +12,7 @@ use agent::telemetry::liveness::Liveness;
 use axum::http::HeaderMap;
 use base::Duration;
 use config_reader::Secret;
+use tokio::time::Instant;
 
 use crate::api::access::links::{self, Kind};
 use crate::api::access::named::{for_browsers, owner};
@@ -32,9 +33,15 @@ const FIRST_PEER: Duration = Duration::from_secs(30);
 
 /// How often a member compares its declaration with its config.
 const DECLARE_EVERY: Duration = Duration::from_millis(500);
+/// How long a member must lack an administrator before it warns. A peer's declaration follows the peer.
+const WARN_AFTER: Duration = Duration::from_secs(2);
+
+fn is_missing(handle: &NodeHandle) -> bool {
+    handle.generated_token.get().is_none() && handle.settings.load().allows_generated_token()
+}
 
 /// Reads the token, or creates it. The store must be open, because its lock also covers this file.
-pub fn load_or_create(data_dir: &Path) -> Secret {
+fn load_or_create(data_dir: &Path) -> Secret {
     let (path, fresh) = (data_dir.join(TOKEN_FILE), fresh_secret());
     let result = match read(&path) {
         Ok(token) => return token,
@@ -75,9 +82,13 @@ fn write(data_dir: &Path, token: &Secret) -> io::Result<()> {
     File::open(data_dir)?.sync_all()
 }
 
-/// Ends the wait of a member's tokens once it is ready, and then logs how to sign in. Also keeps the
-/// member's declaration of its credentials up to date, and warns about open reads.
-pub fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, is_first_start: bool) {
+/// Loads the token, ends the wait of a member's tokens once it is ready, and then logs how to sign in. Also keeps
+/// the member's declaration of its credentials up to date, and warns about open reads and missing write access.
+pub fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, data_dir: &Path, is_first_start: bool) {
+    if is_missing(handle) {
+        handle.generated_token.get_or_init(|| load_or_create(data_dir));
+    }
+    runtime.spawn(watch_write_access(Arc::clone(handle), data_dir.to_owned()));
     runtime.spawn(keep_declared(Arc::clone(handle)));
     runtime.spawn(reads::watch(Arc::clone(handle)));
     let handle = Arc::clone(handle);
@@ -94,6 +105,37 @@ async fn keep_declared(handle: Arc<NodeHandle>) {
     until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
     loop {
         credentials::reconcile(&handle).await;
+        tokio::time::sleep(DECLARE_EVERY).await;
+    }
+}
+
+/// Loads the token once a reload allows it, and warns whenever the node is left without an administrator.
+async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
+    until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
+    until(|| !handle.awaits_peers.load(Relaxed)).await;
+    let mut logged = None;
+    let mut last_access = Instant::now();
+    loop {
+        if is_missing(&handle) {
+            let data_dir = data_dir.clone();
+            if let Ok(token) = tokio::task::spawn_blocking(move || load_or_create(&data_dir)).await {
+                handle.generated_token.get_or_init(|| token);
+            }
+        }
+
+        let tokens = Tokens::of(&handle);
+        let warning = config::no_admin_warning(&Vec::from_iter(tokens.all()), tokens.settings.oidc.as_deref());
+        let why = credentials::why_disabled(&handle, &handle.items.load());
+        if let (Some(warning), Some(why)) = (warning, why) {
+            let is_certain = !tokens.settings.allows_generated_token() || last_access.elapsed() >= WARN_AFTER;
+            if is_certain && logged.as_ref() != Some(&warning) {
+                tracing::warn!(target: "roundsman_agent::run::token", event = "no_admin_credential", why, "{warning}");
+                logged = Some(warning);
+            }
+        } else {
+            logged = None;
+            last_access = Instant::now();
+        }
         tokio::time::sleep(DECLARE_EVERY).await;
     }
 }
@@ -138,15 +180,16 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     if handle.generated_token.get().is_none() {
         return;
     }
+    let are_configured = || credentials::are_configured(handle, &handle.items.load());
     // A node that is alone may join a cluster later, and its `owner` could end that cluster's sessions.
-    if may_log_link && handle.view.load().cluster_view().is_some() {
+    if may_log_link && !are_configured() && handle.view.load().cluster_view().is_some() {
         wait(FIRST_PEER, || owner(handle).is_some() || has_peer(handle)).await;
     }
     let generated = || {
         let tokens = Tokens::of(handle);
         tokens
             .unnamed()
-            .filter(|it| tokens.is_generated(it) && credentials::allow_owner(handle))
+            .filter(|it| tokens.is_generated(it) && (are_configured() || credentials::allow_owner(handle)))
     };
     // The declaration of a peer may arrive just after the peer itself.
     wait(READY_WITHIN, || generated().is_some()).await;
@@ -154,11 +197,11 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
         return tracing::info!(
             target: "roundsman_agent::run::token", event = "generated_token_disabled",
             remedy = handle.config_source.instructions(true),
-            "the generated token is disabled, because a member has credentials in its config or runs an \
+            "the generated token is disabled, because a member has an API token in its config or runs an \
              older release; configure the cluster's credentials on this node too"
         );
     };
-    if !may_log_link {
+    if !may_log_link || are_configured() {
         return tracing::info!(
             target: "roundsman_agent::run::token", event = "sign_in_hint",
             "to sign in, run `roundsman sign-in` on this machine"

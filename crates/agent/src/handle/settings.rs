@@ -67,6 +67,11 @@ impl Settings {
         self.token.is_some() || !self.tokens.is_empty() || self.oidc.is_some() || has_reader
     }
 
+    /// Whether this node's config leaves the generated token valid.
+    pub fn allows_generated_token(&self) -> bool {
+        config::allows_generated_token(self.token.as_ref(), &self.tokens)
+    }
+
     /// Takes the settings from `config`.
     pub fn of(config: &Config) -> Self {
         let api = &config.api;

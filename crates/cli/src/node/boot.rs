@@ -60,15 +60,11 @@ impl Boot {
         self.handle
             .awaits_peers
             .store(is_member, std::sync::atomic::Ordering::Relaxed);
-        if !self.handle.settings.load().has_credentials() {
-            let generated = &self.handle.generated_token;
-            generated.get_or_init(|| web::generated_token::load_or_create(&data_dir));
-        }
         self.runtime
             .spawn(web::api::report::older::keep_converting(Arc::clone(
                 &self.handle,
             )));
-        web::generated_token::start(&self.runtime, &self.handle, is_first_start);
+        web::generated_token::start(&self.runtime, &self.handle, &data_dir, is_first_start);
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport

@@ -17,6 +17,21 @@ use crate::support::client::{Client, Response, TOKEN, request};
 use crate::support::node::{IN_OWN_DIRECTORY, Node};
 use crate::support::process::{Exit, roundsman, run};
 
+const READ_CREDENTIALS: [&str; 2] = [
+    "read: { basic: { username: ops, password: a-password } }",
+    "read: { token: a-token-for-reading }",
+];
+
+fn only_token(role: &str) -> String {
+    format!("read: tokens, tokens: [{{ name: ada, role: {role}, token: {TOKEN} }}]")
+}
+
+/// Opens the link of `roundsman sign-in`, and returns the session's cookie.
+fn sign_in_with_cli(node: &Node) -> String {
+    let link = link_in(&cli(node, &["sign-in"]).success());
+    visit(node, &link, "").cookie()
+}
+
 /// Writes a config with private reads and no token.
 fn without_token(node: &Node) {
     node.write_api_config("read: tokens", "targets: []");
@@ -351,22 +366,76 @@ fn a_log_has_a_link_only_at_the_first_start() {
 }
 
 #[test]
-fn a_node_with_only_read_credentials_accepts_no_generated_token() {
+fn read_credentials_keep_the_generated_token_but_end_logged_links_and_their_sessions() {
     let mut node = start(&[]);
-    let (token, cookie) = (
-        generated(&node),
-        visit(&node, &logged_link(&node), "").cookie(),
+    let token = generated(&node);
+    let unused_link = logged_link(&node);
+    let cookie = sign_in_with_cli(&node);
+    let provider = Server::accepting();
+    let single_sign_on = format!(
+        "read: tokens, url: '{}', oidc: {{ issuer: '{}', client_id: a, \
+         client_secret: a-client-secret-that-is-long-enough, roles: {{ read: [staff] }} }}",
+        node.url(""), provider.url
     );
-    for read in [
-        "{ token: a-token-for-reading }",
-        "{ basic: { username: ops, password: a-password } }",
-    ] {
+    for keys in READ_CREDENTIALS.into_iter().chain([&*single_sign_on]) {
         node.kill();
-        node.write_api_config(&format!("read: {read}"), "targets: []");
+        node.write_api_config(keys, "targets: []");
         node.boot();
-        assert!(!may_read(&node, &token));
-        assert_eq!(visit(&node, "/access", &cookie).status, 403);
+        assert!(may_read(&node, &token), "{keys}");
+        cli(&node, &["reload"]).success();
+        assert_eq!(visit(&node, "/access", &sign_in_with_cli(&node)).status, 200);
+        assert_ne!(visit(&node, "/access", &cookie).status, 200);
+        assert_ne!(visit(&node, &unused_link, "").status, 303);
+        let report = roundsman(&["validate", &node.config()]).success();
+        assert!(!report.contains("no credential"), "{report}");
     }
+}
+
+#[test]
+fn new_members_with_read_credentials_accept_their_generated_tokens_and_log_no_link() {
+    let mut nodes = prepare_pair(&[], "");
+    for (node, keys) in nodes.iter_mut().zip(READ_CREDENTIALS) {
+        node.write_api_config(keys, "targets: []");
+        node.boot();
+    }
+    for node in &nodes {
+        node.wait_log("sign_in_hint");
+        node.wait("the token is valid", || may_read(node, &generated(node)));
+        assert!(!node.log().contains("/sign-in?code="));
+    }
+
+    let [a, b] = &nodes;
+    b.write_api_config(&only_token("read"), "targets: []");
+    b.signal("HUP");
+    a.wait("the token ends", || !may_read(a, &generated(a)));
+    a.wait_log("no credential can write");
+    b.wait_log("no credential can write");
+}
+
+#[test]
+fn the_log_and_validate_report_that_no_credential_can_write() {
+    let node = Node::start("");
+    for (role, warning) in [
+        ("read", "no credential can write"),
+        ("operate", "no credential has the role admin"),
+    ] {
+        assert!(!node.log().contains(warning));
+        node.write_api_config(&only_token(role), "targets: []");
+        let report = roundsman(&["validate", "--strict", &node.config()]).success();
+        assert!(report.contains(warning) && report.contains("api.token_file"), "{report}");
+        node.signal("HUP");
+        node.wait_log(warning);
+    }
+
+    without_token(&node);
+    node.signal("HUP");
+    node.wait("the reload generates a token", || {
+        node.data().join("token").exists() && may_read(&node, &generated(&node))
+    });
+
+    let member = node.write("member.yaml", "cluster: { listen: '127.0.0.1:7718' }");
+    let report = roundsman(&["validate", "--strict", &member]).success();
+    assert!(report.contains("if another member's config has an API token"), "{report}");
 }
 
 #[test]

@@ -52,9 +52,9 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             @if let Some(oidc) = &settings.oidc { (single_sign_on(&viewer, oidc)) }
             section.card {
                 h2 { "Tokens" }
-                @if !settings.has_credentials() {
+                @if settings.allows_generated_token() {
                     p.quiet #first-token {
-                        "Any credential in a config file of any node disables the generated one, so such a file needs a token "
+                        "An API token in a config file of any node disables the generated one, so such a file needs a token "
                         "with the role admin."
                     }
                 }

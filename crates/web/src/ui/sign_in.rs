@@ -117,9 +117,10 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
         }
         // Using a link is a write, but signing in with a token is not.
         (StatusCode::SERVICE_UNAVAILABLE, Kind::SignIn) if !viewer.app.handle.is_catching_up() => {
-            match tokens.settings.has_credentials() {
-                true => "; paste a token instead",
-                false => "; paste the content of the file 'token' in the data directory",
+            if tokens.settings.allows_generated_token() {
+                "; paste the content of the file 'token' in the data directory"
+            } else {
+                "; paste a token instead"
             }
         }
         _ => "",
@@ -216,8 +217,8 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
             section.way { (oidc::button(viewer, form.get("next"))) }
             section.way { h2 { "Or use a token" } (with_token) }
         } @else if tokens.signers().next().is_none() {
-            p { "This node has no token. Set api.token_file in its config. If no member has credentials, a restart generates one." }
-        } @else if tokens.settings.has_credentials() {
+            p { "This node has no token. Set api.token_file in its config." }
+        } @else if !tokens.settings.allows_generated_token() {
             section.way { (with_token) }
             section.way { h2 { "Or use a link" } (with_link("roundsman sign-in --token-file FILE")) }
         } @else {

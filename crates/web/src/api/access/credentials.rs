@@ -1,6 +1,7 @@
-//! Decides whether generated tokens are valid: only while no member's config has a credential.
+//! Decides whether generated tokens are valid: only while no member's config has an API token. Links in the
+//! log, and the token `owner` as which they sign in, also end with any other credential.
 //!
-//! Each member declares in the replicated store whether it has one. The declaration outlasts the member's
+//! Each member declares in the replicated store what it has. The declaration outlasts the member's
 //! downtime, and ends when the member is forgotten. It also identifies the member's process, which shows that
 //! its release applies the settings of the Access page.
 
@@ -48,15 +49,21 @@ fn is_configured(declaration: &StoredItem) -> Option<bool> {
     declaration.settings["configured"].as_bool()
 }
 
-/// Whether the declaration of another member has this value.
-fn is_declared(handle: &NodeHandle, items: &ApiItems, value: Option<bool>) -> bool {
-    let mut others = (items.section(SECTION)).filter(|it| *it.0 != handle.identity.name);
-    handle.view.load().cluster_view().is_some() && others.any(|it| is_configured(it.1) == value)
+/// Whether the member's config allows generated tokens. On 0.3.0, which lacks the key, no credential does.
+fn allows_generated(declaration: &StoredItem) -> bool {
+    let declared = declaration.settings["allows_generated"].as_bool();
+    declared.unwrap_or_else(|| is_configured(declaration) != Some(true))
+}
+
+/// Whether the declaration of another member meets `condition`.
+fn is_declared(handle: &NodeHandle, items: &ApiItems, condition: fn(&StoredItem) -> bool) -> bool {
+    let mut others = (items.section(SECTION)).filter(|(name, _)| **name != handle.identity.name);
+    handle.view.load().cluster_view().is_some() && others.any(|(_, it)| condition(it))
 }
 
 /// Whether the config of this node or of another member is known to have a credential.
-fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
-    handle.settings.load().has_credentials() || is_declared(handle, items, Some(true))
+pub(crate) fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
+    handle.settings.load().has_credentials() || is_declared(handle, items, |it| is_configured(it) == Some(true))
 }
 
 /// A member that runs an older release, and so may have credentials without declaring them.
@@ -76,10 +83,16 @@ fn is_inherited(items: &ApiItems) -> bool {
     owner.is_some_and(|it| it.settings[DECLARED] != true)
 }
 
-/// Whether this node accepts its generated token and the token `owner`.
-pub(super) fn allow_generated(handle: &NodeHandle, items: &ApiItems) -> bool {
-    let has_older = || undeclared(handle, items).is_some() || is_declared(handle, items, None);
-    !are_configured(handle, items) && (is_inherited(items) || !has_older())
+/// Why this node refuses its generated token, or `None` if it accepts it.
+pub(crate) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'static str> {
+    if !handle.settings.load().allows_generated_token() {
+        return Some("an API token in the config disables the generated token");
+    }
+    if is_declared(handle, items, |it| !allows_generated(it)) {
+        return Some("the config of another member disables the generated token");
+    }
+    let has_older = undeclared(handle, items).is_some() || is_declared(handle, items, |it| is_configured(it).is_none());
+    (has_older && !is_inherited(items)).then_some("a member with a release before 0.3.0 disables the generated token")
 }
 
 /// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
@@ -89,22 +102,30 @@ pub(crate) fn allow_owner(handle: &NodeHandle) -> bool {
         let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
         others.all(|it| items.get(SECTION, &it.name).is_some())
     });
-    are_declared && allow_generated(handle, &items)
+    are_declared && !are_configured(handle, &items) && why_disabled(handle, &items).is_none()
 }
 
 /// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
 /// it. The next call repeats a write that fails.
 pub(crate) async fn reconcile(handle: &NodeHandle) {
     let (items, name) = (handle.items.load_full(), &*handle.identity.name);
-    let own = Some(handle.settings.load().has_credentials());
+    let settings = handle.settings.load_full();
+    let configured = settings.has_credentials();
+    let allows = settings.allows_generated_token();
+    let declared = items.get(SECTION, name);
+    let is_accurate = declared.is_some_and(|it| is_configured(it) == Some(configured) && allows_generated(it) == allows);
     let me = (handle.view.load().members().iter())
         .find(|it| *it.name == *name)
         .cloned();
     if let Some(me) = me
-        && (items.get(SECTION, name).and_then(|it| is_configured(it)) != own
+        && (!is_accurate
             || !is_current(&items, &me, INCARNATIONS_MAX / 2))
     {
-        let declaration = json!({ "configured": own, "incarnation": me.incarnation });
+        let declaration = json!({
+            "configured": configured,
+            "allows_generated": allows,
+            "incarnation": me.incarnation,
+        });
         declare(handle, &items, name, &declaration).await;
     }
     if !handle.is_ready() {

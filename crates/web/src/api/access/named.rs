@@ -101,7 +101,8 @@ pub(crate) fn owner(handle: &NodeHandle) -> Option<Token> {
 /// [`OWNER`] replaces the generated one where possible, so that the session outlives this node.
 pub(crate) async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
     static CREATING: Mutex<()> = Mutex::const_new(());
-    if !Tokens::of(handle).is_generated(&token) {
+    let tokens = Tokens::of(handle);
+    if !tokens.is_generated(&token) || !tokens.has_owner {
         return token;
     }
     let _lock = CREATING.lock().await;

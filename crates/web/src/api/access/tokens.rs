@@ -14,7 +14,7 @@ use config_reader::Secret;
 use serde_json::{Value, json};
 
 use super::constant_time_eq;
-use super::credentials::allow_generated;
+use super::credentials::{are_configured, why_disabled};
 use super::named::OWNER;
 
 /// The section of the replicated items that has the tokens from the API.
@@ -26,6 +26,7 @@ pub(crate) const READER: &str = "reader";
 #[derive(Debug, Default)]
 pub(crate) struct Tokens {
     pub(crate) settings: Arc<Settings>,
+    /// The secret of the generated token, if that is valid: its value, or its hash without `owner`.
     pub(super) generated: Option<Secret>,
     pub(super) items: Arc<ApiItems>,
     /// Whether the token `owner` is valid.
@@ -37,10 +38,16 @@ impl Tokens {
         let settings = handle.settings.load_full();
         let (generated, items) = (handle.generated_token.get(), handle.items.load_full());
         let exists = generated.is_some() || items.get(SECTION, OWNER).is_some();
-        let is_allowed = exists && allow_generated(handle, &items);
+        let is_allowed = exists && why_disabled(handle, &items).is_none();
+        let has_owner = is_allowed && !are_configured(handle, &items);
+        let mut generated = generated.filter(|_| is_allowed).cloned();
+        if !has_owner {
+            // Signing with another secret voids the links that are in a log, and their sessions.
+            generated = generated.map(|it| Secret::new(&sha256(it.expose())));
+        }
         Self {
-            generated: generated.filter(|_| is_allowed).cloned(),
-            has_owner: is_allowed,
+            generated,
+            has_owner,
             items,
             settings,
         }
@@ -106,7 +113,8 @@ impl Tokens {
     pub(crate) fn find(&self, given: &str) -> Option<Token> {
         self.local().find(|it| is_secret(given, it)).or_else(|| {
             let hash = sha256(given);
-            self.stored().find(|it| is_secret(&hash, it))
+            let generated = self.unnamed().filter(|it| self.is_generated(it));
+            self.stored().chain(generated).find(|it| is_secret(&hash, it))
         })
     }
 
