@@ -211,8 +211,10 @@ impl Path {
         match witness.finding {
             Some(Finding::Refuses) if witness.is_target() => _ = self.witnesses.remove(index),
             Some(Finding::Lossy) => {
-                // A test that spans the return of the uplink has missed its first response.
-                if was_silent && !self.is_lossy(now) {
+                // A test that spans the return of the uplink has missed its first response. Hold only
+                // once in each loss, because a link that loses packets must still carry notifications.
+                let (held_until, _) = self.hold;
+                if was_silent && held_until <= self.cut_at {
                     self.settle(now);
                 }
                 if is_judge {
