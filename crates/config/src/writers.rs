@@ -17,7 +17,10 @@ pub const fn allows_generated_token(token: Option<&Secret>, tokens: &[Token]) ->
 #[must_use]
 pub fn no_admin_warning(tokens: &[Token], oidc: Option<&Oidc>) -> Option<String> {
     let groups = oidc.into_iter().flat_map(|it| &it.roles);
-    let roles = tokens.iter().map(|it| it.role).chain(groups.map(|(_, role)| *role));
+    let roles = tokens
+        .iter()
+        .map(|it| it.role)
+        .chain(groups.map(|(_, role)| *role));
     let problem = match roles.max() {
         Some(Role::Admin) => return None,
         Some(Role::Operate) => "no credential has the role admin",

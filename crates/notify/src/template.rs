@@ -163,7 +163,8 @@ impl Template {
                 .render(text, &with_labels(context))
                 .map_err(describe)
         };
-        let render_as = |text, escape| render_for(escape, text, context).map(|it| escape.apply(&it));
+        let render_as =
+            |text, escape| render_for(escape, text, context).map(|it| escape.apply(&it));
         let json_as = |text, escape| render_as(text, escape).and_then(valid_json);
         let (kind, body) = match self {
             Self::Default => return Ok((JSON, context.to_string().into_bytes())),
@@ -206,7 +207,9 @@ fn render_for(escape: Escape, source: &str, context: &Value) -> Result<String, S
     let items = context["items"].as_array().map_or(0, Vec::len);
     let context = with_labels(&protect::without_private(context));
     let sandbox = Sandbox::new(Budget::new(items), AutoEscape::None);
-    sandbox.render_for(escape, source, &context).map_err(describe)
+    sandbox
+        .render_for(escape, source, &context)
+        .map_err(describe)
 }
 
 /// A part of a rendered template.

@@ -84,9 +84,16 @@ fn write(data_dir: &Path, token: &Secret) -> io::Result<()> {
 
 /// Loads the token, ends the wait of a member's tokens once it is ready, and then logs how to sign in. Also keeps
 /// the member's declaration of its credentials up to date, and warns about open reads and missing write access.
-pub fn start(runtime: &tokio::runtime::Handle, handle: &Arc<NodeHandle>, data_dir: &Path, is_first_start: bool) {
+pub fn start(
+    runtime: &tokio::runtime::Handle,
+    handle: &Arc<NodeHandle>,
+    data_dir: &Path,
+    is_first_start: bool,
+) {
     if is_missing(handle) {
-        handle.generated_token.get_or_init(|| load_or_create(data_dir));
+        handle
+            .generated_token
+            .get_or_init(|| load_or_create(data_dir));
     }
     runtime.spawn(watch_write_access(Arc::clone(handle), data_dir.to_owned()));
     runtime.spawn(keep_declared(Arc::clone(handle)));
@@ -118,16 +125,21 @@ async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
     loop {
         if is_missing(&handle) {
             let data_dir = data_dir.clone();
-            if let Ok(token) = tokio::task::spawn_blocking(move || load_or_create(&data_dir)).await {
+            if let Ok(token) = tokio::task::spawn_blocking(move || load_or_create(&data_dir)).await
+            {
                 handle.generated_token.get_or_init(|| token);
             }
         }
 
         let tokens = Tokens::of(&handle);
-        let warning = config::no_admin_warning(&Vec::from_iter(tokens.all()), tokens.settings.oidc.as_deref());
+        let warning = config::no_admin_warning(
+            &Vec::from_iter(tokens.all()),
+            tokens.settings.oidc.as_deref(),
+        );
         let why = credentials::why_disabled(&handle, &handle.items.load());
         if let (Some(warning), Some(why)) = (warning, why) {
-            let is_certain = !tokens.settings.allows_generated_token() || last_access.elapsed() >= WARN_AFTER;
+            let is_certain =
+                !tokens.settings.allows_generated_token() || last_access.elapsed() >= WARN_AFTER;
             if is_certain && logged.as_ref() != Some(&warning) {
                 tracing::warn!(target: "roundsman_agent::run::token", event = "no_admin_credential", why, "{warning}");
                 logged = Some(warning);
@@ -187,9 +199,9 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     }
     let generated = || {
         let tokens = Tokens::of(handle);
-        tokens
-            .unnamed()
-            .filter(|it| tokens.is_generated(it) && (are_configured() || credentials::allow_owner(handle)))
+        tokens.unnamed().filter(|it| {
+            tokens.is_generated(it) && (are_configured() || credentials::allow_owner(handle))
+        })
     };
     // The declaration of a peer may arrive just after the peer itself.
     wait(READY_WITHIN, || generated().is_some()).await;

@@ -375,7 +375,8 @@ fn read_credentials_keep_the_generated_token_but_end_logged_links_and_their_sess
     let single_sign_on = format!(
         "read: tokens, url: '{}', oidc: {{ issuer: '{}', client_id: a, \
          client_secret: a-client-secret-that-is-long-enough, roles: {{ read: [staff] }} }}",
-        node.url(""), provider.url
+        node.url(""),
+        provider.url
     );
     for keys in READ_CREDENTIALS.into_iter().chain([&*single_sign_on]) {
         node.kill();
@@ -383,7 +384,10 @@ fn read_credentials_keep_the_generated_token_but_end_logged_links_and_their_sess
         node.boot();
         assert!(may_read(&node, &token), "{keys}");
         cli(&node, &["reload"]).success();
-        assert_eq!(visit(&node, "/access", &sign_in_with_cli(&node)).status, 200);
+        assert_eq!(
+            visit(&node, "/access", &sign_in_with_cli(&node)).status,
+            200
+        );
         assert_ne!(visit(&node, "/access", &cookie).status, 200);
         assert_ne!(visit(&node, &unused_link, "").status, 303);
         let report = roundsman(&["validate", &node.config()]).success();
@@ -422,7 +426,10 @@ fn the_log_and_validate_report_that_no_credential_can_write() {
         assert!(!node.log().contains(warning));
         node.write_api_config(&only_token(role), "targets: []");
         let report = roundsman(&["validate", "--strict", &node.config()]).success();
-        assert!(report.contains(warning) && report.contains("api.token_file"), "{report}");
+        assert!(
+            report.contains(warning) && report.contains("api.token_file"),
+            "{report}"
+        );
         node.signal("HUP");
         node.wait_log(warning);
     }
@@ -435,7 +442,10 @@ fn the_log_and_validate_report_that_no_credential_can_write() {
 
     let member = node.write("member.yaml", "cluster: { listen: '127.0.0.1:7718' }");
     let report = roundsman(&["validate", "--strict", &member]).success();
-    assert!(report.contains("if another member's config has an API token"), "{report}");
+    assert!(
+        report.contains("if another member's config has an API token"),
+        "{report}"
+    );
 }
 
 #[test]

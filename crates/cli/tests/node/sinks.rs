@@ -105,7 +105,10 @@ fn a_form_keeps_its_separators_and_ambiguous_ones_are_named() {
     let report = crate::support::process::roundsman(&["validate", &node.config()]).success();
     assert!(!report.contains("kept"), "{report}");
     for (name, _, warning) in ambiguous {
-        let names_it = |text: &str| text.lines().any(|it| it.contains(name) && it.contains(warning));
+        let names_it = |text: &str| {
+            text.lines()
+                .any(|it| it.contains(name) && it.contains(warning))
+        };
         assert!(names_it(&report), "{name}: {report}");
         node.wait("the log has the warning", || names_it(&node.log()));
     }

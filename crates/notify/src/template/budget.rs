@@ -205,9 +205,7 @@ fn largest(arguments: &[Value]) -> usize {
 /// The largest width or precision in a printf format, including the form `%(key)10s`.
 fn widest(format: &Value) -> usize {
     let format = plain_text(format.as_str().unwrap_or_default());
-    let fields = format
-        .split(['%', ')'])
-        .skip(1);
+    let fields = format.split(['%', ')']).skip(1);
     let fields = fields.filter_map(|field| field.split(char::is_alphabetic).next());
     let numbers = fields.flat_map(|field| field.split(|c: char| !c.is_ascii_digit()));
     numbers.filter_map(|n| n.parse().ok()).max().unwrap_or(0)

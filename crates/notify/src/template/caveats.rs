@@ -40,7 +40,11 @@ fn without_data_separators(rendered: &str) -> String {
     let mut is_value = false;
     let hide = |c| {
         is_value ^= c == MARK;
-        if is_value && matches!(c, '&' | '=') { '_' } else { c }
+        if is_value && matches!(c, '&' | '=') {
+            '_'
+        } else {
+            c
+        }
     };
     rendered.chars().map(hide).collect()
 }

@@ -9,7 +9,10 @@ use minijinja::{AutoEscape, Environment, Error, State, Value, filters};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 
-use super::protect::{self, MARK, SERIALIZED, TEXT_AMPERSAND, is_protected, map_text, plain_text, printable, protect, protected, unprotect, unprotected};
+use super::protect::{
+    self, MARK, SERIALIZED, TEXT_AMPERSAND, is_protected, map_text, plain_text, printable, protect,
+    protected, unprotect, unprotected,
+};
 
 const FORM_SPECIAL: &str = "\t\n\r !\"#$%&'()*+,/:;<=>?@[\\]^`{|}";
 /// The longest name of an HTML entity, with its semicolon.
@@ -75,28 +78,44 @@ impl Escape {
 
     /// Adds the filters that escape. The result of the body's own filter is not escaped again.
     fn install_encoders(self, environment: &mut Environment<'static>) {
-        let mut add = |name: &'static str, filter: Value, read: &'static str, written: &'static str| {
-            environment.add_filter(name, move |state: &State<'_, '_>, mut all: Rest<Value>| {
-                if matches!(name, "e" | "escape") {
-                    if all[0].is_safe() {
-                        return Ok(all[0].clone());
+        let mut add =
+            |name: &'static str, filter: Value, read: &'static str, written: &'static str| {
+                environment.add_filter(name, move |state: &State<'_, '_>, mut all: Rest<Value>| {
+                    if matches!(name, "e" | "escape") {
+                        if all[0].is_safe() {
+                            return Ok(all[0].clone());
+                        }
+                        all[0] = printable(&all[0]);
                     }
-                    all[0] = printable(&all[0]);
-                }
-                all[0] = map_text(&all[0], &|it| unprotect(it, read));
-                let result = filter.call(state, &all)?;
-                Ok::<_, Error>(map_text(&result, &|it| protect(it, written)))
-            });
-        };
+                    all[0] = map_text(&all[0], &|it| unprotect(it, read));
+                    let result = filter.call(state, &all)?;
+                    Ok::<_, Error>(map_text(&result, &|it| protect(it, written)))
+                });
+            };
 
         let written = if self == Self::Xml { "&" } else { "" };
         for name in ["e", "escape"] {
-            add(name, Value::from_function(filters::escape), "<>&\"'/", written);
+            add(
+                name,
+                Value::from_function(filters::escape),
+                "<>&\"'/",
+                written,
+            );
         }
         let written = if self.is_json() { "\\" } else { "" };
-        add("tojson", Value::from_function(filters::tojson), "\t\n\r\"\\{}[],:<>&'", written);
+        add(
+            "tojson",
+            Value::from_function(filters::tojson),
+            "\t\n\r\"\\{}[],:<>&'",
+            written,
+        );
         let written = if self == Self::Form { "%&=" } else { "" };
-        add("urlencode", Value::from_function(urlencode), FORM_SPECIAL, written);
+        add(
+            "urlencode",
+            Value::from_function(urlencode),
+            FORM_SPECIAL,
+            written,
+        );
     }
 
     /// Makes an environment render the input of [`Self::apply`].
@@ -104,23 +123,31 @@ impl Escape {
         protect::install(environment);
         self.install_encoders(environment);
         let join = Value::from_function(filters::join);
-        environment.add_filter("join", move |state: &State<'_, '_>, mut all: Rest<Value>| {
-            if all[0].kind() == ValueKind::Seq {
-                all[0] = all[0].try_iter()?.map(|it| printable(&it)).collect();
-            }
-            // Within `autoescape`, the filter passes its elements to the formatter.
-            let joined = map_text(&join.call(state, &all)?, &|it| it.replace([MARK, SERIALIZED], ""));
-            // A list of values from `tojson` is still JSON when it is joined.
-            let is_json = self.is_json() && all[0].try_iter()?.all(|it| it.is_safe() || it.is_number());
-            Ok::<_, Error>(if is_json {
-                Value::from_safe_string(joined.to_string())
-            } else {
-                joined
-            })
-        });
+        environment.add_filter(
+            "join",
+            move |state: &State<'_, '_>, mut all: Rest<Value>| {
+                if all[0].kind() == ValueKind::Seq {
+                    all[0] = all[0].try_iter()?.map(|it| printable(&it)).collect();
+                }
+                // Within `autoescape`, the filter passes its elements to the formatter.
+                let joined = map_text(&join.call(state, &all)?, &|it| {
+                    it.replace([MARK, SERIALIZED], "")
+                });
+                // A list of values from `tojson` is still JSON when it is joined.
+                let is_json =
+                    self.is_json() && all[0].try_iter()?.all(|it| it.is_safe() || it.is_number());
+                Ok::<_, Error>(if is_json {
+                    Value::from_safe_string(joined.to_string())
+                } else {
+                    joined
+                })
+            },
+        );
         let special = self.special();
         let trusted = if self == Self::Form { "%&=+" } else { special };
-        let safe = Value::from_function(move |text: String| Value::from_safe_string(protect(&text, trusted)));
+        let safe = Value::from_function(move |text: String| {
+            Value::from_safe_string(protect(&text, trusted))
+        });
         environment.add_filter("safe", move |state: &State<'_, '_>, value: &Value| {
             safe.call(state, &[printable(value)])
         });
@@ -216,11 +243,17 @@ impl Body {
             let is_after_equals = self.text.ends_with('=');
             self.text.push(c);
             match (self.escape, c) {
-                (Escape::Json | Escape::JsonText, '"') => self.is_quoted ^= !self.is_after_backslash,
+                (Escape::Json | Escape::JsonText, '"') => {
+                    self.is_quoted ^= !self.is_after_backslash
+                }
                 (Escape::Xml, '[') => self.is_quoted |= self.text.ends_with("<![CDATA["),
                 (Escape::Xml, '>') => self.is_quoted &= !self.text.ends_with("]]>"),
-                (Escape::Xml, _) if c == '<' || self.attribute_quote == Some(c) => self.attribute_quote = None,
-                (Escape::Xml, '"' | '\'') if is_after_equals => self.attribute_quote = self.attribute_quote.or(Some(c)),
+                (Escape::Xml, _) if c == '<' || self.attribute_quote == Some(c) => {
+                    self.attribute_quote = None
+                }
+                (Escape::Xml, '"' | '\'') if is_after_equals => {
+                    self.attribute_quote = self.attribute_quote.or(Some(c))
+                }
                 _ => {}
             }
             self.is_after_backslash = c == '\\' && !self.is_after_backslash;
@@ -280,7 +313,9 @@ impl Body {
             value = &value[first.len_utf8()..];
             let c = unprotected(first);
             let is_well_formed = match (self.escape, c) {
-                (Escape::Xml, '<') => value.starts_with(|it: char| it.is_alphabetic() || "_/!?".contains(it)),
+                (Escape::Xml, '<') => {
+                    value.starts_with(|it: char| it.is_alphabetic() || "_/!?".contains(it))
+                }
                 _ => outer_quote != Some(c),
             };
             let mut buffer = [0; 4];

@@ -49,7 +49,11 @@ pub(super) fn unprotect(text: &str, special: &str) -> String {
 fn convert(text: &str, special: &str, change: fn(char) -> char) -> String {
     let converted = text.chars().map(|c| {
         let plain = unprotected(c);
-        if special.contains(plain) { change(plain) } else { c }
+        if special.contains(plain) {
+            change(plain)
+        } else {
+            c
+        }
     });
     converted.collect()
 }
@@ -72,7 +76,9 @@ pub(super) fn printable(value: &Value) -> Value {
 
 /// The variables without private characters, so that a target cannot pass its text as the template's.
 pub(super) fn without_private(context: &serde_json::Value) -> serde_json::Value {
-    let text = context.to_string().replace(|c| u32::from(c) >= PROTECTED, "\u{FFFD}");
+    let text = context
+        .to_string()
+        .replace(|c| u32::from(c) >= PROTECTED, "\u{FFFD}");
     serde_json::from_str(&text).expect("only characters in strings were replaced")
 }
 
@@ -110,14 +116,26 @@ fn changed(value: &Value, change: &dyn Fn(&str) -> String) -> Option<Value> {
 }
 
 fn with_safety_of(original: &Value, text: String) -> Value {
-    if original.is_safe() { Value::from_safe_string(text) } else { text.into() }
+    if original.is_safe() {
+        Value::from_safe_string(text)
+    } else {
+        text.into()
+    }
 }
 
 /// The filter that prepares the list of operands for an instruction that inspects text.
 pub(super) const fn operand_filter(instruction: &Instruction<'_>) -> Option<&'static str> {
     use Instruction as I;
     match instruction {
-        I::Eq | I::Ne | I::Gt | I::Gte | I::Lt | I::Lte | I::In | I::CompareAndPreserve(_) | I::PerformTest(..) => Some("$plain"),
+        I::Eq
+        | I::Ne
+        | I::Gt
+        | I::Gte
+        | I::Lt
+        | I::Lte
+        | I::In
+        | I::CompareAndPreserve(_)
+        | I::PerformTest(..) => Some("$plain"),
         I::GetItem => Some("$plain_index"),
         I::BuildMap(_) => Some("$plain_keys"),
         I::StringConcat => Some("$printable"),
@@ -157,7 +175,11 @@ pub(super) fn install(environment: &mut Environment<'static>) {
     adapt("string", Value::from_function(filters::string), copy);
     adapt("lower", Value::from_function(filters::lower), copy);
     adapt("upper", Value::from_function(filters::upper), copy);
-    adapt("capitalize", Value::from_function(filters::capitalize), copy);
+    adapt(
+        "capitalize",
+        Value::from_function(filters::capitalize),
+        copy,
+    );
     adapt("title", Value::from_function(filters::title), restyle);
     adapt("indent", Value::from_function(filters::indent), restyle);
     adapt("trim", Value::from_function(filters::trim), cut);
@@ -165,8 +187,16 @@ pub(super) fn install(environment: &mut Environment<'static>) {
     adapt("lines", Value::from_function(filters::lines), cut);
     adapt("select", Value::from_function(filters::select), pick);
     adapt("reject", Value::from_function(filters::reject), pick);
-    adapt("selectattr", Value::from_function(filters::selectattr), pick);
-    adapt("rejectattr", Value::from_function(filters::rejectattr), pick);
+    adapt(
+        "selectattr",
+        Value::from_function(filters::selectattr),
+        pick,
+    );
+    adapt(
+        "rejectattr",
+        Value::from_function(filters::rejectattr),
+        pick,
+    );
     adapt("sort", Value::from_function(filters::sort), pick);
     adapt("unique", Value::from_function(filters::unique), pick);
     adapt("min", Value::from_function(filters::min), pick);
@@ -198,7 +228,10 @@ fn restyle(state: &State<'_, '_>, filter: &Value, operands: &[Value]) -> Result<
     let result = call_plain(state, filter, operands)?;
     let input = operands[0].as_str().unwrap_or_default();
     let is_punctuation = |c: char| c.is_ascii_punctuation() || c.is_ascii_whitespace();
-    let mut originals = input.chars().filter(|c| is_punctuation(unprotected(*c))).peekable();
+    let mut originals = input
+        .chars()
+        .filter(|c| is_punctuation(unprotected(*c)))
+        .peekable();
     let restore = |c| originals.next_if(|it| unprotected(*it) == c).unwrap_or(c);
     let text = result.to_string().chars().map(restore).collect();
     Ok(with_safety_of(&result, text))
@@ -244,7 +277,10 @@ fn pick(state: &State<'_, '_>, filter: &Value, operands: &[Value]) -> Result<Val
     let key = |element: &Value| format!("{:?}", plain(element));
     let mut originals = BTreeMap::<String, VecDeque<Value>>::new();
     for element in operands[0].try_iter()? {
-        originals.entry(key(&element)).or_default().push_back(element);
+        originals
+            .entry(key(&element))
+            .or_default()
+            .push_back(element);
     }
     let is_element = result.kind() != ValueKind::Seq || originals.contains_key(&key(&result));
     let mut restore = |element: Value| {

@@ -121,7 +121,11 @@ impl Sandbox {
 
     fn run(&self, code: CodeGenerator<'_>, context: &Value) -> Result<(Value, String), Error> {
         let code = code.finish().0;
-        let result = self.execute(&self.environment, &metered(&code, self.syntax, false), context);
+        let result = self.execute(
+            &self.environment,
+            &metered(&code, self.syntax, false),
+            context,
+        );
         result.map_err(|error| {
             let is_undefined = error.kind() == ErrorKind::UndefinedError;
             match is_undefined
@@ -214,7 +218,11 @@ impl Sandbox {
 
 /// The same program with calls to the budget around its instructions. If `names_values`, it also passes each
 /// variable and attribute to the filter `$named`. With a `syntax`, its strings are protected.
-fn metered<'s>(code: &Instructions<'s>, syntax: Option<Escape>, names_values: bool) -> Instructions<'s> {
+fn metered<'s>(
+    code: &Instructions<'s>,
+    syntax: Option<Escape>,
+    names_values: bool,
+) -> Instructions<'s> {
     use Instruction as I;
     let call = |filter, arguments| I::ApplyFilter(filter, Some(arguments), !0);
     let flat = |cost: usize| [I::LoadConst(cost.into()), call("$flat", 1), I::DiscardTop];
@@ -234,7 +242,9 @@ fn metered<'s>(code: &Instructions<'s>, syntax: Option<Escape>, names_values: bo
             _ => {}
         }
         if let (I::LoadConst(value), Some(syntax)) = (instruction, syntax) {
-            all.push(I::LoadConst(map_text(value, &|it| syntax.protect_literal(it))));
+            all.push(I::LoadConst(map_text(value, &|it| {
+                syntax.protect_literal(it)
+            })));
             continue;
         }
         let Some((name, count)) = operands(instruction) else {

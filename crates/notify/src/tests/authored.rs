@@ -6,7 +6,15 @@ use crate::template::Escape;
 /// The harmless value of the variable `x`.
 const HARMLESS: &str = "0007";
 /// Other values, some of which repeat the strings of the templates.
-const SPECIAL: [&str; 7] = ["&", "&b=", "1+1=2", "%26%20%", "é &c=1", r#"","b":"\"#, "<b>&amp;'"];
+const SPECIAL: [&str; 7] = [
+    "&",
+    "&b=",
+    "1+1=2",
+    "%26%20%",
+    "é &c=1",
+    r#"","b":"\"#,
+    "<b>&amp;'",
+];
 
 /// Templates of forms, each with the body that 0.2.0 sends.
 #[rustfmt::skip]
@@ -69,17 +77,26 @@ fn render(source: &str, escape: Option<Escape>, x: &str) -> String {
 
 #[test]
 fn a_form_is_sent_as_written_and_data_changes_no_field() {
-    let fields = |body: &str| Vec::from_iter(url::form_urlencoded::parse(body.as_bytes()).into_owned());
+    let fields =
+        |body: &str| Vec::from_iter(url::form_urlencoded::parse(body.as_bytes()).into_owned());
     for &(source, released) in FORMS {
         assert_eq!(render(source, None, HARMLESS), released, "{source}");
-        assert_eq!(render(source, Some(Escape::Form), HARMLESS), released, "{source}");
+        assert_eq!(
+            render(source, Some(Escape::Form), HARMLESS),
+            released,
+            "{source}"
+        );
         let template = Template::Escaped(source.into(), Escape::Form);
         for x in SPECIAL {
             let mut expected = fields(released);
             for (_, value) in &mut expected {
                 *value = value.replace(HARMLESS, x);
             }
-            assert_eq!(fields(&render(source, Some(Escape::Form), x)), expected, "{source}");
+            assert_eq!(
+                fields(&render(source, Some(Escape::Form), x)),
+                expected,
+                "{source}"
+            );
             assert!(template.caveats(&variables(x)).is_empty(), "{source}: {x}");
         }
     }
@@ -99,11 +116,19 @@ fn json_is_sent_as_written_and_data_changes_no_field() {
         r#"{{ {'a:': '"a", [b]: ' ~ x} | tojson }}"#,
     ] {
         let released = render(source, None, HARMLESS);
-        assert_eq!(render(source, Some(Escape::Json), HARMLESS), released, "{source}");
+        assert_eq!(
+            render(source, Some(Escape::Json), HARMLESS),
+            released,
+            "{source}"
+        );
         for x in SPECIAL {
             let quoted = json!(x).to_string();
             let expected = released.replace(HARMLESS, &quoted[1..quoted.len() - 1]);
-            assert_eq!(parsed(&render(source, Some(Escape::Json), x)), parsed(&expected), "{source}");
+            assert_eq!(
+                parsed(&render(source, Some(Escape::Json), x)),
+                parsed(&expected),
+                "{source}"
+            );
         }
     }
 }
@@ -118,7 +143,11 @@ fn xml_is_sent_as_written_and_data_adds_no_tag() {
         "{% autoescape true %}{{ [x, x] | join('<b>' | safe) }}{% endautoescape %}",
     ] {
         let expected = render(source, None, HARMLESS).replace(HARMLESS, "&lt;b&gt;&amp;amp;");
-        assert_eq!(render(source, Some(Escape::Xml), "<b>&amp;"), expected, "{source}");
+        assert_eq!(
+            render(source, Some(Escape::Xml), "<b>&amp;"),
+            expected,
+            "{source}"
+        );
     }
 }
 

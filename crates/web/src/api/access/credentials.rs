@@ -63,7 +63,8 @@ fn is_declared(handle: &NodeHandle, items: &ApiItems, condition: fn(&StoredItem)
 
 /// Whether the config of this node or of another member is known to have a credential.
 pub(crate) fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
-    handle.settings.load().has_credentials() || is_declared(handle, items, |it| is_configured(it) == Some(true))
+    handle.settings.load().has_credentials()
+        || is_declared(handle, items, |it| is_configured(it) == Some(true))
 }
 
 /// A member that runs an older release, and so may have credentials without declaring them.
@@ -91,8 +92,10 @@ pub(crate) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'st
     if is_declared(handle, items, |it| !allows_generated(it)) {
         return Some("the config of another member disables the generated token");
     }
-    let has_older = undeclared(handle, items).is_some() || is_declared(handle, items, |it| is_configured(it).is_none());
-    (has_older && !is_inherited(items)).then_some("a member with a release before 0.3.0 disables the generated token")
+    let has_older = undeclared(handle, items).is_some()
+        || is_declared(handle, items, |it| is_configured(it).is_none());
+    (has_older && !is_inherited(items))
+        .then_some("a member with a release before 0.3.0 disables the generated token")
 }
 
 /// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
@@ -113,13 +116,13 @@ pub(crate) async fn reconcile(handle: &NodeHandle) {
     let configured = settings.has_credentials();
     let allows = settings.allows_generated_token();
     let declared = items.get(SECTION, name);
-    let is_accurate = declared.is_some_and(|it| is_configured(it) == Some(configured) && allows_generated(it) == allows);
+    let is_accurate = declared
+        .is_some_and(|it| is_configured(it) == Some(configured) && allows_generated(it) == allows);
     let me = (handle.view.load().members().iter())
         .find(|it| *it.name == *name)
         .cloned();
     if let Some(me) = me
-        && (!is_accurate
-            || !is_current(&items, &me, INCARNATIONS_MAX / 2))
+        && (!is_accurate || !is_current(&items, &me, INCARNATIONS_MAX / 2))
     {
         let declaration = json!({
             "configured": configured,

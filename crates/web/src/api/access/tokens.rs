@@ -114,7 +114,9 @@ impl Tokens {
         self.local().find(|it| is_secret(given, it)).or_else(|| {
             let hash = sha256(given);
             let generated = self.unnamed().filter(|it| self.is_generated(it));
-            self.stored().chain(generated).find(|it| is_secret(&hash, it))
+            self.stored()
+                .chain(generated)
+                .find(|it| is_secret(&hash, it))
         })
     }
 
