@@ -158,9 +158,7 @@ def trial(sandbox: Sandbox, broker: rabbitmq.Broker) -> Iterator[Trial]:
 
 @pytest.mark.parametrize("flags", MODES)
 @pytest.mark.parametrize("program", PROGRAMS, ids=lambda program: program.stem)
-def test_joins_leaves_and_removals(
-    trial: Trial, program: Path, flags: list[str], record_property: Callable[[str, object], None]
-) -> None:
+def test_joins_leaves_and_removals(trial: Trial, program: Path, flags: list[str]) -> None:
     queues = QUEUES[:4]
     # The first queue runs alone, so that it opens whatever the program opens on demand.
     trial.call("add", queues[0])
@@ -183,10 +181,9 @@ def test_joins_leaves_and_removals(
 
     trial.expect_no_loss(queues)
     log = trial.sandbox.log("members")
-    # Leftover tasks use most of the stop timeout, so on a busy machine their process may be killed while it exits.
-    record_property("processes killed at the stop timeout", log.count("command_killed"))
+    assert not re.findall(".*command_killed.*", log)
     if program == EXAMPLE:
-        assert not re.findall("Traceback|.*command_(?:failed|killed).*", log)
+        assert not re.findall("Traceback|.*command_failed.*", log)
         if "--multiplex" in flags:
             assert log.count("command_started") == 3, "a member has restarted its process"
         for queue in queues:
