@@ -110,10 +110,13 @@ pub(crate) async fn connect_to(address: SocketAddr) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Runs `handshake` up to three times, staggered, and returns the first result.
+/// Runs `handshake` up to three times, staggered, and returns the first success, or the error of the first run.
 ///
 /// A load balancer may pass a connection to a server that hangs, and the next one to a server that works.
-pub(crate) async fn hedged<F: Future>(handshake: impl Fn() -> F) -> F::Output {
+pub(crate) async fn hedged<T, E, F>(handshake: impl Fn() -> F) -> Result<T, E>
+where
+    F: Future<Output = Result<T, E>>,
+{
     let handshake = &handshake;
     let after = |delay| async move {
         sleep(delay).await;
@@ -122,8 +125,8 @@ pub(crate) async fn hedged<F: Future>(handshake: impl Fn() -> F) -> F::Output {
     tokio::select! {
         biased;
         result = Box::pin(handshake()) => result,
-        result = after(HEDGE) => result,
-        result = after(2 * HEDGE) => result,
+        Ok(done) = after(HEDGE) => Ok(done),
+        Ok(done) = after(2 * HEDGE) => Ok(done),
     }
 }
 
@@ -326,8 +329,24 @@ mod tests {
             if is_first.replace(false) {
                 std::future::pending::<()>().await;
             }
+            Ok::<(), ()>(())
         };
-        timeout(60 * HEDGE, hedged(handshake)).await.unwrap();
+        assert_eq!(timeout(60 * HEDGE, hedged(handshake)).await, Ok(Ok(())));
+    }
+
+    #[tokio::test]
+    async fn a_slow_handshake_succeeds_although_a_later_one_is_refused() {
+        let is_first = std::cell::Cell::new(true);
+        let refused = tokio::sync::Notify::new();
+        let handshake = || async {
+            if is_first.replace(false) {
+                refused.notified().await;
+                return Ok(());
+            }
+            refused.notify_one();
+            Err("too many connections")
+        };
+        assert_eq!(hedged(handshake).await, Ok(()));
     }
 
     #[cfg(target_os = "linux")]

@@ -260,17 +260,17 @@ impl Worker {
                 error = self.ping(&session, greeting, &looked_up) => return error,
                 never = identity::track(&session, &looked_up), if is_old => return never,
                 never = self.prepare(&session) => return never,
-                successor = self.successor(session.id, open), if !self.is_server() => successor,
+                successor = self.successor(&session, open), if !self.is_server() => successor,
             };
         }
     }
 
-    /// Dials again while the server `id` is late or has no quorum, until the address leads to another one that is ready.
+    /// Dials again while the server of `old` is late or has no quorum, until the address leads to another one that is ready.
     ///
     /// The old session stays until then, because it reports the reason for the outage and the end of an election.
     async fn successor<F, Driver>(
         &self,
-        id: u64,
+        old: &Session,
         open: impl Fn() -> F,
     ) -> (Arc<Session>, Greeting, Driver)
     where
@@ -284,8 +284,7 @@ impl Worker {
                 continue;
             }
             if let Ok((session, greeting, driver)) = open().await
-                && greeting.id != id
-                && greeting.status.as_ref().is_some_and(|it| it.is_ready)
+                && old.may_be_replaced_by(&greeting)
             {
                 return (session, greeting, driver);
             }

@@ -148,6 +148,13 @@ impl Session {
         matches!(response, Ok(Ok(Response::Greeted(greeting))) if self.serves_our_log(&greeting))
     }
 
+    /// Whether the greeting is from another ready server, which is not known to have a different log.
+    pub(super) fn may_be_replaced_by(&self, greeting: &Greeting) -> bool {
+        let is_ready = greeting.status.as_ref().is_some_and(|it| it.is_ready);
+        let is_same_log = self.log.get().is_none() || self.serves_our_log(greeting);
+        greeting.id != self.id && is_ready && is_same_log
+    }
+
     fn serves_our_log(&self, greeting: &Greeting) -> bool {
         let ready = greeting.status.as_ref().filter(|status| status.is_ready);
         let log = ready.and_then(|status| status.log);
